@@ -2,14 +2,14 @@
 # One DFT calculation of `quorum learn`, with [dft] command = "sbatch --wait dft.sh {input} {output}".
 # Copy it beside learn.toml. $1 is the structure, $2 the file for its results, both extended XYZ.
 
-#SBATCH --job-name=dft
+#SBATCH --job-name=dft               # as squeue shows it
 #SBATCH --ntasks=1                   # MPI ranks of the DFT code
-#SBATCH --cpus-per-task=1
-#SBATCH --time=01:00:00
+#SBATCH --cpus-per-task=1            # threads of each rank
+#SBATCH --time=01:00:00              # of one calculation; one that takes longer counts as failed
 #SBATCH --output=slurm.out           # each calculation has a folder of its own: learn/dft/NAME
 
 # your cluster: load its modules, and name the environment of the DFT code
 # module load gpaw
 
-export OMP_NUM_THREADS="${SLURM_CPUS_PER_TASK:-1}"
+export OMP_NUM_THREADS="${SLURM_CPUS_PER_TASK:-1}"  # as many as Slurm gives
 python3 ../../../label.py "$1" "$2"  # yours, beside learn.toml: reads $1, writes $2

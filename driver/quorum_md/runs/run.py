@@ -248,7 +248,7 @@ class Run:
     def _counts(self, column: Column) -> bool:
         """Whether a column counts something since the start of each series, as trials of swaps."""
         values = column.values
-        if values.ndim > 1 or not (values == np.rint(values)).all():
+        if values.ndim > 1 or not (np.isfinite(values) & (values == np.rint(values))).all():
             return False
         changes = np.diff(values)[np.diff(self.steps) > 0]
         # a restart may begin to count anew
