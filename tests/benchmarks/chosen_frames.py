@@ -21,9 +21,10 @@ from mpi4py import MPI  # noqa: F401
 
 import lammps
 from quorum_md.averages.reliability import frames_to_label
+from quorum_md.learning.averaged import LammpsRun
 from quorum_md.learning.cells import disordered, large_cell, near_structures, scaled, small_cells
-from quorum_md.learning.dynamics import AveragedRun, Conditions, snapshot
-from quorum_md.learning.input import Run
+from quorum_md.learning.input import Dynamics
+from quorum_md.learning.snapshots import Conditions, snapshot
 from quorum_md.models import load_potential
 from quorum_md.models.density.fit import fit_potential
 from quorum_md.models.density.training import Training
@@ -55,11 +56,11 @@ def fitted(folder, name, data, held_out, seed):
 def lattice(folder, model, crystal, seed):
     """The lattice parameter by all members."""
     potential = load_potential(model)
-    now = Conditions(KELVIN, 0.0, 1.0, potential.n_members)
-    run = AveragedRun(folder / f"{model.stem}-run", model, crystal, now, Run(seed=seed))
+    state = Conditions(KELVIN, 0.0, 1.0, potential.n_members)
+    place, name = folder / f"{model.stem}-run", "lattice_parameter:diamond"
+    run = LammpsRun(place, model, crystal, state, Dynamics(seed=seed), name)
     run.go_on(10_000)
-    frames, observable = run._observed("lattice_parameter:diamond")
-    return frames.average(observable)
+    return run.value()
 
 
 def main(n_seeds):
@@ -80,13 +81,15 @@ def main(n_seeds):
             kelvins = KELVIN * rng.uniform(1.0, 1.2, n)
             places = rng.integers(len(cells), size=n)
             return [
-                snapshot(potential, cells[k], t, Run(), 0.1, rng)
+                snapshot(
+                    potential, cells[k], Conditions(t, 0.0, 0.1, potential.n_members), 2.0, rng
+                )
                 for k, t in zip(places, kelvins, strict=True)
             ]
 
         held_out = [label(atoms) for atoms in last_frames(48)]
         frames = last_frames(N_RUNS)
-        averages = lattice(folder, path, crystal, seed).members
+        averages = np.array(lattice(folder, path, crystal, seed).members)
         energies = [x.member_energies_eV for x in load_potential(path).evaluate(frames)]
         chosen, _ = frames_to_label(averages, np.array(energies), N_ADDED)
         for name, rows in (("random", range(N_ADDED)), ("chosen", chosen)):

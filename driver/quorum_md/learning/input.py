@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field
+from typing import Annotated
 
 from ..errors import QuorumError
-from ..toml_input import InputFile, at_least, duration_s, expect, read_file
-from ..values import FilePath
+from ..toml_input import InputFile, at_least, duration_s, expect, one_of, read_file
+from ..values import FilePath, either
+
+ENGINES = ("lammps", "i-pi")
 
 
 @dataclass(frozen=True)
@@ -93,15 +96,17 @@ class Committee:
 
 
 @dataclass(frozen=True)
-class Run:
-    """The runs of LAMMPS, at constant temperature and pressure."""
+class Dynamics:
+    """The runs at constant temperature and pressure."""
 
+    engine: Annotated[str, either(ENGINES)] = "lammps"  # program: lammps or i-pi
     steps: int = 10_000  # of the first run at each temperature; it is continued where needed
     timestep_fs: float = 2.0  # time step
-    ranks: int = 1  # MPI ranks
+    ranks: int = 1  # MPI ranks of LAMMPS; for a melting point, runs side by side
     seed: int = 1  # of structures, velocities and fits
 
     def __post_init__(self) -> None:
+        one_of("engine", self.engine, ENGINES)
         at_least("steps", self.steps, 1000)
         expect(0 < self.timestep_fs < 100, "timestep_fs", self.timestep_fs, "a time in fs")
         at_least("ranks", self.ranks)
@@ -127,7 +132,7 @@ class LearnInput:
     dft: Dft
     average: Average
     committee: Committee = field(default_factory=Committee)
-    run: Run = field(default_factory=Run)
+    run: Dynamics = field(default_factory=Dynamics)
     output: Output = field(default_factory=Output)
 
 

@@ -54,15 +54,10 @@ class Labels:
     def __init__(self, file: LearnFile, executor: Executor | None, end: float) -> None:
         self.file, self.executor, self.end = file, executor, end
         self.folder = file.folder / "dft"
-        self.frames: list[Atoms] = []  # with results, in the order of their calculation
-        path = file.folder / LABELS
-        if not path.exists() and file.settings.dft.results:
-            path = file.place(file.settings.dft.results)
-        if path.exists() or file.settings.dft.results:
-            self.frames = read_frames(path)
-            take_results(self.frames, path)
-        for atoms in self.frames:
-            atoms.info.setdefault("calculation", f"c{digest_of(atoms)}")
+        results, path = file.settings.dft.results, file.folder / LABELS
+        self.given = _read_results(file.place(results)) if results else []  # from earlier runs
+        # all structures with results, in the order of their calculation
+        self.frames = _read_results(path) if path.exists() else [*self.given]
         self._known = {atoms.info["calculation"] for atoms in self.frames}
 
     @property
@@ -172,6 +167,20 @@ class Labels:
         text = io.StringIO()
         ase.io.write(text, self.frames, format="extxyz")
         write_atomically(self.file.folder / LABELS, text.getvalue())
+
+
+def is_held_out(atoms: Atoms) -> bool:
+    """True for a structure that judges the fits, and is not fitted to."""
+    return bool(atoms.info.get("held_out", False))
+
+
+def _read_results(path: Path) -> list[Atoms]:
+    """Structures with DFT results, each with the name of its calculation."""
+    frames = read_frames(path)
+    take_results(frames, path)
+    for atoms in frames:
+        atoms.info.setdefault("calculation", f"c{digest_of(atoms)}")
+    return frames
 
 
 def settings_of(file: LearnFile) -> dict[str, str]:

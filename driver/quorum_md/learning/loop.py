@@ -21,6 +21,7 @@ from typing import Any
 import ase.io
 import numpy as np
 from ase import Atoms
+from numpy.random import Generator
 
 from ..errors import QuorumError, QuorumWarning, progress
 from ..files import CONTINUE, STOPPED, lock, read_json, write_json, writing
@@ -31,6 +32,7 @@ from ..models.density.training import Training
 from ..structures.read import read_frames
 from ..toml_input import duration_s
 from ..units import EV_A3_GPA
+from .averaged import ENGINES, AveragedRun
 from .cells import (
     STRAINS,
     disordered,
@@ -42,25 +44,35 @@ from .cells import (
     scaled,
     small_cells,
 )
-from .dynamics import SPREAD_MAX, AveragedRun, Conditions, snapshot
 from .input import LearnFile, read_learn
-from .labels import K_POINTS, Labels, NeedsPerson, OutOfTime, settings_of
-from .melting import CRYSTAL, MELT, MeltingRun, early_melting_point
+from .labels import K_POINTS, Labels, NeedsPerson, OutOfTime, is_held_out, settings_of
+from .melting import MeltingRun, early_melting_point, shift_by_dft
 from .rounds import Round, Rounds, Value, model_of
+from .snapshots import CRYSTAL, HALTED, MELT, STRAINED_MELT, Conditions, snapshot
 
-WANTED, CHECKED = "wanted.extxyz", "checked.extxyz"
+WANTED, MELTS, CHECKED = "wanted.extxyz", "melts.extxyz", "checked.extxyz"
 MET, PERSON = 0, 4  # exit codes, beside STOPPED for a budget that is spent
 _MOST_SCALED = 5  # times that the crystal is sought at other volumes
 _N_NEAR = 5  # first disordered cells, by which units are checked
 _N_FIRST = 9  # further ones for the first fit
 _N_PACKINGS = 16  # random packings, from which the first fit learns of melts
+_N_STRAINED = 16  # melts of random densities, from which the second fit learns their volume
 _RUN_ATOMS, _BOX_ATOMS = 64, 500  # smallest numbers in runs of a crystal, and beside its melt
-_FAR = 3.0  # model error, over the one that is wanted, from which on a melting point is not run
+# A melting point is run once its model error is at most so many times the one that is wanted: for
+# the first time, which tells the temperature for the data, and then again.
+_FIRST_RUN, _NEXT_RUN = 3.0, 1.2
+_SPREAD_MAX = 3.0  # largest spread of the members in a run, over the largest one in the data
 _MELT_ATOMS = 16  # smallest number in a cell of a melt
 _HELD_OUT = 16  # structures by which the spread of the members is judged, at least
-_N_NEXT, _N_NEXT_MELTS = 12, 20  # structures of each round; of one for a melting point
+# new structures of a round: their kind, and whether they are held out of the fits
+_KINDS = [(CRYSTAL, k % 4 == 0) for k in range(12)]
+_MELTING_KINDS = [
+    *[(CRYSTAL, k < 2) for k in range(5)],
+    *[(MELT, k < 3) for k in range(13)],
+    *[(STRAINED_MELT, False)] * 2,
+]
 _N_CHECKED = 3  # structures of the last check
-_MOST_PARTS = 4  # continuations of a run, each of which doubles its length
+_MOST_PARTS = 5  # continuations of a run, each of which doubles its length
 _MOST_LEFT = 3  # rounds in a row whose runs leave the known region
 _HOTTER = 1.2  # highest temperature of small cells over that of the runs
 
@@ -129,7 +141,7 @@ class _Loop:
 
     def run(self) -> int:
         """Rounds until the average is known twice running and checked, or no more can be done."""
-        if not plugin.is_built():
+        if self.settings.run.engine == "lammps" and not plugin.is_built():
             self.tell("building pair_style quorum for LAMMPS, once per machine")
             plugin.build()
         self.state.save()
@@ -184,7 +196,7 @@ class _Loop:
 
     # --- A round ----------------------------------------------------------------------------------
 
-    def _rng(self, *numbers: int) -> np.random.Generator:
+    def _rng(self, *numbers: int) -> Generator:
         return np.random.default_rng([self.settings.run.seed, *numbers])
 
     def _in_time(self) -> None:
@@ -198,34 +210,22 @@ class _Loop:
         folder = model.parent
         with writing(folder, CONTINUE):
             folder.mkdir(exist_ok=True)
-        n_next = _N_NEXT_MELTS if self.settings.average.is_melting_point else _N_NEXT
         if number == 0:
-            rng = self._rng(0)
-            self.labels.compute(near_structures(self.cells[0], _N_NEAR, rng))
-            self.labels.compute(disordered(self.cells, _N_FIRST, rng))
-            if self.settings.average.is_melting_point:
-                packings = random_packings(self.cells, _N_PACKINGS, rng)
-                self.labels.compute([*free_atoms(self.cell), *packings])
-            self._fit(folder / "start.pt", number)
-            wanted = self._wanted(folder, folder / "start.pt", number, _HELD_OUT + n_next)
+            self._first_structures(folder)
         else:
-            wanted = self._wanted(folder, model_of(self.file.folder, number), number, n_next)
-        self.labels.compute(wanted)
+            before = model_of(self.file.folder, number)
+            self._label(folder / WANTED, before, self._next_kinds(), self._rng(1000 + number))
         fit = self._fit(model, number)["held_out"][0]
         potential = load_potential(model)
-        spread_eV, n_members = self._known_spread_eV(potential), potential.n_members
-        average, pressure_GPa = self.settings.average, self.settings.average.pressure_GPa
+        conditions, given = self._conditions(potential), self.settings.average.temperatures_K
         values = [
-            replace(
-                self._value(folder, model, Conditions(kelvin, pressure_GPa, spread_eV, n_members)),
-                temperature_K=given_K,
-            )
-            for given_K, kelvin in zip(average.temperatures_K, self._temperatures_K(), strict=True)
+            replace(self._value(model, potential, state), temperature_K=given_K)
+            for given_K, state in zip(given, conditions, strict=True)
         ]
         entry = Round(
             n_calculations=self.labels.n_done,
             n_failed=self.labels.n_failed,
-            n_members=n_members,
+            n_members=potential.n_members,
             rms_z=fit["rms_z"],
             energy_rmse_meV=fit["energy_rmse_meV"],
             force_rmse_eV_A=fit["force_rmse_eV_A"],
@@ -239,49 +239,85 @@ class _Loop:
             )
         return entry
 
-    def _known_spread_eV(self, potential: Potential) -> float:
-        """Spread per atom beyond which the members do not know what they do."""
-        frames = self.labels.frames
+    def _first_structures(self, folder: Path) -> None:
+        """DFT results for the first round, as far as those of an earlier run are not enough."""
+        given, is_melting_point = self.labels.given, self.settings.average.is_melting_point
+        rng = self._rng(0)
+        if len(given) < len(STRAINS) + _N_NEAR + _N_FIRST:
+            self.labels.compute(near_structures(self.cells[0], _N_NEAR, rng))
+            self.labels.compute(disordered(self.cells, _N_FIRST, rng))
+        kinds = {atoms.info.get("config_type") for atoms in given}
+        if is_melting_point and not kinds & {MELT, STRAINED_MELT}:
+            packings = random_packings(self.cells, _N_PACKINGS, rng)
+            self.labels.compute([*free_atoms(self.cell), *packings])
+            self._fit(packed := folder / "packings.pt", 0)
+            self._label(folder / MELTS, packed, [(STRAINED_MELT, False)] * _N_STRAINED, rng)
+        n_missing = _HELD_OUT - sum(map(is_held_out, given))
+        if n_missing > 0:
+            self._fit(start := folder / "start.pt", 0)
+            phases = (CRYSTAL, MELT) if is_melting_point else (CRYSTAL,)
+            held_out = [(phases[k % len(phases)], True) for k in range(n_missing)]
+            self._label(folder / WANTED, start, held_out + self._next_kinds(False), self._rng(1000))
+
+    def _next_kinds(self, held_out: bool = True) -> list[tuple[str, bool]]:
+        """Kind of each new structure of a round, and whether it is held out of the fits."""
+        kinds = _MELTING_KINDS if self.settings.average.is_melting_point else _KINDS
+        return [(kind, held_out and is_held) for kind, is_held in kinds]
+
+    def _conditions(self, potential: Potential) -> list[Conditions]:
+        """State of the run at each temperature, with the largest spread that the data allow."""
+        frames, pressure_GPa = self.labels.frames, self.settings.average.pressure_GPa
         results = potential.evaluate(frames, forces=False)
         spreads_eV = [x.spread_eV / len(atoms) for atoms, x in zip(frames, results, strict=True)]
-        return SPREAD_MAX * max(spreads_eV)
+        return [
+            Conditions(kelvin, pressure_GPa, _SPREAD_MAX * max(spreads_eV), potential.n_members)
+            for kelvin in self._temperatures_K()
+        ]
 
-    def _wanted(self, folder: Path, model: Path, number: int, n_wanted: int) -> list[Atoms]:
-        """Structures for DFT, from short runs of small cells; each run gives one."""
-        path = folder / WANTED
-        if path.exists():
-            return read_frames(path)
-        potential, rng = load_potential(model), self._rng(1000 + number)
-        spread_eV = self._known_spread_eV(potential)
-        wanted = []
-        with progress(n_wanted, "small cells", "runs") as bar:
-            for k in range(n_wanted):
-                self._in_time()
-                kelvin = float(rng.choice(self._temperatures_K())) * rng.uniform(1.0, _HOTTER)
-                cell = self.cells[int(rng.integers(len(self.cells)))]
-                run, melt = self.settings.run, self._is_melt(k)
-                atoms = snapshot(potential, cell, kelvin, run, spread_eV, rng, melt=melt)
-                # the first ones, and then a quarter, judge the fit and are not fitted to
-                held_out = k < _HELD_OUT if number == 0 else k % 4 == 0
-                phase = MELT if melt else CRYSTAL
-                atoms.info = cell.info | {"config_type": phase, "held_out": held_out}
-                wanted.append(atoms)
-                bar.update()
-        _write(path, wanted)
-        return wanted
+    def _snapshot(
+        self, potential: Potential, cell: Atoms, state: Conditions, kind: str, rng: Generator
+    ) -> Atoms:
+        """A structure of this kind from a short run, with the k-points of its cell."""
+        # nobody knows the volumes of a melt and of a crystal about to melt: the committee says
+        barostat = self.settings.average.is_melting_point and kind != STRAINED_MELT
+        timestep_fs = self.settings.run.timestep_fs
+        atoms = snapshot(potential, cell, state, timestep_fs, rng, kind=kind, barostat=barostat)
+        atoms.info = cell.info | atoms.info
+        return atoms
+
+    def _label(
+        self, path: Path, model: Path, kinds: Sequence[tuple[str, bool]], rng: Generator
+    ) -> None:
+        """Compute DFT results of structures from short runs of small cells; `path` keeps these.
+
+        `kinds` has the kind of each structure, and whether it is held out of the fits.
+        """
+        if not path.exists():
+            potential, structures = load_potential(model), []
+            conditions = self._conditions(potential)
+            with progress(len(kinds), "small cells", "runs") as bar:
+                for kind, held_out in kinds:
+                    self._in_time()
+                    state = conditions[int(rng.integers(len(conditions)))]
+                    kelvin = state.temperature_K * rng.uniform(1.0, _HOTTER)
+                    cell = self.cells[int(rng.integers(len(self.cells)))]
+                    state = replace(state, temperature_K=kelvin)
+                    structures.append(self._snapshot(potential, cell, state, kind, rng))
+                    structures[-1].info["held_out"] = held_out
+                    bar.update()
+            _write(path, structures)
+        self.labels.compute(read_frames(path))
+
+    def _melting_points_K(self) -> list[float]:
+        """The melting points that the rounds have found so far."""
+        means = [entry.values[0].mean for entry in self.state.rounds]
+        return [kelvin for kelvin in means if not math.isnan(kelvin)]
 
     def _temperatures_K(self) -> list[float]:
-        """Temperatures of the runs; for a melting point the newest value of it."""
+        """Temperatures of the runs; for a melting point its newest value."""
         average = self.settings.average
-        if average.is_melting_point:
-            known = [entry.values[0].mean for entry in self.state.rounds]
-            known = [kelvin for kelvin in known if not math.isnan(kelvin)]
-            return known[-1:] or [*average.temperatures_K]
-        return [*average.temperatures_K]
-
-    def _is_melt(self, number: int) -> bool:
-        """The structure of this number in a round is a melt: two of three for a melting point."""
-        return self.settings.average.is_melting_point and number % 3 > 0
+        known = self._melting_points_K() if average.is_melting_point else []
+        return known[-1:] or [*average.temperatures_K]
 
     def _fit(self, path: Path, number: int) -> dict[str, Any]:
         """Fit a committee to all results, unless it is there; returns the report of the fit."""
@@ -289,17 +325,20 @@ class _Loop:
         if report.exists():
             return read_json(report, f"remove {report}")
         self._in_time()
-        data: dict[bool, list[Atoms]] = {True: [], False: []}
-        for atoms in self.labels.frames:
-            data[bool(atoms.info.get("held_out", False))].append(atoms)
+        frames = self.labels.frames
+        held_out = [k for k, atoms in enumerate(frames) if is_held_out(atoms)]
+        # frames of halted runs teach most; they judge the fit only as long as others are too few
+        usual = [k for k in held_out if frames[k].info.get("config_type") != HALTED]
+        held_out = usual if len(usual) >= _HELD_OUT else held_out
+        training = [atoms for k, atoms in enumerate(frames) if k not in held_out]
         committee = self.settings.committee
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", QuorumWarning)  # of few data
             result = fit_potential(
-                data[False],
-                held_out=data[True] or None,
+                training,
+                held_out=[frames[k] for k in held_out] or None,
                 held_out_fraction=0.0,
-                n_members=min(committee.members, len(data[False]) // 2),
+                n_members=min(committee.members, len(training) // 2),
                 cutoff_A=committee.cutoff_A,
                 training=Training(epochs=committee.epochs),
                 seed=self.settings.run.seed + number,
@@ -311,28 +350,35 @@ class _Loop:
         path.with_suffix(".training").unlink(missing_ok=True)
         return result.numbers()
 
-    def _value(self, folder: Path, model: Path, now: Conditions) -> Value:
-        """The average at a temperature; its runs are continued while they are too short."""
-        average, run = self.settings.average, self.settings.run
-        averaged: AveragedRun | MeltingRun
-        if average.is_melting_point:
-            averaged = MeltingRun(
-                folder / "melting",
-                model,
-                self.cell,
-                now,
-                run,
-                n_atoms=self.settings.structure.atoms or _BOX_ATOMS,
-                interface=self.settings.structure.interface,
-                left_s=self.end - time.monotonic(),
+    def _value(self, model: Path, potential: Potential, state: Conditions) -> Value:
+        """The average at a temperature, or the melting point if it is worth its runs."""
+        average, dynamics, folder = self.settings.average, self.settings.run, model.parent
+        if not average.is_melting_point:
+            place, kind = folder / f"{state.temperature_K:g}K", ENGINES[dynamics.engine]
+            return self._converged(
+                kind(place, model, self.crystal, state, dynamics, average.observable)
             )
-            if not averaged.n_parts:
-                early = early_melting_point(self.labels.frames, load_potential(model), now)
-                if early.model_error > _FAR * average.error:
-                    return early
-        else:
-            place = folder / f"{now.temperature_K:g}K"
-            averaged = AveragedRun(place, model, self.crystal, now, run, average.observable)
+        frames, structure = self.labels.frames, self.settings.structure
+        early = early_melting_point(frames, potential, state.temperature_K)
+        most = _NEXT_RUN if self._melting_points_K() else _FIRST_RUN
+        if early.model_error > most * average.error and self.labels.n_left > 0:
+            return early
+        run = MeltingRun(
+            folder / "melting",
+            model,
+            self.cell,
+            state,
+            dynamics,
+            n_atoms=structure.atoms or _BOX_ATOMS,
+            interface=structure.interface,
+            end=self.end,
+            shift_eV=shift_by_dft(frames, potential, state.temperature_K),
+        )
+        return self._converged(run)
+
+    def _converged(self, averaged: AveragedRun | MeltingRun) -> Value:
+        """The value of a run, which is continued while it is too short."""
+        average, run = self.settings.average, self.settings.run
         if not averaged.n_parts and not averaged.has_left:
             self._in_time()
             averaged.go_on(run.steps)
@@ -360,22 +406,15 @@ class _Loop:
         """
         model = model_of(self.file.folder, number)
         potential, path = load_potential(model), model.parent / CHECKED
-        if path.exists():
-            structures = read_frames(path)
-        else:
-            rng, run = self._rng(2000 + number), self.settings.run
-            kelvins = np.resize(self._temperatures_K(), _N_CHECKED)
-            spread_eV = self._known_spread_eV(potential)
-            structures = [
-                snapshot(
-                    potential, self.checked, kelvin, run, spread_eV, rng, melt=self._is_melt(k)
-                )
-                for k, kelvin in enumerate(kelvins.tolist())
-            ]
-            for atoms in structures:
-                atoms.info = self.checked.info | {"config_type": "check", "held_out": True}
+        if not path.exists():
+            rng, conditions, structures = self._rng(2000 + number), self._conditions(potential), []
+            for k in range(_N_CHECKED):
+                kind = MELT if self.settings.average.is_melting_point and k else CRYSTAL
+                state = conditions[k % len(conditions)]
+                structures.append(self._snapshot(potential, self.checked, state, kind, rng))
+                structures[-1].info["held_out"] = True
             _write(path, structures)
-        results = self.labels.compute(structures, extra=_N_CHECKED)
+        results = self.labels.compute(read_frames(path), extra=_N_CHECKED)
         entry = self.state.rounds[-1]
         entry.check = deviation(potential, results)
         entry.n_calculations = self.labels.n_done

@@ -1,42 +1,97 @@
-"""The melting point of a committee, by `quorum pin` in a folder of its own."""
+"""The melting point of a committee: estimates from the DFT data, and runs of `quorum pin`."""
 
 from __future__ import annotations
 
 import math
-import os
-import subprocess
 import sys
+import time
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import ase.io
 import numpy as np
 from ase import Atoms
-from ase.data import atomic_masses, atomic_numbers
 
 from ..averages.expansion import upper_bound
+from ..averages.verdict import worst
 from ..errors import QuorumError
 from ..files import CONTINUE, STOPPED, read_json, write_atomically, write_json, writing
-from ..lammps.scripts import path_word
 from ..pinning import analyse
 from ..pinning.crystal import build_box
 from ..pinning.input import read_pin
-from ..pinning.jobs import JOB, read_jobs
+from ..pinning.jobs import JOB, SERIES, Job, read_job
 from ..pinning.surroundings import INPUT, write_input
-from ..tables import Array
+from ..units import thermal_energy_eV
+from .averaged import finish, first_error, lammps_potential, start
 from .cells import MELT_STRAINS
-from .dynamics import Conditions
-from .input import Run
-from .labels import OutOfTime
-from .rounds import Value
+from .input import Dynamics
+from .labels import OutOfTime, is_held_out
+from .rounds import CHECK_MAX, Value
+from .snapshots import CRYSTAL, MELT, Conditions
 
 if TYPE_CHECKING:
     from ..models import Potential
 
-MELT, CRYSTAL = "melt", "crystal"  # `config_type` of structures from dynamics
-_PIN = """# The melting point of model.pt in the folder above; go on with `quorum pin run pin.toml`
+# --- Estimates from the DFT data ------------------------------------------------------------------
+
+
+def _phases(frames: Sequence[Atoms]) -> list[list[Atoms]]:
+    """The crystals and the melts among structures from runs at constant pressure."""
+    return [[x for x in frames if x.info.get("config_type") == kind] for kind in (CRYSTAL, MELT)]
+
+
+def early_melting_point(frames: Sequence[Atoms], potential: Potential, guess_K: float) -> Value:
+    """Model error of the melting point from the DFT data alone, without any run.
+
+    The melting point is off by as many per cent as the heat of fusion. The heat of fusion is the
+    difference between the mean energies of the melts and of the crystals in the data.
+    """
+    energies_eV = []
+    for phase in _phases(frames):
+        if not phase:
+            reason = "not run yet: the committee cannot run small cells of both phases to their end"
+            return Value(guess_K, model_error=math.inf, unit="K", reasons=[reason])
+        results = potential.evaluate(phase, forces=False)
+        pairs = zip(phase, results, strict=True)
+        energies_eV.append(np.mean([np.divide(x.member_energies_eV, len(y)) for y, x in pairs], 0))
+    heats_eV = energies_eV[1] - energies_eV[0]
+    part = float(heats_eV.std(ddof=1) / abs(heats_eV.mean()))
+    reason = f"not run yet: the model error would be {part * guess_K:.0f} K"
+    return Value(guess_K, model_error=part * guess_K, unit="K", reasons=[reason])
+
+
+def shift_by_dft(
+    frames: Sequence[Atoms], potential: Potential, temperature_K: float
+) -> tuple[float, float]:
+    """Change of μ_melt − μ_crystal from the committee to DFT, and its standard error, in eV.
+
+    The free energy of a phase changes by ⟨ΔV⟩ − var ΔV/2kT, where ΔV is the error of the committee
+    for the held-out structures. Both numbers are NaN if a phase has fewer than two of these.
+    """
+    kT_eV, shifts_eV, variance = thermal_energy_eV(temperature_K), [], 0.0
+    for phase in _phases([atoms for atoms in frames if is_held_out(atoms)]):
+        if len(phase) < 2:
+            return math.nan, math.nan
+        fitted_eV = [result.energy_eV for result in potential.evaluate(phase, forces=False)]
+        n_atoms = np.array([len(atoms) for atoms in phase])
+        errors_eV = np.subtract([x.get_potential_energy() for x in phase], fitted_eV) / n_atoms
+        squares = n_atoms * (errors_eV - errors_eV.mean()) ** 2 * len(phase) / (len(phase) - 1)
+        terms_eV = errors_eV - squares / (2 * kT_eV)
+        shifts_eV.append(float(terms_eV.mean()))
+        variance += float(terms_eV.var(ddof=1)) / len(phase)
+    return shifts_eV[1] - shifts_eV[0], math.sqrt(variance)
+
+
+# --- Runs -----------------------------------------------------------------------------------------
+
+_BESIDE = 0.025  # the two pinned runs are by this part of the temperature below and above it
+_NEAR = 0.04  # a melting point that is further from the temperature of the runs moves them
+_FARTHEST = 0.15  # largest move of the runs, as a part of their temperature
+_MOST_MOVES = 5
+_SHORTEST_BULK = 5000  # steps
+_PIN = """# The melting point of the committee of this round; go on with `quorum pin run pin.toml`
 
 [crystal]
 file = "crystal.xyz"
@@ -46,13 +101,11 @@ interface = "{interface}"
 atoms = {n_atoms}
 
 [state]
-temperatures_K = "find"
-guess_K = {guess_K:.6g}
-at_most = 4
+temperatures_K = [{below_K:.1f}, {above_K:.1f}]
 pressure_GPa = {pressure_GPa:.10g}
 
 [potential]
-script = "in.model"
+{potential}
 elements = [{elements}]
 
 [order_parameter]
@@ -60,161 +113,152 @@ plumed = "{order}"
 
 [run]
 production_steps = {steps}
+equilibration_steps = 3000
+bulk_steps = {bulk_steps}
+bulk_equilibration_steps = 3000
+melt_steps = 1500
+block_steps = 5000
 interval_steps = 20
-bulk_equilibration_steps = 5000
-melt_steps = 2000
 thermostat_steps = 50           # a melt that is hot when the box begins to grow boils
 barostat_steps = 1000
-seeds = [{seed}, {next_seed}]
+seeds = [{seed}]
 
 [output]
 folder = "pin"
 time_limit = "{time_limit}"
 """
-_SCRIPT = """pair_style      quorum {model}
-pair_coeff      * * {elements}
-{masses}
-neighbor        1.0 bin
-timestep        {timestep_ps:g}
-"""
 
 
-def early_melting_point(frames: Sequence[Atoms], potential: Potential, now: Conditions) -> Value:
-    """Model error of the melting point from the DFT data alone, without any run.
-
-    The melting point is off by as many per cent as the heat of fusion. This is the difference of
-    the energies of melts and crystals in the data.
-    """
-    results = potential.evaluate(frames, forces=False)
-    energies_eV: dict[bool, list[Array]] = {True: [], False: []}
-    for atoms, result in zip(frames, results, strict=True):
-        if (phase := atoms.info.get("config_type")) in (MELT, CRYSTAL):
-            energies_eV[phase == MELT].append(np.array(result.member_energies_eV) / len(atoms))
-    heats_eV = np.mean(energies_eV[True], axis=0) - np.mean(energies_eV[False], axis=0)
-    part = float(heats_eV.std(ddof=1) / abs(heats_eV.mean()))
-    said = f"not run yet: the members' heats of fusion differ by {part:.0%}"
-    return Value(now.temperature_K, model_error=part * now.temperature_K, unit="K", reasons=[said])
-
-
+@dataclass(frozen=True)
 class MeltingRun:
-    """Crystal beside melt, at temperatures around the melting point, in parts that are continued.
+    """Crystal beside melt at two temperatures, in parts that are continued.
 
-    A part doubles the length of all runs, and leaves its result in part-NN.json.
+    A part doubles the length of the runs, and leaves its result in part-NN.json. The runs around
+    one temperature have a folder. They move to another temperature if the melting point is far.
     """
 
-    def __init__(
-        self,
-        folder: Path,
-        model: Path,
-        crystal: Atoms,
-        now: Conditions,
-        run: Run,
-        *,
-        n_atoms: int,
-        interface: str,
-        left_s: float,
-    ) -> None:
-        """`now` has a guess of the melting point, `left_s` the time until the job must end."""
-        self.folder, self.model, self.crystal, self.now, self.run = folder, model, crystal, now, run
-        self.n_atoms, self.interface, self.left_s = n_atoms, interface, left_s
+    folder: Path
+    model: Path
+    crystal: Atoms  # one cell
+    conditions: Conditions  # its temperature is a guess of the melting point
+    dynamics: Dynamics
+    n_atoms: int  # smallest number in the box
+    interface: str
+    end: float  # time limit, on the clock `time.monotonic`
+    shift_eV: tuple[float, float]  # as from `shift_by_dft`
 
     @property
     def n_parts(self) -> int:
-        """Parts that have ended."""
+        """Number of parts that have ended."""
         return len(list(self.folder.glob("part-*.json")))
 
     @property
     def has_left(self) -> bool:
-        """A run failed, or the members disagree in it more than anywhere in the data."""
+        """True if a run failed, or its phases are not those that the committee knows."""
         return bool(self.n_parts) and math.isnan(self.value().sampling_error)
 
     def value(self) -> Value:
-        """The melting point by all runs so far."""
+        """The melting point by the newest part, with the temperature of its runs."""
         path = self.folder / f"part-{self.n_parts:02d}.json"
         return Value(**read_json(path, f"remove {self.folder}"))
 
     def go_on(self, steps: int) -> None:
-        """Make all runs longer by so many steps; raises `OutOfTime` if there is no time for it."""
+        """Double the length of the runs, or begin them; raises `OutOfTime` at the time limit."""
         n_parts = self.n_parts
-        done = self.run.steps * 2 ** (n_parts - 1) if n_parts else 0
-        self._prepare(done + steps)
-        command = [sys.executable, "-m", "quorum_md.cli", "pin", "run", "pin.toml"]
-        if self.run.ranks > 1:
-            command = ["mpiexec", "-n", str(self.run.ranks), *command]
-        places = f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
-        env = {"OMP_NUM_THREADS": "1", **os.environ, "PATH": places}
-        ended = subprocess.run(command, cwd=self.folder, env=env, capture_output=True, text=True)
-        write_atomically(self.folder / "output.txt", ended.stdout + ended.stderr)
-        if ended.returncode == STOPPED:
-            raise OutOfTime
-        guess_K = self.now.temperature_K
-        if ended.returncode:
-            last = [line for line in ended.stderr.splitlines() if line.startswith("error: ")]
-            reason = last[0].removeprefix("error: ") if last else "see output.txt"
-            if not list(self.folder.glob(f"pin/*/{JOB}")):  # nothing to do with the committee
-                raise QuorumError(f"{self.folder}: {reason}")
-            value = Value(guess_K, reasons=[f"{self.folder}: {reason}"])
-        else:
-            value = self._analysed()
+        kelvin = self.value().temperature_K if n_parts else round(self.conditions.temperature_K)
+        for _ in range(_MOST_MOVES + 1):
+            value, next_K = self._run(kelvin, 2 * steps if n_parts else steps)
+            if abs(next_K - kelvin) <= _NEAR * kelvin:
+                break
+            kelvin = round(kelvin * np.clip(next_K / kelvin, 1 - _FARTHEST, 1 + _FARTHEST))
         write_json(self.folder / f"part-{n_parts + 1:02d}.json", asdict(value))
 
-    def _prepare(self, steps: int) -> None:
-        """Write the files of `quorum pin`; those that are there stay, but for the length."""
-        now, elements = self.now, sorted(set(self.crystal.symbols))
-        hours, seconds = divmod(int(min(self.left_s, 1e8)), 3600)
-        with writing(self.folder, CONTINUE):
-            self.folder.mkdir(parents=True, exist_ok=True)
+    def _run(self, kelvin: float, steps: int) -> tuple[Value, float]:
+        """Run around a temperature; returns the melting point, and the temperature to run at."""
+        folder = self.folder / f"{kelvin:g}K"
+        self._prepare(folder, kelvin, steps)
+        words = [sys.executable, "-m", "quorum_md.cli", "pin", "run", "pin.toml"]
+        code = finish(start(words, folder, "output.txt", self.dynamics.ranks))
+        if code == STOPPED:
+            raise OutOfTime
+        failure = code and f"{folder}: {first_error(folder / 'output.txt')}"
+        if failure and not any(folder.glob(f"pin/*/{JOB}")):  # nothing to do with the committee
+            raise QuorumError(failure)
+        series = sorted(folder.glob(f"pin/[sl]*/{SERIES}"))
+        bulk = [read_job(path.parent) for path in series]
+        reason, factor = self._wrong_phase(bulk)
+        if reason or failure:
+            return Value(kelvin, reasons=[failure or f"{folder}: {reason}"]), factor * kelvin
+        value = self._analysed(folder / "pin", kelvin)
+        is_far = abs(value.mean - kelvin) > 2 * value.sampling_error
+        return value, value.mean if is_far else kelvin
+
+    def _prepare(self, folder: Path, kelvin: float, steps: int) -> None:
+        """Write the files of `quorum pin`."""
+        dynamics, elements = self.dynamics, sorted(set(self.crystal.symbols))
+        with writing(folder, CONTINUE):
+            folder.mkdir(parents=True, exist_ok=True)
+        potential = 'script = "in.model"'
+        if dynamics.engine == "i-pi":
+            potential = f'engine = "i-pi"\nmodel = "../../{self.model.name}"\n'
+            potential += f"timestep_fs = {dynamics.timestep_fs:g}"
+        else:
+            script = lammps_potential(self.model, folder, elements, dynamics.timestep_fs)
+            write_atomically(folder / "in.model", f"{script}\n")
+        time_limit = ""
+        if math.isfinite(self.end):
+            minutes, seconds = divmod(max(1, int(self.end - time.monotonic())), 60)
+            time_limit = f"{minutes // 60}:{minutes % 60:02d}:{seconds:02d}"
         text = _PIN.format(
             interface=self.interface,
             n_atoms=self.n_atoms,
-            guess_K=now.temperature_K,
-            pressure_GPa=now.pressure_GPa,
+            below_K=kelvin * (1 - _BESIDE),
+            above_K=kelvin * (1 + _BESIDE),
+            pressure_GPa=self.conditions.pressure_GPa,
+            potential=potential,
             elements=", ".join(f'"{element}"' for element in elements),
             order=INPUT,
             steps=steps,
-            seed=2 * self.run.seed + 1,
-            next_seed=2 * self.run.seed + 2,
-            time_limit=f"{hours}:{seconds // 60:02d}:{seconds % 60:02d}" * (self.left_s < 1e8),
+            bulk_steps=max(_SHORTEST_BULK, steps // 8),
+            seed=dynamics.seed,
+            time_limit=time_limit,
         )
-        write_atomically(self.folder / "pin.toml", text)
-        if (self.folder / INPUT).exists():
-            return
-        masses = [atomic_masses[atomic_numbers[element]] for element in elements]
-        script = _SCRIPT.format(
-            model=path_word(self.model, self.folder),
-            elements=" ".join(elements),
-            masses="\n".join(f"mass            {k} {m:.6g}" for k, m in enumerate(masses, 1)),
-            timestep_ps=self.run.timestep_fs / 1e3,
-        )
-        write_atomically(self.folder / "in.model", script)
-        ase.io.write(self.folder / "crystal.xyz", self.crystal, format="extxyz")
-        write_input(build_box(read_pin(str(self.folder / "pin.toml"))).atoms, self.folder)
+        write_atomically(folder / "pin.toml", text)
+        if not (folder / INPUT).exists():
+            ase.io.write(folder / "crystal.xyz", self.crystal, format="extxyz")
+            write_input(build_box(read_pin(str(folder / "pin.toml"))).atoms, folder)
 
-    def _analysed(self) -> Value:
-        """The melting point, unless the runs are beyond what the committee knows."""
-        guess_K, folder = self.now.temperature_K, self.folder / "pin"
-        bulk = [job for job in read_jobs(folder) if job.kind != "pinned"]
-        spread_eV = max(float(job.members_eV.std(axis=1, ddof=1).mean()) for job in bulk)
-        if not spread_eV / bulk[0].n_atoms < self.now.spread_eV:
-            return Value(guess_K, reasons=[f"{folder}: the members disagree on the phases"])
-        crystal_A3 = self.crystal.get_volume() / len(self.crystal)
-        volumes = [job["volume_A3"].mean() / job.n_atoms / crystal_A3 for job in bulk]
+    def _wrong_phase(self, bulk: Sequence[Job]) -> tuple[str, float]:
+        """The reason why bulk runs are of no use, if there is one; and a factor on their
+        temperature that may mend it."""
         low, high = ((1 + strain) ** 3 for strain in MELT_STRAINS)
-        if not low < min(volumes) <= max(volumes) < high:
-            said = (
-                f"{folder}: phases have {min(volumes):.2f} to {max(volumes):.2f} times the volume "
-            )
-            return Value(guess_K, reasons=[said + "of the crystal, beyond all data"])
-        melting = analyse(folder).melting
-        if melting is None:
-            said = f"{folder}: all pinned runs are refused"
-            return Value(
-                guess_K, sampling_error=math.inf, reasons=[said]
-            )  # longer ones may be good
+        for job in bulk:
+            spread_eV = float(job.members_eV.std(axis=1, ddof=1).mean()) / job.n_atoms
+            if not spread_eV < self.conditions.spread_eV:
+                return f"the members disagree on the {job.kind}", 1.0
+            volume = job["volume_A3"].mean() / job.n_atoms * len(self.crystal)
+            if not low < (volume := volume / self.crystal.get_volume()) < high:
+                return f"the {job.kind} has {volume:.2f} times the volume of the crystal", 1.0
+        for job in bulk:
+            is_crystal = job["q"][-1] > job.n_atoms / 4  # Q counts the atoms of the crystal
+            if job.kind == "solid" and not is_crystal:
+                return f"the crystal melts at {job.temperature_K:g} K", 1 - _FARTHEST
+            if job.kind == "liquid" and is_crystal:
+                return f"the melt freezes at {job.temperature_K:g} K", 1 + _FARTHEST
+        return "", 1.0
+
+    def _analysed(self, folder: Path, kelvin: float) -> Value:
+        """The melting point from a folder of `quorum pin`, compared with the held-out data."""
+        report = analyse(folder)
+        melting = report.melting
+        if melting is None:  # longer runs may be good
+            reason = next(iter(report.refused), report.branches[0].reason)
+            return Value(kelvin, sampling_error=math.inf, reasons=[f"{folder}: {reason}"])
         spread_K = melting.model_error_uncorrected_K
         bound_K = upper_bound(spread_K, melting.noise_K, len(melting.members_K))
-        return Value(
-            guess_K,
+        shift_K, error_K = (part / melting.slope_eV_K for part in self.shift_eV)
+        value = Value(
+            kelvin,
             melting.temperature_K,
             melting.statistical_error_K,
             melting.model_error_K or float(bound_K),
@@ -222,4 +266,12 @@ class MeltingRun:
             list(melting.reasons),
             "K",
             melting.members_K.tolist(),
+            shift_K,
+            error_K,
         )
+        if not abs(shift_K) > CHECK_MAX * math.hypot(value.model_error, error_K):
+            return value
+        # the members agree with each other, but not with DFT
+        reason = "the model error is the shift by the held-out structures, which the members miss"
+        reasons, verdict = [*value.reasons, reason], worst(value.verdict, "doubtful")
+        return replace(value, model_error=abs(shift_K), verdict=verdict, reasons=reasons)

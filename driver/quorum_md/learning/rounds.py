@@ -32,6 +32,9 @@ class Value:
     reasons: list[str] = field(default_factory=list)
     unit: str = ""
     members: list[float] = field(default_factory=list)  # the average by each
+    # of a melting point: its shift by the errors on held-out structures, and the error of this
+    dft_shift: float = math.nan
+    dft_shift_error: float = math.nan
 
     @property
     def is_unknown(self) -> bool:
@@ -138,6 +141,11 @@ class Rounds:
                 said = f"{mean} ± {sizes[0]} (sampling) ± {sizes[1]} (model) {value.unit}".strip()
             state = "reached" if value.is_met(error) else value.verdict.replace("ok", "not reached")
             lines.append(f"  {self._name(value)}   {said}   {state}")
+            if not math.isnan(value.mean) and value.verdict != "ok":
+                lines += [f"    {reason}" for reason in value.reasons]
+            if not math.isnan(value.dft_shift):
+                shift = f"{value.dft_shift:+.0f} ± {value.dft_shift_error:.0f} {value.unit}"
+                lines.append(f"  the errors on held-out structures would move it by {shift}")
         for cold, hot in pairwise(value for value in entry.values if value.members):
             change, *sizes = rounded(*_change(cold, hot), 0.0)
             said = f"{change} ± {sizes[0]} (sampling) ± {sizes[1]} (model) {hot.unit}".strip()

@@ -1,0 +1,57 @@
+"""Runs of a crystal by both engines: their averages, their parts, and where they are halted."""
+
+import numpy as np
+import pytest
+from ase.build import bulk
+
+from quorum_md.lammps import plugin
+from quorum_md.learning.averaged import ENGINES
+from quorum_md.learning.input import Dynamics
+from quorum_md.learning.snapshots import Conditions
+from quorum_md.models.load import find_model
+
+CUBE = bulk("Mo", a=3.17, cubic=True) * 3
+
+
+def run_of(engine, folder, crystal=CUBE, spread_eV=1.0, pressure_GPa=5.0, name="volume"):
+    plugin.build()
+    state = Conditions(900.0, pressure_GPa, spread_eV, 32)
+    model = find_model("nbmotaw")
+    return ENGINES[engine](folder / engine, model, crystal, state, Dynamics(timestep_fs=4), name)
+
+
+def test_both_engines_give_the_same_average(tmp_path):
+    """5 GPa take 16 Å³. The lattice parameter is from the trajectories of both parts."""
+    volumes = []
+    for engine in ENGINES:
+        run = run_of(engine, tmp_path)
+        run.go_on(1000)
+        run.go_on(1000)
+        assert run.n_parts == 2 and not run.has_left
+        volumes.append(volume := run.value())
+        lattice = run_of(engine, tmp_path, name="lattice_parameter:bcc").value()
+        assert abs(lattice.mean - (volume.mean / 27) ** (1 / 3)) < 3 * lattice.sampling_error
+        assert (volume.unit, lattice.unit, len(volume.members)) == ("Å³", "Å", 32)
+    lammps, ipi = volumes
+    assert abs(lammps.mean - ipi.mean) < 3 * np.hypot(lammps.sampling_error, ipi.sampling_error) < 5
+
+
+@pytest.mark.parametrize("engine", ENGINES)
+@pytest.mark.parametrize("cause", [{"spread_eV": 1e-6}, {"pressure_GPa": 100.0}])
+def test_a_run_is_halted_where_the_committee_knows_nothing(tmp_path, engine, cause):
+    run = run_of(engine, tmp_path, **cause)
+    run.go_on(10**7)
+    assert run.has_left and not run.n_parts and run.value().is_unknown
+
+
+@pytest.mark.parametrize("angle", [90, 88])
+def test_i_pi_lets_other_cells_change_their_shape(tmp_path, angle):
+    """A cube that was stretched, or sheared as well, is a cube again."""
+    crystal = CUBE.copy()
+    crystal.set_cell([9.3, 9.5, 9.7, 90, 90, angle], scale_atoms=True)
+    run = run_of("i-pi", tmp_path, crystal)
+    run.go_on(1000)
+    lines = run.parts[0].with_suffix(".pos_0.xyz").read_text().splitlines()
+    cells = np.array([line.split()[2:8] for line in lines if "CELL" in line], float)[5:]
+    assert np.ptp(cells[:, :3].mean(axis=0)) < 0.1 and abs(cells[:, 5].mean() - 90) < 0.7
+    assert (np.ptp(cells[:, 5]) < 1e-6) == (angle == 90)
