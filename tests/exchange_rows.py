@@ -3,7 +3,7 @@
 import numpy as np
 
 from quorum_md.exchange.ladders import Exchange, Mixing, reduced_energies
-from quorum_md.exchange.records import Header
+from quorum_md.exchange.records import JournalHeader
 from quorum_md.units import BOLTZMANN_EV_K
 
 KELVIN = (300.0, 330.0, 365.0, 400.0)
@@ -25,7 +25,7 @@ def harmonic_rows(n=2000, n_members=3, seed=5, gap_eV=0.0):
     two states have energies that are higher by a gap, as beyond a phase transition.
     """
     rng = np.random.default_rng(seed)
-    header = Header(
+    header = JournalHeader(
         KELVIN, (None,) * 4, n_members, ("press",), 10, 1.0, seed, "neighbors", 1, "mean"
     )
     rows = np.zeros(n, dtype=header.dtype())
@@ -64,7 +64,9 @@ def carried_order(n_runs, n, tau, seed=1):
     state. Along a replica its autocorrelation is e^(−t/tau).
     """
     rng = np.random.default_rng(seed)
-    header = Header(KELVIN, (None,) * 4, 0, ("order",), 10, 1.0, seed, "neighbors", 1, "potential")
+    header = JournalHeader(
+        KELVIN, (None,) * 4, 0, ("order",), 10, 1.0, seed, "neighbors", 1, "potential"
+    )
     kT = BOLTZMANN_EV_K * np.array(KELVIN)
     rows = np.zeros((n_runs, n), dtype=header.dtype())
     rows["energy_eV"] = rng.gamma(FREEDOM / 2, kT, (n_runs, n, 4))

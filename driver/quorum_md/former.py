@@ -61,6 +61,9 @@ NAMES = {  # module, which may be gone: former names in it, and the modules of t
         **dict.fromkeys(("draw_errors", "draw_named", "elements_of", "figure"), "figures.draw"),
         **dict.fromkeys(("draw_parity", "reliability_figure"), "figures.quality"),
     },
+    "toml_input": dict.fromkeys(
+        ("at_least", "expect", "one_of", "nearest", "duration_s"), "checks"
+    ),
     "magnetism": {
         **dict.fromkeys(("Pooled", "with_errors"), "magnetism.estimates"),
         "Sampled": "magnetism.spins",
@@ -74,9 +77,26 @@ NAMES = {  # module, which may be gone: former names in it, and the modules of t
 }
 RENAMED = {  # module of today: former names of things in it, and their names of today
     "averages.ensemble": {"Ensemble": "CommitteeRun", "Exchange": "ExchangeFrames"},
+    "averages.expansion": {"Estimate": "MemberAverages"},
+    "averages.moments": {"Series": "SeriesSums"},
+    "exchange.input": {"Output": "RemdOutput"},
     "exchange.layout": {"Ensemble": "LammpsStates"},
+    "exchange.records": {"Header": "JournalHeader"},
     "exchange.run": {"Checkpoints": "CheckpointFolder"},
     "ipi.driver": {"Client": "ClientConnection"},
+    "lammps.replica": {"Facts": "SystemFacts"},
+    "models.density.batches": {"Batch": "TrainingBatch", "Structure": "TrainingStructure"},
+    "models.probe": {"Facts": "ModelFacts"},
+    "models.systems": {"Batch": "SystemBatch"},
+    "pinning.input": {
+        "Box": "BoxTable",
+        "Potential": "PotentialTable",
+        "Run": "RunTable",
+        "Output": "PinOutput",
+    },
+    "pinning.melting": {"Run": "JudgedRun"},
+    "tables": {"Steps": "Integers"},
+    "structures.formats": {"Header": "FrameHeader"},
 }
 _PACKAGE = __name__.rpartition(".")[0]
 
@@ -112,18 +132,18 @@ class _WithFormerNames(SourceFileLoader):
     def exec_module(self, module: ModuleType) -> None:
         vars(module)["__getattr__"] = _names_of(module.__name__)
         super().exec_module(module)
+        renamed = RENAMED.get(module.__name__.partition(".")[2], {})
+        vars(module).update({former: getattr(module, today) for former, today in renamed.items()})
 
 
 def _names_of(module: str) -> Callable[[str], Any]:
-    """The ``__getattr__`` of a module in `NAMES` or `RENAMED`."""
-    within = module.partition(".")[2]
-    moved, renamed = NAMES.get(within, {}), RENAMED.get(within, {})
+    """The ``__getattr__`` of a module in `NAMES`."""
+    moved = NAMES.get(module.partition(".")[2], {})
 
     def find(name: str) -> Any:
-        if name not in moved | renamed:
+        if name not in moved:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
-        place = importlib.import_module(f"{_PACKAGE}.{moved.get(name, within)}")
-        return getattr(place, renamed.get(name, name))
+        return getattr(importlib.import_module(f"{_PACKAGE}.{moved[name]}"), name)
 
     return find
 

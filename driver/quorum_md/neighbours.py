@@ -11,14 +11,12 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
+from .arrays import Array
 from .native import n_threads
 
 if TYPE_CHECKING:
     import vesin
     from ase import Atoms
-
-Array = NDArray[np.float64]
-Integers = NDArray[np.int64]
 
 
 # --- Cells ----------------------------------------------------------------------------------------

@@ -20,25 +20,17 @@ from ase import Atoms
 from ase.data import atomic_masses, atomic_numbers, chemical_symbols
 
 from . import former
+from .arrays import Array, Integers
 from .errors import QuorumError
 from .files import read_json, write_json
-from .models.frozen import (
-    Ahead,
-    Array,
-    Change,
-    CheaperEnergies,
-    Index,
-    LocalEnergies,
-    freeze,
-    near_rows,
-)
+from .models.frozen import Ahead, Change, CheaperEnergies, LocalEnergies, freeze, near_rows
 from .models.load import load_potential, load_quietly
 from .units import BOLTZMANN_EV_K
 
 __all__ = ["CanonicalSwap", "Flip", "Move", "NeighborSwap", "PairCount", "SwapMonteCarlo"]
 
 # energy in eV that a bias adds if a change is made to a structure with these elements
-Bias = Callable[[Index, Change], float]
+Bias = Callable[[Integers, Change], float]
 
 _DRAWN = 4096  # trials whose random numbers are drawn at once
 
@@ -73,13 +65,13 @@ class Move(ABC):
     """
 
     def __init_subclass__(cls) -> None:
-        def convert(atoms: Atoms, sites: Index, species: tuple[int, ...]) -> tuple[Any, ...]:
+        def convert(atoms: Atoms, sites: Integers, species: tuple[int, ...]) -> tuple[Any, ...]:
             return atoms.numbers, SimpleNamespace(sites=sites, species=species)
 
         former.override(cls, "start", 2, convert)
 
     @abstractmethod
-    def start(self, atoms: Atoms, sites: Index, species: tuple[int, ...]) -> None:
+    def start(self, atoms: Atoms, sites: Integers, species: tuple[int, ...]) -> None:
         """Begin with a structure; raises QuorumError if the move can change nothing in it.
 
         Args:
@@ -103,7 +95,7 @@ class Move(ABC):
         """Continue from `state`, after `start` with the structure."""
 
 
-def _check_species(numbers: Index) -> None:
+def _check_species(numbers: Integers) -> None:
     present = np.unique(numbers)
     if len(present) < 2:
         names = ", ".join(chemical_symbols[z] for z in present) or "none"
@@ -132,7 +124,7 @@ class CanonicalSwap(Move):
                     "(Nb, W), and a positive weight"
                 )
 
-    def start(self, atoms: Atoms, sites: Index, species: tuple[int, ...]) -> None:
+    def start(self, atoms: Atoms, sites: Integers, species: tuple[int, ...]) -> None:
         numbers = atoms.numbers[sites]
         _check_species(numbers)
         self._species = species
@@ -187,7 +179,7 @@ class NeighborSwap(Move):
             raise QuorumError(f"swaps: distance_A = {distance_A}; expected a positive length in Å")
         self.distance_A = float(distance_A)
 
-    def start(self, atoms: Atoms, sites: Index, species: tuple[int, ...]) -> None:
+    def start(self, atoms: Atoms, sites: Integers, species: tuple[int, ...]) -> None:
         _check_species(atoms.numbers[sites])
         rows = near_rows(atoms, self.distance_A)
         self._sites = sites.tolist()
@@ -247,7 +239,7 @@ class Flip(Move):
         if self._kappa > 0 and abs(total - 1.0) > 1e-6:
             raise QuorumError(f"flips: concentrations add up to {total:g}; expected 1")
 
-    def start(self, atoms: Atoms, sites: Index, species: tuple[int, ...]) -> None:
+    def start(self, atoms: Atoms, sites: Integers, species: tuple[int, ...]) -> None:
         self._species = species
         names = [chemical_symbols[z] for z in species]
         for name in (*self._mu, *self._target):
@@ -491,7 +483,7 @@ class SwapMonteCarlo:
         """A copy of the structure in its current state, momenta included."""
         return self._with(self.energies.numbers)
 
-    def _with(self, numbers: Index) -> Atoms:
+    def _with(self, numbers: Integers) -> Atoms:
         atoms = self._atoms.copy()
         before = atoms.get_masses()
         if atoms.has("masses"):  # those that were set go with the atoms, which may be isotopes

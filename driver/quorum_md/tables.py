@@ -14,12 +14,10 @@ from io import BytesIO
 import numpy as np
 from numpy.typing import NDArray
 
+from .arrays import Array, Integers
 from .errors import QuorumError, few
 from .text import PathLike, open_text
 from .units import ENERGY_EV, ipi_unit
-
-Array = NDArray[np.float64]
-Steps = NDArray[np.int64]
 
 _ROUNDED = 12  # different values at most that are one number, rounded to six digits
 _PREFIXES = {"milli": 1e-3, "kilo": 1e3, "m": 1e-3, "k": 1e3}
@@ -139,7 +137,7 @@ def current_branch(clock: NDArray[np.generic], path: PathLike = "") -> NDArray[n
     return keep
 
 
-def in_order(steps: Steps) -> NDArray[np.intp]:
+def in_order(steps: Integers) -> NDArray[np.intp]:
     """Rows in the order of their steps, without those that a later restart repeated.
 
     Files of one frame each are often joined as a shell lists them: 0, 100, 1000, 200. Steps then go
@@ -151,7 +149,7 @@ def in_order(steps: Steps) -> NDArray[np.intp]:
 
 
 def check_finite(
-    path: PathLike, steps: Steps, values: Array, what: str = "a member energy"
+    path: PathLike, steps: Integers, values: Array, what: str = "a member energy"
 ) -> None:
     """Raise `QuorumError` with the first step at which a value is NaN or infinite."""
     lost = ~np.isfinite(values.reshape(len(steps), -1)).all(axis=1)
@@ -167,7 +165,7 @@ def taken(values: Array, rows: NDArray[np.bool_] | NDArray[np.integer]) -> Array
     return values if np.array_equal(every[rows], every) else values[rows]
 
 
-def match_steps(*series: tuple[str, Steps], least: int = 2) -> list[NDArray[np.intp]]:
+def match_steps(*series: tuple[str, Integers], least: int = 2) -> list[NDArray[np.intp]]:
     """(m,) rows of each series at the steps that all of them share, in the order of the steps.
 
     A series is a name, for messages, and its steps (n,), in any order. Raises `QuorumError` if they
@@ -198,7 +196,7 @@ def number(text: str) -> float:
     raise ValueError(f"got {text!r:.40}, expected a number")
 
 
-def whole_numbers(path: PathLike, name: str, values: Array) -> Steps:
+def whole_numbers(path: PathLike, name: str, values: Array) -> Integers:
     """Steps and the like, also as 1e+06; raises `QuorumError` for others, or some beyond 2⁵³."""
     whole = (np.abs(values) < 2.0**53) & (np.abs(values - np.rint(values)) < 1e-6)
     if not whole.all():

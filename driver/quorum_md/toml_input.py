@@ -4,23 +4,19 @@ An unknown or missing key and a value of another type is a `QuorumError` with fi
 """
 
 import dataclasses
-import difflib
-import json
-import math
-import re
 import tomllib
 import typing
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
+from .checks import nearest
 from .errors import QuorumError
 from .text import read_text
 from .values import convert, meant, unit_of
 
 T = TypeVar("T")
 _PLAIN = str.maketrans("“”„‘’\u00a0", '"""\'\' ')
-_TIME = re.compile(r"(?:(\d+)-)?(\d+):(\d\d):(\d\d)$")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -45,35 +41,6 @@ class InputFile(typing.Generic[T]):
         return QuorumError(f"{self.path}: [{table}]: {text}")
 
 
-def at_least(name: str, value: int, least: int = 1) -> None:
-    """Raise `QuorumError` if the value is too small."""
-    expect(value >= least, name, value, f"a whole number of at least {least}")
-
-
-def expect(good: object, name: str, value: object, expected: str) -> None:
-    """Raise `QuorumError` about the value of a key unless it is good."""
-    if not good:
-        got = f"{value:g}" if isinstance(value, float) else json.dumps(value, ensure_ascii=False)
-        raise QuorumError(f"{name}: got {got}, expected {expected}")
-
-
-def one_of(name: str, value: str, known: typing.Iterable[str]) -> None:
-    """Raise `QuorumError` for an unknown word."""
-    if value not in (names := list(known)):
-        raise QuorumError(f'{name}: got "{value}"; {nearest(value, names)}')
-
-
-def duration_s(name: str, text: str) -> float:
-    """Seconds of "23:50:00" or "1-12:00:00"; infinite for "". Raises QuorumError for others."""
-    if not text:
-        return math.inf
-    match = _TIME.match(text)
-    if match is None:
-        raise QuorumError(f'{name}: got "{text}", expected "HH:MM:SS" or "D-HH:MM:SS"')
-    days, hours, minutes, seconds = (int(one or 0) for one in match.groups())
-    return float(((24 * days + hours) * 60 + minutes) * 60 + seconds)
-
-
 def _parsed(text: str) -> dict[str, Any]:
     """Tables of a TOML text, also with the quotes and blanks of a word processor."""
     try:
@@ -94,15 +61,6 @@ def read_file(path: str, kind: type[T]) -> InputFile[T]:
         advice = "correct it there; numbers have a decimal point, and texts quotes"
         raise QuorumError(f"{path}: is not valid TOML ({error}): {advice}") from error
     return InputFile(path, from_table(path, kind, content), Path(path).absolute().parent)
-
-
-def nearest(word: str, known: typing.Iterable[str]) -> str:
-    """'did you mean "x"?', or all known words."""
-    names = {name.lower(): name for name in known}
-    close = difflib.get_close_matches(word.lower(), names, 1, 0.6)
-    if close:
-        return f'did you mean "{names[close[0]]}"?'
-    return f"expected one of {', '.join(names.values())}"
 
 
 def from_table(where: str, kind: type[T], content: Mapping[str, Any]) -> T:

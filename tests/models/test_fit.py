@@ -21,7 +21,7 @@ from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models import load_potential
 from quorum_md.models.density import batches
 from quorum_md.models.density import training as training_module
-from quorum_md.models.density.batches import Batch, check_frames, split, structure
+from quorum_md.models.density.batches import TrainingBatch, check_frames, split, structure
 from quorum_md.models.density.fit import (
     FIT_KEY,
     FitResult,
@@ -115,7 +115,7 @@ def test_a_batch_gives_what_the_exported_model_gives(
     reference = np.array(potential.reference_eV)
     data = [structure(a, types, reference, CUTOFF_A) for a in chosen]
     n = len(data)
-    batch = Batch(data, range(n), np.ones(n), CUTOFF_A, dtype=torch.float64)
+    batch = TrainingBatch(data, range(n), np.ones(n), CUTOFF_A, dtype=torch.float64)
     trainee = Trainee(potential.net).double()
     with torch.no_grad():
         trainee.head.copy_(potential.mean_weight)
@@ -186,7 +186,9 @@ def test_units_of_the_last_layer_tell_different_things(
     """Members are linear in them. Beside their two largest directions 2 % of the variance remain;
     0.4 % where the matrices learn at the full rate, and in long fits nothing."""
     known = fitted.atomic_types, np.array(fitted.potential.reference_eV), CUTOFF_A
-    batch = Batch([structure(a, *known) for a in frames], range(160), np.ones(160), CUTOFF_A)
+    batch = TrainingBatch(
+        [structure(a, *known) for a in frames], range(160), np.ones(160), CUTOFF_A
+    )
     hidden = Trainee(fitted.potential.net).hidden(batch)[0].detach()
     copper = hidden[batch.centers == 0]
     variance = torch.linalg.svdvals(copper - copper.mean(0)) ** 2
@@ -398,7 +400,7 @@ def test_compiled_gradients_are_those_of_torch(
 ) -> None:
     """Of the loss with respect to all weights, through forces and virials."""
     data = [structure(a, [29, 79], np.zeros(2), CUTOFF_A) for a in frames[:20]]
-    batch = Batch(data, range(20), np.ones(20), CUTOFF_A, dtype=torch.float64)
+    batch = TrainingBatch(data, range(20), np.ones(20), CUTOFF_A, dtype=torch.float64)
     trainee = fitted_trainee(batch)
 
     def gradients() -> tuple[torch.Tensor, ...]:
@@ -410,7 +412,7 @@ def test_compiled_gradients_are_those_of_torch(
         torch.testing.assert_close(ours, expected, rtol=1e-9, atol=1e-10)
 
 
-def fitted_trainee(batch: Batch) -> Trainee:
+def fitted_trainee(batch: TrainingBatch) -> Trainee:
     """A network in double precision with random weights."""
     from quorum_md.models.density import DensityNet
 
@@ -479,7 +481,7 @@ def test_structures_without_forces_teach_their_energies_only(frames: list[Atoms]
     """The loss is that of all errors without the forces of these atoms."""
     some = without_forces(frames[:4], 1, 3)
     data = [structure(a, [29, 79], np.zeros(2), CUTOFF_A) for a in some]
-    batch = Batch(data, range(4), np.ones(4), CUTOFF_A, dtype=torch.float64)
+    batch = TrainingBatch(data, range(4), np.ones(4), CUTOFF_A, dtype=torch.float64)
     trainee = fitted_trainee(batch)
     energy, forces, _ = trainee(batch, training=False)
     n_atoms = np.array([len(a) for a in some])

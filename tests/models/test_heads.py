@@ -9,7 +9,7 @@ import torch
 
 from quorum_md.averages.reliability import alpha_squared
 from quorum_md.models.density import DensityNet
-from quorum_md.models.density.batches import Batch, Structure
+from quorum_md.models.density.batches import TrainingBatch, TrainingStructure
 from quorum_md.models.density.heads import (
     energies_to_judge,
     energy_features,
@@ -138,10 +138,12 @@ def test_members_lie_around_the_trained_head() -> None:
         species, r = rng.integers(2, size=2), np.array([rng.uniform(2.0, 3.0), 0.0, 0.0])
         forces = np.zeros((2, 3))
         structures.append(
-            Structure(species, rng.normal(), forces, np.zeros(6), *one, np.array([r, -r]))
+            TrainingStructure(species, rng.normal(), forces, np.zeros(6), *one, np.array([r, -r]))
         )
     model = Trainee(DensityNet(2, 6, 2, 10, 4, (16, 16)))
-    batches = [Batch(structures, k, np.ones(30), 4.5) for k in ([4, 0, 5, 1], list(range(6, 30)))]
+    batches = [
+        TrainingBatch(structures, k, np.ones(30), 4.5) for k in ([4, 0, 5, 1], list(range(6, 30)))
+    ]
     model.initialise(batches, torch.Generator().manual_seed(0))
     batch = batches[0]
     energy = model(batch, training=False)[0].detach().numpy()

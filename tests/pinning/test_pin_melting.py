@@ -12,7 +12,7 @@ from quorum_md.averages.free_energy import shifts_with_errors
 from quorum_md.errors import QuorumError
 from quorum_md.pinning.bulk import Fusion, Mean, bulk, fusion
 from quorum_md.pinning.checks import Refusal
-from quorum_md.pinning.melting import Point, Run, branch, compare, point
+from quorum_md.pinning.melting import JudgedRun, Point, branch, compare, point
 from quorum_md.pinning.report import Report, analyse
 from quorum_md.units import EV_A3_GPA
 
@@ -32,7 +32,7 @@ def folder_of(root, model, temperatures, seeds=(0,), **options):
 def refused_run(kind):
     """A run that gives nothing."""
     job = pinned_job(Model(), 1000.0, 0, n=50)
-    return Run(job, None, [Refusal(kind, f"the box {kind}")])
+    return JudgedRun(job, None, [Refusal(kind, f"the box {kind}")])
 
 
 def noisy_point(rng, model, T, error=4e-4, h_error=3e-4, shift=None):

@@ -10,9 +10,9 @@ import pytest
 from lammps_tools import BIN
 from lammps_tools import environment as with_plugin
 from pin_tools import pin
+from quorum_md.checks import duration_s
 from quorum_md.pinning.input import read_pin
 from quorum_md.pinning.jobs import read_jobs
-from quorum_md.toml_input import duration_s
 
 INPUTS = Path(__file__).parents[2] / "inputs"
 SHORT = [

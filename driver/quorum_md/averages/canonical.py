@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from ..tables import Array
+from ..arrays import Array
 from .timeseries import variance_of_mean
 from .verdict import INDEPENDENT_DOUBTFUL
 

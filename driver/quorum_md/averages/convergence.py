@@ -8,11 +8,11 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from .. import former
+from ..arrays import Array
 from ..errors import QuorumError
-from ..tables import Array
 from .ensemble import ALIKE, check_method, differences, finite, reference_energies, thermal_energy
 from .expansion import Moments, OverlapSums, evaluate
-from .moments import Chunk, Series, Sums, block_sums, concat_blocks
+from .moments import Chunk, SeriesSums, Sums, block_sums, concat_blocks
 from .reweighting import Reweighted, by_method, summarise, with_mean
 from .timeseries import MAX_BLOCKS
 
@@ -136,7 +136,7 @@ class RunningAverage:
         parts = [blocks.total()]
         if self._rest is not None and (n_rest := len(self._rest[0])):
             parts.append(block_sums(self._rest, n_rest, self.method != "cumulant"))
-        series = Series(blocks, self._length, n, concat_blocks(parts).total())
+        series = SeriesSums(blocks, self._length, n, concat_blocks(parts).total())
         moments = Moments([series], np.atleast_2d(self._origin))
 
         def average(method: str) -> Reweighted:

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import ArrayLike
 
+from ..arrays import Array
 from ..errors import QuorumError
-from ..tables import Array
 from .ensemble import finite
 from .timeseries import block_means
 

@@ -14,9 +14,9 @@ import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from .. import former
+from ..arrays import Array
+from ..checks import expect, one_of
 from ..errors import QuorumError
-from ..tables import Array
-from ..toml_input import expect, one_of
 
 Rows = slice | NDArray[np.intp]  # frames by their numbers
 

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import ArrayLike
 
+from ..arrays import Array
 from ..errors import QuorumError
-from ..tables import Array
 from .timeseries import block_length, block_means, variance_of_mean, variance_of_sum
 
 _FEWEST_BLOCKS = 16  # shorter runs are not searched for a drift

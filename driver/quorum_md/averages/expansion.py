@@ -20,11 +20,11 @@ from typing import Any
 
 import numpy as np
 
+from ..arrays import Array
 from ..errors import QuorumError
-from ..tables import Array
 from .ensemble import CHUNK_FRAMES, CommitteeRun, FrameWeights, Rows, chunks
 from .equilibration import drift, heaviest
-from .moments import Chunk, Series, Summation, Sums, concat_blocks
+from .moments import Chunk, SeriesSums, Summation, Sums, concat_blocks
 from .timeseries import MAX_BLOCKS, Variance, variance_of_sum
 
 _CHANCE = 0.1  # probability that sampling noise alone passes for a model error
@@ -34,7 +34,7 @@ _MANY_COMPONENTS, _FEWER_BLOCKS = 32, 512  # a histogram needs no finer series
 
 
 @dataclass(frozen=True)
-class Estimate:
+class MemberAverages:
     """Averages of m components under K members and, last, under their mean.
 
     All errors are variances. If every member has its own observable, `reference` and the fields
@@ -70,7 +70,7 @@ class Estimate:
 class Moments:
     """Sums over frames from which the averages of an observable follow."""
 
-    series: Sequence[Series]  # one for every uninterrupted run, and one for every exchange
+    series: Sequence[SeriesSums]  # one for every uninterrupted run, and one for every exchange
     origin: Array  # (1 or K + 1, m) number that was subtracted from the observable
     weights: FrameWeights | None = None
     # (S,) sums over all frames, with their MBAR weights in each of S pooled states; None if the
@@ -79,7 +79,7 @@ class Moments:
 
     @property
     def n_frames(self) -> int:
-        """Frames of all series, counted as in `Series`; a common factor changes no result."""
+        """Frames of all series, counted as in `SeriesSums`; a common factor changes no result."""
         return sum(series.n_frames for series in self.series)
 
     @property
@@ -113,7 +113,7 @@ def condense(values: Array, run: CommitteeRun, *, direct: bool) -> Moments:
     return Moments(series, np.atleast_2d(origin), weights, by_state)
 
 
-def estimate(values: Array, run: CommitteeRun, *, method: str, order: int) -> Estimate:
+def estimate(values: Array, run: CommitteeRun, *, method: str, order: int) -> MemberAverages:
     """Averages under all members of an observable (n, m).
 
     If every member has its own observable, these and, last, their mean are given as (n, K + 1, m).
@@ -125,9 +125,9 @@ def estimate(values: Array, run: CommitteeRun, *, method: str, order: int) -> Es
     for start in range(0, n_components, size):
         moments = condense(values[..., start : start + size], run, direct=method == "direct")
         parts.append(evaluate(moments, method=method, order=order))
-    names = [array.name for array in fields(Estimate)]
+    names = [array.name for array in fields(MemberAverages)]
     joined = (np.concatenate([getattr(part, x) for part in parts], axis=-1) for x in names)
-    return Estimate(*joined)
+    return MemberAverages(*joined)
 
 
 def spread(members: Array, sampling_centred: Array) -> tuple[Any, Any, Any]:
@@ -308,7 +308,7 @@ def _tilted_moments(k: float, theta: float) -> tuple[Array, Array]:
 
 def evaluate(
     moments: Moments, *, method: str, order: int, curvature: Array | float = 0.0
-) -> Estimate:
+) -> MemberAverages:
     """Averages under all members, with their errors, from sums over the frames.
 
     Args:
@@ -372,7 +372,7 @@ def evaluate(
         (cube * (fourth / fluctuating**2 - 3), cube**2 * of_kurtosis),
         (third[:-1], np.broadcast_to(of_third.value, third[:-1].shape)),
     ]
-    return Estimate(
+    return MemberAverages(
         reference=plain[-1],
         values=values,
         first=(plain + first)[:-1] - (plain + first)[-1],
@@ -410,7 +410,7 @@ def memory(moments: Moments) -> dict[str, float]:
 
 
 def _stationarity(moments: Moments, mean_a: Array, mean_h: Array) -> dict[str, Array]:
-    """`Estimate.trend` and `Estimate.heaviest`. Exchanges have no trend: replicas change states."""
+    """`trend` and `heaviest` of `MemberAverages`; a replica exchange has no trend."""
     of_mean, of_members = [], []
     for series in moments.series:
         w, linear, square, _ = series.blocks.h[:, :, :-1].swapaxes(0, 1)
@@ -426,7 +426,7 @@ def _stationarity(moments: Moments, mean_a: Array, mean_h: Array) -> dict[str, A
 
 
 def _disagreement(moments: Moments, mean: Array, mean_w: float) -> Array:
-    """`Estimate.disagreement` (m,): χ² per degree of freedom between the runs of a pool."""
+    """`MemberAverages.disagreement` (m,): χ² per degree of freedom between the runs of a pool."""
     if len(moments.series) < 2 or moments.by_state is not None:
         return np.zeros(len(mean))
 
@@ -471,7 +471,9 @@ def squared_errors(moments: Moments, influence: Influence) -> list[Variance]:
     return squared
 
 
-def _of_alike_runs(runs: Sequence[Series], influence: Influence, n_frames: int) -> list[Variance]:
+def _of_alike_runs(
+    runs: Sequence[SeriesSums], influence: Influence, n_frames: int
+) -> list[Variance]:
     """Contribution of runs of one state to the squared errors.
 
     They are treated as series with one spectrum; zeros fill up the shorter ones.
@@ -489,7 +491,7 @@ def _of_alike_runs(runs: Sequence[Series], influence: Influence, n_frames: int) 
     return variances
 
 
-def _variance(series: Series, blocks: Array, states: Array | None = None) -> Variance:
+def _variance(series: SeriesSums, blocks: Array, states: Array | None = None) -> Variance:
     """Variance of the mean over a series, from means (B, …) over its blocks.
 
     Args:

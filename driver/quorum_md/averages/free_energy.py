@@ -11,9 +11,9 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from .. import former
+from ..arrays import Array
+from ..checks import expect
 from ..errors import QuorumError
-from ..tables import Array
-from ..toml_input import expect
 from .ensemble import METHODS, CommitteeRun, FrameWeights, check_method, ensemble, finite
 from .expansion import condense, overlap, spread, squared_errors, upper_bound
 from .moments import Sums

@@ -12,7 +12,7 @@ from functools import partial
 
 import numpy as np
 
-from ..tables import Array
+from ..arrays import Array
 from .ensemble import ExchangeFrames, Rows, chunks
 from .timeseries import block_length, block_means
 
@@ -126,7 +126,7 @@ def concat_blocks(parts: Sequence[Sums]) -> Sums:
 
 
 @dataclass(frozen=True)
-class Series:
+class SeriesSums:
     """Sums over one uninterrupted run, or over the R replicas of one exchange.
 
     The last four fields are those of an exchange with S states.
@@ -169,7 +169,7 @@ class Summation:
         by_state = zip(*by_chunk, strict=True)
         return concat_blocks([concat_blocks(parts).total() for parts in by_state])
 
-    def of_run(self, run: slice) -> Series:
+    def of_run(self, run: slice) -> SeriesSums:
         """Sums over the blocks of an uninterrupted run."""
         n_frames = run.stop - run.start
         length = block_length(n_frames, self.blocks)
@@ -180,9 +180,9 @@ class Summation:
         ]
         rest = [self.over(slice(end, run.stop))] if end < run.stop else []
         total = concat_blocks([*(chunk.total() for chunk in blocks), *rest]).total()
-        return Series(concat_blocks(blocks), length, n_frames, total)
+        return SeriesSums(concat_blocks(blocks), length, n_frames, total)
 
-    def of_exchange(self, exchange: ExchangeFrames, runs: Sequence[slice]) -> Series:
+    def of_exchange(self, exchange: ExchangeFrames, runs: Sequence[slice]) -> SeriesSums:
         """Sums over the blocks of every replica.
 
         Args:
@@ -204,7 +204,7 @@ class Summation:
             block_means(((run.start <= at) & (at < run.stop)).astype(float), length).T.ravel()
             for run in runs
         ]
-        return Series(
+        return SeriesSums(
             concat_blocks([replica.blocks for replica in parts]),
             length,
             sum(replica.n_frames for replica in parts),

@@ -10,8 +10,8 @@ from functools import lru_cache
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
+from ..arrays import Array
 from ..errors import QuorumError
-from ..tables import Array
 from .ensemble import finite
 
 _DRAWS = 2_000_000  # random numbers for the confidence interval of a group

@@ -9,13 +9,13 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike
 
+from ..arrays import Array
+from ..checks import expect
 from ..errors import QuorumError
-from ..tables import Array
-from ..toml_input import expect
 from ..units import EV_A3_BAR, thermal_energy_eV
 from .ensemble import CommitteeRun, FrameWeights, check_method, ensemble, finite
 from .expansion import (
-    Estimate,
+    MemberAverages,
     Overlap,
     condense,
     estimate,
@@ -171,7 +171,7 @@ def with_mean(values: Array) -> Array:
 
 
 def summarise(
-    result: Estimate,
+    result: MemberAverages,
     overlap: Overlap,
     kT_eV: float,
     n_frames: int,
@@ -274,7 +274,9 @@ def _unresolved(model_error: Any, noise: Any) -> list[str]:
     ]
 
 
-def _with_rare_frames(result: Estimate, overlap: Overlap, least_error2: float | None) -> Estimate:
+def _with_rare_frames(
+    result: MemberAverages, overlap: Overlap, least_error2: float | None
+) -> MemberAverages:
     """Raise sampling errors to what the distribution of the frames' weights implies.
 
     Rare frames with large weights decide about an average and its error. Without them, the mean of
@@ -313,7 +315,7 @@ def _independent(
     if n_a < 2:
         raise QuorumError("observable: got 1 member, expected at least 2; leave out committee=")
 
-    def averages(part: Array) -> Estimate:
+    def averages(part: Array) -> MemberAverages:
         return estimate(part.reshape(n_frames, -1), run, method=method, order=order)
 
     mean = values.mean(axis=1)

@@ -13,8 +13,8 @@ from functools import lru_cache
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
+from ..arrays import Array
 from ..errors import QuorumError
-from ..tables import Array
 
 MAX_BLOCKS = 4096  # most points in a spectrum; longer series are first averaged over blocks
 _FEWEST = 6  # least number of ordinates in the first stretch of a spectrum, which includes zero

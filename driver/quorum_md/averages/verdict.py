@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ..tables import Array
+from ..arrays import Array
 
 # second over first order of the cumulant expansion
 SECOND_TO_FIRST_DOUBTFUL = 0.3

@@ -17,11 +17,11 @@ from operator import methodcaller
 from typing import Any
 
 from .. import __version__
+from ..checks import nearest
 from ..errors import QuorumError, QuorumWarning, as_sentence
 from ..figures import check_figure_path, style
 from ..outputs import ReportFile, check_outputs
 from ..text import PLAIN
-from ..toml_input import nearest
 from . import analysis_options, options
 from .values import BadValue, take_clear_values
 

@@ -19,7 +19,9 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_numbers
 
+from ..arrays import Array
 from ..averages import reliability
+from ..checks import at_least, expect
 from ..errors import QuorumError, progress, warn
 from ..figures import save as save_figure
 from ..figures.quality import draw_parity, reliability_figure
@@ -37,8 +39,6 @@ from ..outputs import TrainingFile
 from ..structures.consistency import better_unit
 from ..structures.labels import digest_of, groups_of, is_free_atom, take_results
 from ..structures.read import read_frames
-from ..tables import Array
-from ..toml_input import at_least, expect
 from . import write_report
 
 

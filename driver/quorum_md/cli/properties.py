@@ -13,6 +13,7 @@ from ..averages import FreeEnergies, MeltingPoint, free_energies
 from ..averages.expansion import spread, upper_bound
 from ..averages.explain import rounded
 from ..averages.free_energy import for_json, melting_point, shifted_melting_point
+from ..checks import expect
 from ..errors import QuorumError, warn
 from ..figures import DARK, save
 from ..figures.draw import figure
@@ -34,7 +35,6 @@ from ..runs.transport import (
 )
 from ..structures.read import read_frames
 from ..text import read_text
-from ..toml_input import expect
 from . import write_report
 
 if TYPE_CHECKING:

@@ -15,6 +15,7 @@ import numpy as np
 
 from ..averages.explain import explain
 from ..averages.reweighting import Reweighted
+from ..checks import expect
 from ..errors import QuorumError, warn
 from ..exchange.records import read_exchange
 from ..exchange.report import figure as exchange_figure
@@ -29,7 +30,6 @@ from ..runs.pool import Along, pooled, without_bias
 from ..runs.potentials import OfPotential, of_each_potential
 from ..runs.run import Observable, Run
 from ..tables import energy_unit_eV
-from ..toml_input import expect
 from . import parser_of, write_report
 from .table import Section, columns, footer, notes_on, table
 

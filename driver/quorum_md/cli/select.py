@@ -10,8 +10,10 @@ import numpy as np
 from ase import Atoms
 from numpy.typing import NDArray
 
+from ..arrays import Array
 from ..averages.reliability import frames_to_label
 from ..averages.timeseries import variance_of_mean
+from ..checks import expect
 from ..errors import QuorumError
 from ..observables import Trajectory
 from ..outputs import SelectionFile
@@ -19,8 +21,6 @@ from ..runs.extxyz import MEMBERS
 from ..runs.pool import pooled
 from ..runs.run import Run
 from ..structures.read import read_frames
-from ..tables import Array
-from ..toml_input import expect
 from .reweight import along_trajectories, observables_of, open_trajectory, runs_of
 
 

@@ -14,10 +14,10 @@ from typing import Any
 
 from tqdm import tqdm
 
+from ..checks import expect
 from ..errors import QuorumError
 from ..files import STOPPED, with_digests
 from ..ipi import BIAS_FILE, PES_FILE
-from ..toml_input import expect
 from . import write_report
 
 

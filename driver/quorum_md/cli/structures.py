@@ -16,6 +16,7 @@ import numpy as np
 from ase import Atoms
 from ase.neighborlist import neighbor_list
 
+from ..checks import at_least, expect
 from ..errors import QuorumError, progress, warn
 from ..files import GrowingFile, reading
 from ..models import Potential, load_potential
@@ -28,7 +29,6 @@ from ..runs.extxyz import POTENTIALS
 from ..structures.formats import STATE
 from ..structures.read import iter_frames, read_frames
 from ..structures.scan import frame_format, scan
-from ..toml_input import at_least, expect
 from . import write_report
 from .reweight import stated_cell
 

@@ -7,12 +7,12 @@ from typing import NamedTuple
 
 import numpy as np
 
+from ..arrays import Array
 from ..averages.explain import rounded, second_order
 from ..averages.reweighting import Reweighted
 from ..figures.average import label
 from ..files import with_digests
 from ..runs.run import HEAT_CAPACITY, Observable, Run
-from ..tables import Array
 
 Results = list[tuple[Observable, Reweighted]]
 # numbers of one observable that a table shows, and those that have names

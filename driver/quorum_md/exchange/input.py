@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Annotated, Any
 
+from ..checks import at_least, duration_s, expect, one_of
 from ..errors import QuorumError
 from ..files import read_json, sha256_of
 from ..lammps import scripts
@@ -18,7 +19,7 @@ from ..order_parameters import PlumedInput
 from ..order_parameters.pinned import Named
 from ..runs.lammps_script import NOISE, POTENTIALS, after
 from ..runs.lammps_script import Script as Settings
-from ..toml_input import InputFile, at_least, duration_s, expect, one_of, read_file
+from ..toml_input import InputFile, read_file
 from ..values import Element, FilePath, either, path
 from .ladders import SCHEMES, geometric
 
@@ -117,7 +118,7 @@ class Exchanges:
 
 
 @dataclass(frozen=True)
-class Output:
+class RemdOutput:
     """Output files."""
 
     folder: FilePath = "remd"  # folder for all output
@@ -152,7 +153,7 @@ class RemdInput:
     states: States
     lammps: Lammps
     exchange: Exchanges
-    output: Output = field(default_factory=Output)
+    output: RemdOutput = field(default_factory=RemdOutput)
     checkpoint: Checkpoints = field(default_factory=Checkpoints)
 
 

@@ -18,12 +18,10 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
+from ..arrays import Array, Integers
+from ..checks import at_least, expect, one_of
 from ..errors import QuorumError
-from ..toml_input import at_least, expect, one_of
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
-
-Array = npt.NDArray[np.float64]
-Integers = npt.NDArray[np.int64]
 
 SCHEMES = ("neighbors", "random_neighbors", "all_pairs", "gibbs")
 RARE = 0.1  # acceptance below which replicas hardly mix

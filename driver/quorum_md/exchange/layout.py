@@ -14,9 +14,10 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
+from ..arrays import Array
 from ..errors import QuorumError
 from ..files import CONTINUE, reading, writing
-from ..lammps.replica import Array, Configuration, F, Facts, Replica, Sample, check_masses
+from ..lammps.replica import Configuration, F, Replica, Sample, SystemFacts, check_masses
 from ..units import thermal_energy_eV
 from .input import RemdFile, members_of, script_lines
 
@@ -145,7 +146,7 @@ class LammpsStates:
         for s, replica in self.replicas.items():
             replica.begin(self.settings.lammps.structure, folder / RESTART.format(s))
 
-    def build(self, checkpoint: Path, attempt: int) -> Facts:
+    def build(self, checkpoint: Path, attempt: int) -> SystemFacts:
         """Start all instances from the checkpoint of an attempt.
 
         Returns:
@@ -156,7 +157,7 @@ class LammpsStates:
             restart = checkpoint / RESTART.format(s)
             seed = seed_of(self.settings.exchange.seed, s, attempt)
             replica.build(restart, lammps.script, seed, read_forces(restart) if attempt else None)
-        facts: list[Facts] = self._everywhere(Replica.facts)
+        facts: list[SystemFacts] = self._everywhere(Replica.facts)
         for s, of_state in enumerate(facts):
             for key, first in vars(facts[0]).items():
                 value = getattr(of_state, key)

@@ -45,7 +45,7 @@ _CHECKSUM = 8  # bytes of the checksum behind a row
 
 
 @dataclass(frozen=True)
-class Header:
+class JournalHeader:
     """Description of the rows of a journal."""
 
     temperatures_K: tuple[float, ...]  # (S,) temperatures of the states
@@ -94,7 +94,7 @@ class Journal(GrowingFile):
         QuorumError: the kept rows are damaged, or belong to a run with other settings.
     """
 
-    def __init__(self, folder: Path, header: Header, n_rows: int = 0) -> None:
+    def __init__(self, folder: Path, header: JournalHeader, n_rows: int = 0) -> None:
         self.header, path = header, folder / "journal.bin"
         self._sum, self._version, size = 0, VERSION, 0
         if n_rows == 0:
@@ -131,7 +131,7 @@ def name_biases(folder: Path, driven_by: str, add: bool, mean_drives: bool) -> N
     A second call changes nothing, so that a crash between the two files does no harm.
 
     Args:
-        driven_by: as in `Header`, with the biases.
+        driven_by: as in `JournalHeader`, with the biases.
         add: add the energy of the biases to the members, which lack it.
         mean_drives: whether the mean of the members drives the run. If not, the energy of the
             biases is not known, and `add` raises `QuorumError`.
@@ -153,7 +153,7 @@ def name_biases(folder: Path, driven_by: str, add: bool, mean_drives: bool) -> N
     write_json(folder / "journal.json", content)
 
 
-def reduced_matrix(header: Header, row: Rows) -> npt.NDArray[np.float64]:
+def reduced_matrix(header: JournalHeader, row: Rows) -> npt.NDArray[np.float64]:
     """(S, S) reduced energy u of the configuration of each state in every state.
 
     Energies that were not computed are infinite.
@@ -164,7 +164,7 @@ def reduced_matrix(header: Header, row: Rows) -> npt.NDArray[np.float64]:
     return reduced_energies(energies, header.temperatures_K, header.pressures_GPa, row["volume_A3"])
 
 
-def read_header(folder: str | os.PathLike[str]) -> tuple[Header, int]:
+def read_header(folder: str | os.PathLike[str]) -> tuple[JournalHeader, int]:
     """Header and version of the journal in a folder; raises `QuorumError` if there is none."""
     path = Path(folder) / "journal.json"
     content = read_json(path, "give the run.toml, or the folder, of a run of `quorum remd`")
@@ -176,9 +176,9 @@ def read_header(folder: str | os.PathLike[str]) -> tuple[Header, int]:
     return header_of(path, content), version
 
 
-def header_of(where: str | os.PathLike[str], content: dict[str, Any]) -> Header:
-    """Make a `Header` from the content of a JSON file; raises `QuorumError` if it is damaged."""
-    header = from_table(str(where), Header, content)
+def header_of(where: str | os.PathLike[str], content: dict[str, Any]) -> JournalHeader:
+    """Make a header from the content of a JSON file; raises `QuorumError` if it is damaged."""
+    header = from_table(str(where), JournalHeader, content)
     n, members = len(header.temperatures_K), header.n_members
     lengths = {len(header.pressures_GPa), *map(len, header.parameters.values())}
     if not n or lengths != {n} or not 0 <= members < 1 << 20:
@@ -186,7 +186,7 @@ def header_of(where: str | os.PathLike[str], content: dict[str, Any]) -> Header:
     return header
 
 
-def read_rows(folder: str | os.PathLike[str]) -> tuple[Header, Rows]:
+def read_rows(folder: str | os.PathLike[str]) -> tuple[JournalHeader, Rows]:
     """Read the header and all complete rows of a journal; raises `QuorumError` if it is damaged."""
     header, version = read_header(folder)
     row, path = header.dtype(), Path(folder) / "journal.bin"
@@ -201,7 +201,7 @@ def read_rows(folder: str | os.PathLike[str]) -> tuple[Header, Rows]:
 
 
 def _check(
-    path: Path, header: Header, version: int, n: int | None = None
+    path: Path, header: JournalHeader, version: int, n: int | None = None
 ) -> tuple[np.dtype[np.void], int, int]:
     """Check the rows of a journal by their checksums.
 
@@ -238,7 +238,7 @@ def _check(
 
 # --- Records in HDF5 ------------------------------------------------------------------------------
 #     /runs/s                samples of state s, one frame for each attempt, as in other records
-#     /exchange              attributes: header (JSON, as in `Header`)
+#     /exchange              attributes: header (JSON, as in `JournalHeader`)
 #         attempt, step      (n,)
 #         replicas           (n, S) replica in each state before the attempt
 #         after              (n, S) replica in each state after the attempt
@@ -270,7 +270,7 @@ _WORDS = Vocabulary(  # columns of LAMMPS's thermo output, by both of their name
 )
 
 
-def write_exchange_records(path: PathLike, header: Header, rows: Rows) -> None:
+def write_exchange_records(path: PathLike, header: JournalHeader, rows: Rows) -> None:
     """Write the rows of a journal to an HDF5 record; raises `QuorumError` if that fails.
 
     The former file is replaced only when the new one is complete.
@@ -288,7 +288,7 @@ def write_exchange_records(path: PathLike, header: Header, rows: Rows) -> None:
     write_records(path, runs, more)
 
 
-def state_run(path: PathLike, header: Header, rows: Rows, state: int) -> Run:
+def state_run(path: PathLike, header: JournalHeader, rows: Rows, state: int) -> Run:
     """Samples of one state as a `Run`. Without a committee, the potential is its only member."""
     driving = np.array(rows["energy_eV"][:, state])
     members = np.array(rows["members_eV"][:, state]) if header.n_members else driving[:, None]
@@ -332,7 +332,7 @@ def state_run(path: PathLike, header: Header, rows: Rows, state: int) -> Run:
     )
 
 
-def read_exchange(path: PathLike) -> tuple[Header, Rows]:
+def read_exchange(path: PathLike) -> tuple[JournalHeader, Rows]:
     """Header and rows of a replica exchange, from its record or from the folder of the run.
 
     Records without a replica exchange raise `QuorumError`.

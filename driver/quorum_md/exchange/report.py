@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from ..arrays import Array
 from ..averages.ensemble import reference_energies
 from ..averages.timeseries import variance_of_mean
 from ..errors import QuorumError
@@ -21,11 +22,10 @@ from ..files import read_json, write_atomically
 from ..runs.ipi import load_run
 from ..runs.ipi_files import read_properties
 from ..runs.read import Request, kind_of, read_runs
-from ..tables import Array
 from ..units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
 from . import ladders
 from .ladders import Exchange, Mixing
-from .records import Header, Rows, read_rows, reduced_matrix
+from .records import JournalHeader, Rows, read_rows, reduced_matrix
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -40,7 +40,7 @@ _ROWS = 1000  # rows worked on at a time
 
 
 def count_exchanges(
-    header: Header, rows: Rows, state: dict[str, Any] | None = None
+    header: JournalHeader, rows: Rows, state: dict[str, Any] | None = None
 ) -> tuple[Exchange, Mixing]:
     """Count the exchanges of a run, by deciding them again from its journal.
 
@@ -61,7 +61,7 @@ def count_exchanges(
     return exchange, mixing
 
 
-def probabilities(header: Header, rows: Rows) -> Array:
+def probabilities(header: JournalHeader, rows: Rows) -> Array:
     """(S, S) mean probability with which states s and t would exchange; NaN if it is not known."""
     beta = np.array([1.0 / thermal_energy_eV(kelvin) for kelvin in header.temperatures_K])
     work = np.array([p or 0.0 for p in header.pressures_GPa]) / EV_A3_GPA
@@ -121,7 +121,7 @@ def _text(head: str, form: str, *columns: Array) -> str:
     return text.getvalue()
 
 
-def _counted(folder: Path, header: Header, rows: Rows) -> tuple[Exchange, Mixing]:
+def _counted(folder: Path, header: JournalHeader, rows: Rows) -> tuple[Exchange, Mixing]:
     for path in sorted(folder.glob("checkpoints/[0-9]*/manifest.json"))[-1:]:
         # without a usable checkpoint (damaged, removed, or newer than the rows), count all rows
         with suppress(QuorumError, KeyError, TypeError):
@@ -131,7 +131,7 @@ def _counted(folder: Path, header: Header, rows: Rows) -> tuple[Exchange, Mixing
     return count_exchanges(header, rows)
 
 
-def conclusion(folder: Path, header: Header, exchange: Exchange, mixing: Mixing) -> str:
+def conclusion(folder: Path, header: JournalHeader, exchange: Exchange, mixing: Mixing) -> str:
     """Sentence that says whether the ladder works, and what to change if it does not."""
     shares = ladders.acceptance(exchange.proposed, exchange.probability)
     if np.isnan(shares).any():
@@ -179,7 +179,7 @@ def _duration(seconds: float) -> str:
     return f"{seconds / 60:.0f} min" if seconds < 5400 else f"{seconds / 3600:.1f} h"
 
 
-def _sampled(header: Header, rows: Rows, attempts: int) -> str:
+def _sampled(header: JournalHeader, rows: Rows, attempts: int) -> str:
     """Table with kinetic temperature, energy and volume of the states, for numpy.loadtxt."""
     begin = f"# {len(rows)} attempts of {attempts}, {header.steps} steps before each; "
     lines = [f"{begin}means over the second half"]
@@ -310,7 +310,7 @@ _MOST_TICKS = 6  # most temperatures along the matrix
 _ENERGY = r"$E_\mathrm{pot}$ / eV"
 
 
-def figure(header: Header, rows: Rows, *, title: str = "") -> Figure:
+def figure(header: JournalHeader, rows: Rows, *, title: str = "") -> Figure:
     """Draw a replica exchange from the header and the rows of its journal, at least one row."""
     from matplotlib.ticker import MaxNLocator
 

@@ -19,10 +19,11 @@ import numpy as np
 import numpy.typing as npt
 
 from .. import files
+from ..arrays import Array
+from ..checks import duration_s
 from ..errors import QuorumError, progress
-from ..lammps.replica import TYPE, Array, Configuration, Facts, Sample, X
+from ..lammps.replica import TYPE, Configuration, Sample, SystemFacts, X
 from ..mpi import same_files
-from ..toml_input import duration_s
 from . import records
 from .input import RemdFile, biases_of, files_of, script_identity
 from .ladders import RARE, Exchange, Mixing, plan
@@ -310,7 +311,7 @@ class _Run:
             advice = "continue it with --resume, or remove it"
             raise QuorumError(f"{self.folder}: has a run already; {advice}")
 
-    def _open_files(self, facts: Facts, sizes: Mapping[str, int]) -> None:
+    def _open_files(self, facts: SystemFacts, sizes: Mapping[str, int]) -> None:
         """Open all files, cut to the `sizes` that they had at the checkpoint."""
         exchange, states = self.settings.exchange, self.settings.states
         layout = self.states.layout
@@ -320,7 +321,7 @@ class _Run:
             if self.settings.output.trajectory or name in sizes:
                 self.frames[s] = files.GrowingFile(self.folder / name, sizes.get(name, 0))
         if self.root:
-            header = records.Header(
+            header = records.JournalHeader(
                 states.temperatures_K,
                 states.pressures_GPa,
                 facts.n_members,
@@ -354,7 +355,7 @@ class _Run:
         self.mixing.restore(content["mixing"])
         return dict(content["sizes"])
 
-    def _build(self) -> Facts:
+    def _build(self) -> SystemFacts:
         return self.states.build(self.checkpoints.place(self.attempt), self.attempt)
 
     def _checkpoint(self, write: Callable[[Path], None]) -> None:

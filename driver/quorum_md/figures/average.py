@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from ..arrays import Array, Integers
 from ..averages.ensemble import ensemble
 from ..averages.expansion import frame_influence
 from ..averages.explain import rounded
@@ -16,7 +17,6 @@ from ..averages.reweighting import Reweighted, with_mean
 from ..averages.verdict import EFFECTIVE_DOUBTFUL
 from ..errors import QuorumError
 from ..runs.run import HEAT_CAPACITY, Observable, Run, volumes_A3
-from ..tables import Array, Steps
 from ..units import EV_A3_BAR
 from . import (
     BLUE,
@@ -155,7 +155,7 @@ def _running(ax: Axes, item: _Item) -> None:
     ax.set(xlabel=words, ylabel=_quantity(run, observable))
 
 
-def _average_of(item: _Item, rows: Steps) -> Reweighted:
+def _average_of(item: _Item, rows: Integers) -> Reweighted:
     """The same average of some frames, with the weights that they have among all."""
     run, observable, whole = item
     part, weights = replace(run, weights=None).part(rows), run.weights

@@ -11,12 +11,12 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from ..arrays import Array
 from ..errors import QuorumError
 from ..files import read_json
 from ..observables import Axis
 from ..runs.lammps_script import ALIASES
 from ..runs.run import check_atoms
-from ..tables import Array
 from . import plain, symbol
 from .quantities import quantity
 

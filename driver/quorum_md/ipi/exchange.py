@@ -15,10 +15,10 @@ from ipi.utils.io import open_backup
 from ipi.utils.softexit import softexit
 from ipi.utils.units import Constants, unit_to_user
 
+from ..checks import at_least, expect, one_of
 from ..errors import QuorumError, warn
 from ..exchange import SCHEMES, Exchange, Mixing, statistics_table
 from ..files import write_atomically
-from ..toml_input import at_least, expect, one_of
 from ..values import either
 from . import takeover
 from .input import file_name, open_table

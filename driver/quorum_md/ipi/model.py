@@ -17,13 +17,13 @@ import numpy as np
 from ase import Atoms
 from ase.data import covalent_radii, vdw_radii
 
+from ..checks import one_of
 from ..errors import QuorumError, warn
 from ..models import Prediction, load_potential
 from ..models.potential import check_cell
 from ..neighbours import NeighborList, periodic_box
 from ..order_parameters import BACKENDS, open_variables
 from ..structures.read import read_frames
-from ..toml_input import one_of
 from ..units import BOHR_A, HARTREE_EV
 from ..values import FilePath
 

@@ -21,12 +21,12 @@ from ipi.utils.depend import dstrip
 from ipi.utils.messages import info
 from ipi.utils.units import Constants
 
+from ..checks import at_least, expect, one_of
 from ..errors import QuorumError
 from ..models.frozen import Ahead, Change, CheaperEnergies, LocalEnergies, freeze
 from ..models.load import load_quietly
 from ..models.potential import Potential
 from ..swaps import CanonicalSwap, Move, NeighborSwap, Trial, log_largest
-from ..toml_input import at_least, expect, one_of
 from ..units import BOHR_A, HARTREE_EV
 from ..values import FilePath, either, meant
 from . import takeover

@@ -20,8 +20,8 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_numbers, chemical_symbols
 
+from ..arrays import Array
 from ..errors import QuorumError
-from ..models.frozen import Array
 from ..models.load import load_quietly
 from ..models.potential import Evaluation, Potential
 

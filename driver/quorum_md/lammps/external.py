@@ -14,12 +14,13 @@ import numpy as np
 from ase import Atoms
 from ase.data import chemical_symbols
 
+from ..arrays import Array
 from ..errors import QuorumError
 from ..files import with_digests
 from ..models import load_potential
 from ..models.potential import Potential
 from ..units import LAMMPS_UNITS
-from .replica import Array, check_masses
+from .replica import check_masses
 
 # LAMMPS's order of virials: xx yy zz xy xz yz
 _ROWS, _COLUMNS = [0, 1, 2, 0, 0, 1], [0, 1, 2, 1, 2, 2]

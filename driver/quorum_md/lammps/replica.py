@@ -20,9 +20,9 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
+from ..arrays import Array
 from ..elements import mass_Da
 from ..errors import QuorumError
-from ..tables import Array
 from ..units import LAMMPS_UNITS
 from .scripts import path_word, variable_text
 
@@ -51,7 +51,7 @@ class Configuration:
 
 
 @dataclass(frozen=True)
-class Facts:
+class SystemFacts:
     """What the scripts have made: of all instances alike."""
 
     atoms_of_type: tuple[int, ...]  # how many there are of each
@@ -201,14 +201,14 @@ class Replica:
             np.array(columns),
         )
 
-    def facts(self) -> Facts:
+    def facts(self) -> SystemFacts:
         """Of the instance that moves."""
         lmp, members_eV = self._lmp, self._member_energies_eV()
         own = np.column_stack([self._local(name) for name in ("id", "type", "mask")])
         rows = self._all(own.astype(np.float64))
         rows = rows[np.argsort(rows[:, 0])].astype(np.int64)
         counts = np.bincount(rows[:, 1], minlength=int(lmp.extract_setting("ntypes")) + 1)[1:]
-        return Facts(
+        return SystemFacts(
             tuple(counts.tolist()),
             hashlib.sha256(np.ascontiguousarray(rows[:, ::2]).tobytes()).hexdigest()[:12],
             tuple(self.box().tolist()) if self.pressure_GPa is None else (),

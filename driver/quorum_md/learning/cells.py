@@ -10,9 +10,9 @@ from ase.build import make_supercell
 from ase.geometry import minkowski_reduce
 from numpy.typing import NDArray
 
+from ..arrays import Array
 from ..neighbours import NeighborList
 from ..pinning.crystal import nearest_distance
-from ..tables import Array
 
 _MOST_SHAPES = 16
 _LONGEST = 2.0  # longest over shortest edge: atoms of thinner cells move in step with their images

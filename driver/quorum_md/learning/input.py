@@ -6,15 +6,16 @@ import math
 from dataclasses import dataclass, field
 from typing import Annotated
 
+from ..checks import at_least, duration_s, expect, one_of
 from ..errors import QuorumError
-from ..toml_input import InputFile, at_least, duration_s, expect, one_of, read_file
+from ..toml_input import InputFile, read_file
 from ..values import FilePath, either
 
 ENGINES = ("lammps", "i-pi")
 
 
 @dataclass(frozen=True)
-class Structure:
+class StructureTable:
     """The crystal, and the size of the runs."""
 
     file: FilePath  # one cell of the crystal, in any format
@@ -82,7 +83,7 @@ class Average:
 
 
 @dataclass(frozen=True)
-class Committee:
+class CommitteeTable:
     """The potential that is fitted."""
 
     members: int = 32  # members; the first fits, to few structures, have fewer
@@ -114,7 +115,7 @@ class Dynamics:
 
 
 @dataclass(frozen=True)
-class Output:
+class LearnOutput:
     """The folder of the output, and the time that the job has."""
 
     folder: FilePath = "learn"  # folder for all output
@@ -128,12 +129,12 @@ class Output:
 class LearnInput:
     """All of learn.toml."""
 
-    structure: Structure
+    structure: StructureTable
     dft: Dft
     average: Average
-    committee: Committee = field(default_factory=Committee)
+    committee: CommitteeTable = field(default_factory=CommitteeTable)
     run: Dynamics = field(default_factory=Dynamics)
-    output: Output = field(default_factory=Output)
+    output: LearnOutput = field(default_factory=LearnOutput)
 
 
 MELTING_POINT = "melting_point"

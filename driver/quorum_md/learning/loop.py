@@ -23,6 +23,7 @@ import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
+from ..checks import duration_s
 from ..errors import QuorumError, QuorumWarning, progress
 from ..files import CONTINUE, STOPPED, lock, read_json, write_json, writing
 from ..lammps import plugin
@@ -30,7 +31,6 @@ from ..models import Potential, load_potential
 from ..models.density.fit import fit_potential
 from ..models.density.training import Training
 from ..structures.read import read_frames
-from ..toml_input import duration_s
 from ..units import EV_A3_GPA
 from .averaged import ENGINES, AveragedRun
 from .cells import (

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from ..arrays import Array, Integers
 from ..errors import QuorumError
-from ..neighbours import Array, Integers, NeighborList, periodic_box
+from ..neighbours import NeighborList, periodic_box
 from ..text import read_text
 from .tb2j import read_tb2j
 

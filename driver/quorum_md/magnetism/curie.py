@@ -10,9 +10,10 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.optimize import brentq
 
+from ..arrays import Array, Integers
 from ..errors import QuorumError, progress
 from ..exchange import plan
-from .couplings import Array, Couplings, Integers
+from .couplings import Couplings
 from .estimates import Estimate, Pooled, with_errors
 from .order import highest_K, refuse_disorder, repeats_for
 from .spins import Lattice, Sampled, Spins, directions

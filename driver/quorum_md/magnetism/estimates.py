@@ -8,11 +8,11 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
+from ..arrays import Array
 from ..averages.ensemble import solve_mbar
 from ..averages.expansion import spread
 from ..errors import progress
 from ..units import BOLTZMANN_EV_K
-from .couplings import Array
 from .spins import Sampled
 
 _BLOCKS = 16  # that are left out one by one

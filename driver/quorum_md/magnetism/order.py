@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import numpy as np
 
+from ..arrays import Integers
 from ..errors import QuorumError, warn
 from ..units import BOLTZMANN_EV_K
-from .couplings import Couplings, Integers
+from .couplings import Couplings
 from .spins import Lattice, directions, largest
 
 _FEW_ATOMS = 8  # in a cell that is repeated at least twice

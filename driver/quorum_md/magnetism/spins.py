@@ -13,10 +13,11 @@ from numpy.typing import NDArray
 from scipy.sparse import coo_matrix, csr_matrix, vstack
 from scipy.sparse.linalg import ArpackNoConvergence, eigsh
 
+from ..arrays import Array, Integers
 from ..errors import QuorumError, progress
 from ..exchange import Exchange
 from ..units import BOLTZMANN_EV_K
-from .couplings import Array, Couplings, Integers
+from .couplings import Couplings
 
 Directions = NDArray[Any]  # in single or double precision
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
-from ..neighbours import Array, Integers
 
 if TYPE_CHECKING:
     from ase import Atoms

@@ -21,9 +21,10 @@ from ase import Atoms
 from ase.data import atomic_numbers, chemical_symbols, covalent_radii, reference_states
 from ase.stress import voigt_6_to_full_3x3_stress
 
+from ..arrays import Array
 from ..errors import QuorumError
 from . import member_files
-from .frozen import Array, Frozen, JoinedFrozen, near_rows
+from .frozen import Frozen, JoinedFrozen, near_rows
 from .member_files import Results, results_of
 from .potential import Evaluation, Potential, WeightedBaseline, check_gpu
 

@@ -29,11 +29,12 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_numbers, chemical_symbols
 
+from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..files import sha256_of, write_atomically
 from ..native import kept_folder, n_threads, open_library
 from ..neighbours import Neighbours
-from .frozen import Array, Frozen, Index, Question, near_of, rows_of
+from .frozen import Frozen, Question, near_of, rows_of
 from .potential import DATA, Evaluation, Potential
 from .torchscript import StoredObject, read_torchscript
 
@@ -171,7 +172,7 @@ class DensityKernel:
             return call(function, *arguments)
 
     def evaluate(
-        self, numbers: Index, pairs: Index, vectors_A: Array, cotangents: Array | None
+        self, numbers: Integers, pairs: Integers, vectors_A: Array, cotangents: Array | None
     ) -> tuple[Array, Array, Array]:
         """Evaluate a structure from its full neighbour list.
 
@@ -255,7 +256,7 @@ class _FrozenKernel(Frozen):
         # edges sorted by atom: first edge of each atom, second atom and vector of each edge
         self._by_atom = edges.starts, pairs[edges.values, 1], vectors[edges.values]
 
-    def answers(self, numbers: Index, questions: Sequence[Question]) -> list[Array]:
+    def answers(self, numbers: Integers, questions: Sequence[Question]) -> list[Array]:
         center_starts = np.cumsum([0, *(len(question.centers) for question in questions)])
         struct = _Questions(
             n_threads(),
@@ -400,7 +401,9 @@ def parameters_of_shipped(path: Path, dtype: str | None = None) -> dict[str, Any
     return _parameters(*parts, np.array(declared.atomic_types), dtype or declared.dtype)
 
 
-def _parameters(network: Any, tensors: dict[str, Any], known: Index, dtype: str) -> dict[str, Any]:
+def _parameters(
+    network: Any, tensors: dict[str, Any], known: Integers, dtype: str
+) -> dict[str, Any]:
     """Join tensors and settings of a network; ``known`` has its atomic numbers in any order."""
     return tensors | {
         "n_radial": network.net.n_radial,

@@ -17,17 +17,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import numpy as np
-import numpy.typing as npt
 from ase import Atoms
 
+from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..neighbours import NeighborList, periodic_box
 
 if TYPE_CHECKING:
     from .potential import Potential
-
-Array = npt.NDArray[np.float64]
-Index = npt.NDArray[np.int64]
 
 
 @dataclass(frozen=True)
@@ -38,7 +35,7 @@ class Question:
     elements ``numbers``.
     """
 
-    centers: Index
+    centers: Integers
     sites: Sequence[int]
     numbers: Sequence[int]
 
@@ -47,13 +44,13 @@ class Question:
 class Rows:
     """Lists of integers with different lengths, one for each atom, in a single array."""
 
-    starts: Index
-    values: Index
+    starts: Integers
+    values: Integers
 
-    def __getitem__(self, row: int) -> Index:
+    def __getitem__(self, row: int) -> Integers:
         return self.values[self.starts[row] : self.starts[row + 1]]
 
-    def gather(self, rows: Index) -> Index:
+    def gather(self, rows: Integers) -> Integers:
         """Values of several rows, one after the other."""
         first = self.starts[rows]
         counts = self.starts[rows + 1] - first
@@ -62,7 +59,7 @@ class Rows:
         return self.values[places + np.repeat(first - (ends - counts), counts)]
 
 
-def rows_of(owners: Index, values: Index, n_rows: int) -> Rows:
+def rows_of(owners: Integers, values: Integers, n_rows: int) -> Rows:
     """Sort values into one row for each owner, in ascending order."""
     order = np.lexsort((values, owners))
     counts = np.bincount(owners, minlength=n_rows)
@@ -92,7 +89,7 @@ class Frozen:
         self.potential, self.n_atoms = potential, len(atoms)
         self._atoms = atoms.copy()
 
-    def totals(self, numbers: Index) -> Array:
+    def totals(self, numbers: Integers) -> Array:
         """(B, M) total energies in eV of the structure with the elements ``numbers`` (B, N)."""
         structures = [self._atoms.copy() for _ in np.atleast_2d(numbers)]
         for atoms, row in zip(structures, np.atleast_2d(numbers), strict=True):
@@ -106,7 +103,7 @@ class Frozen:
         self.potential.check_finite([totals])
         return totals
 
-    def answers(self, numbers: Index, questions: Sequence[Question]) -> list[Array]:
+    def answers(self, numbers: Integers, questions: Sequence[Question]) -> list[Array]:
         """Energies (n, M) in eV for each question.
 
         Elements are ``numbers`` (N,), except for the changes in the question.
@@ -122,7 +119,7 @@ def near_rows(atoms: Atoms, range_A: float) -> Rows:
     return near_of(pairs.astype(np.int64), len(atoms))
 
 
-def near_of(pairs: Index, n: int) -> Rows:
+def near_of(pairs: Integers, n: int) -> Rows:
     """For each of n atoms, itself and all atoms that share a pair (m, 2) with it.
 
     The pairs must be those of a full neighbour list, which has each of them twice.
@@ -150,12 +147,12 @@ class JoinedFrozen(Frozen):
         self.n_atoms, self._offsets_eV = parts[0].n_atoms, offsets_eV
         self.one_hop = all(part.one_hop for part in parts)
 
-    def totals(self, numbers: Index) -> Array:
+    def totals(self, numbers: Integers) -> Array:
         result = np.concatenate([p.totals(numbers) for p in self._parts], axis=1)
         counts = [np.bincount(row, minlength=119) for row in np.atleast_2d(numbers)]
         return result + np.array(counts) @ self._offsets_eV
 
-    def answers(self, numbers: Index, questions: Sequence[Question]) -> list[Array]:
+    def answers(self, numbers: Integers, questions: Sequence[Question]) -> list[Array]:
         tables = [p.answers(numbers, questions) for p in self._parts]
         result = [np.concatenate(rows, axis=1) for rows in zip(*tables, strict=True)]
         if self._offsets_eV.any():
@@ -197,7 +194,7 @@ class LocalEnergies:
     KEPT = 400_000  # most differences in memory, of about 0.5 kB each
     OWN = 1.5  # estimated ΔE = OWN × change in the energies of the swapped atoms alone
 
-    def __init__(self, frozen: Frozen, numbers: Index, verify: bool = True):
+    def __init__(self, frozen: Frozen, numbers: Integers, verify: bool = True):
         self.frozen = frozen
         self.potential = frozen.potential
         self._linear = self.potential.weighting is None  # whether the mean of the columns drives
@@ -393,7 +390,7 @@ class LocalEnergies:
         """Atoms whose energies change."""
         return frozenset().union(*(self.near(site) for site, _ in change))
 
-    def _changed(self, change: Change) -> Index:
+    def _changed(self, change: Change) -> Integers:
         numbers = self.numbers.copy()
         for site, element in change:
             numbers[site] = element
@@ -478,7 +475,7 @@ class CheaperEnergies(LocalEnergies):
 
     estimate_eV = LocalEnergies.driving_difference_eV
 
-    def __init__(self, frozen: Frozen, numbers: Index, verify: bool = True):
+    def __init__(self, frozen: Frozen, numbers: Integers, verify: bool = True):
         super().__init__(frozen, numbers, verify)
         self._ahead = Ahead("auto")
 

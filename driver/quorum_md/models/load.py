@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from ase import Atoms
 
+from ..arrays import Array
 from ..errors import QuorumError, warn
 from ..files import sha256_of
 from .calculators import AsePotential, JoinedPotential, mace_calculator, members_of_file
 from .compiled import open_file
-from .frozen import Array
 from .member_files import as_calculator, results_of, split_ensemble
 from .potential import Potential, WeightedBaseline, find_model, offsets_table
 

@@ -36,13 +36,14 @@ from ase import Atoms
 from ase.data import chemical_symbols
 from metatensor.torch import Labels, TensorBlock, TensorMap
 
+from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..files import sha256_of
 from ..neighbours import Neighbours
-from .frozen import Array, Frozen, Index
+from .frozen import Frozen
 from .potential import DATA, Evaluation, Potential, WeightedBaseline, check_gpu, find_model
 from .probe import BASELINE_OUTPUT, check_gradient, probe, say, say_first_use
-from .systems import Batch, FrozenMetatomic, dense_rows
+from .systems import FrozenMetatomic, SystemBatch, dense_rows
 
 DTYPES = {"float32": torch.float32, "float64": torch.float64}
 
@@ -255,10 +256,12 @@ class MetatomicPotential(Potential):
         result = _call(self.model, systems, options)
         return {name: result[name].block() for name in names}
 
-    def batch(self, structures: Sequence[Atoms], gradients: bool, neighbours: Any = None) -> Batch:
+    def batch(
+        self, structures: Sequence[Atoms], gradients: bool, neighbours: Any = None
+    ) -> SystemBatch:
         """Make the systems of some structures, with their neighbour lists, for `run`."""
         options = neighbours or self._neighbours, DTYPES[self.dtype], self.device, gradients
-        return Batch(structures, self.requests, *options)
+        return SystemBatch(structures, self.requests, *options)
 
     def frozen(self, atoms: Atoms) -> Frozen:
         return FrozenMetatomic(self, atoms) if self.per_atom else Frozen(self, atoms)
@@ -272,7 +275,7 @@ class MetatomicPotential(Potential):
         return Evaluation(totals.detach().cpu().numpy(), tables, partial(batch.gradient, totals))
 
     def columns(
-        self, systems: list[mta.System], centers: Sequence[Index] | None = None
+        self, systems: list[mta.System], centers: Sequence[Integers] | None = None
     ) -> Sequence[torch.Tensor]:
         """Energies (n, M) of the atoms of each system, or only of its ``centers``.
 
@@ -373,7 +376,7 @@ class FileOutput:
         kept = 1 if self.committee else 0
         return np.concatenate([block.reshape(*block.shape[:kept], -1) for block in blocks], axis=-1)
 
-    def of_pairs(self, atoms: Atoms) -> tuple[Index, Array]:
+    def of_pairs(self, atoms: Atoms) -> tuple[Integers, Array]:
         """Output for pairs of atoms.
 
         Returns:
@@ -387,7 +390,7 @@ class FileOutput:
         return pairs, values if self.committee else values[None]
 
     def _blocks(self, atoms: Atoms) -> list[TensorBlock]:
-        batch = Batch([atoms], self._requests, *self._options)
+        batch = SystemBatch([atoms], self._requests, *self._options)
         options = mta.ModelEvaluationOptions("angstrom", outputs={self._name: self._output})
         try:
             with torch.no_grad():

@@ -22,8 +22,9 @@ from ase.data import atomic_numbers
 from ase.stress import full_3x3_to_voigt_6_stress
 
 from .. import former
+from ..arrays import Array
 from ..errors import QuorumError, warn
-from .frozen import Array, Frozen
+from .frozen import Frozen
 
 # Models that come with the package: data/<name>.pt
 DATA = Path(__file__).resolve().parent.parent / "data"

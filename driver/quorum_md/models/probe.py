@@ -28,10 +28,10 @@ from ase import Atoms
 from metatensor.torch import Labels, TensorBlock
 from metatomic.torch import System
 
+from ..arrays import Array, Integers
 from ..errors import QuorumError
 from ..files import from_json, sha256_of, write_json
 from ..native import cache_folder, is_first_rank, make_folder
-from .frozen import Array, Index
 from .potential import Potential
 from .systems import dense_rows
 
@@ -44,7 +44,7 @@ FORMAT = 3  # raise when the meaning of a fact changes
 
 
 @dataclass(frozen=True)
-class Facts:
+class ModelFacts:
     """Measured properties of a model file."""
 
     n_members: int
@@ -54,13 +54,13 @@ class Facts:
     mean_offset_eV: float  # per atom, difference between its energy and the mean of its members
 
 
-def probe(model: MetatomicPotential) -> Facts:
+def probe(model: MetatomicPotential) -> ModelFacts:
     """Facts of a model, from the cache or from a new measurement."""
     # measure again without a cache, with one of another version, and if other users could change it
     with suppress(OSError, ValueError, TypeError):
         stored = from_json(_cache_file(model.digest).read_text(encoding="utf-8"))
         if stored.pop("format", None) == FORMAT:
-            return Facts(**stored)
+            return ModelFacts(**stored)
     facts = _measure(model)
     if facts.per_atom:  # the failure may be temporary: measure again next time
         with suppress(OSError, QuorumError):  # with a read-only home, the next start measures again
@@ -119,7 +119,7 @@ def rod(species: tuple[str, ...], length_A: float, seed: int = 0) -> Atoms:
     return Atoms(rng.choice(np.array(species), len(positions)), positions=1.2 * positions)
 
 
-def _measure(model: MetatomicPotential) -> Facts:
+def _measure(model: MetatomicPotential) -> ModelFacts:
     atoms = rod(model.species, 2.2 * max(model.cutoff_A, 2.0) + 4.0)
     name = model.output_names[0]
     systems = model.batch([atoms], gradients=False).systems
@@ -142,7 +142,7 @@ def _measure(model: MetatomicPotential) -> Facts:
             offset = float(abs(mean - block.values.double().mean(dim=-1).sum())) / len(atoms)
         honoured = per_atom and _honours_selection(model, systems, block)
     reach = _range(model) if per_atom and math.isfinite(model.declared_range_A) else math.inf
-    return Facts(block.values.shape[-1], per_atom, honoured, reach, offset)
+    return ModelFacts(block.values.shape[-1], per_atom, honoured, reach, offset)
 
 
 def check_gradient(model: MetatomicPotential) -> None:
@@ -234,7 +234,7 @@ def _reach(model: MetatomicPotential, length_A: float) -> float:
 
 
 def finite_difference_forces(
-    potential: Potential, atoms: Atoms, indices: Index, step_A: float
+    potential: Potential, atoms: Atoms, indices: Integers, step_A: float
 ) -> Array:
     """(len(indices), 3) forces on the chosen atoms by central differences of the energy."""
     moves = []

@@ -12,8 +12,9 @@ from ase import Atoms
 from metatensor.torch import Labels, TensorBlock
 from metatomic.torch import NeighborListOptions, System
 
+from ..arrays import Array, Integers
 from ..neighbours import NeighborList, Neighbours, periodic_box
-from .frozen import Array, Frozen, Index, Question, Rows, near_rows, rows_of
+from .frozen import Frozen, Question, Rows, near_rows, rows_of
 
 if TYPE_CHECKING:
     from .metatomic import MetatomicPotential
@@ -27,7 +28,7 @@ _DISTANCE = Labels("distance", torch.zeros((1, 1), dtype=torch.int32))
 _EDGE = ["first_atom", "second_atom", "cell_shift_a", "cell_shift_b", "cell_shift_c"]
 
 
-class Batch:
+class SystemBatch:
     """Structures as metatomic systems.
 
     Gradients can be taken with respect to their positions, cells and neighbour vectors.
@@ -153,7 +154,7 @@ class FrozenMetatomic(Frozen):
         self.one_hop = potential.interaction_range_A <= potential.cutoff_A + 1e-6
         self._edges = [Edges(request, atoms) for request in potential.requests]
 
-    def answers(self, numbers: Index, questions: Sequence[Question]) -> list[Array]:
+    def answers(self, numbers: Integers, questions: Sequence[Question]) -> list[Array]:
         result: list[Array] = []
         while questions:
             n_centers = np.cumsum([len(question.centers) for question in questions])
@@ -162,12 +163,12 @@ class FrozenMetatomic(Frozen):
             questions = questions[n:]
         return result
 
-    def _call(self, numbers: Index, questions: Sequence[Question]) -> list[Array]:
+    def _call(self, numbers: Integers, questions: Sequence[Question]) -> list[Array]:
         """Answer questions by one call of the model, with all surroundings in one system."""
-        atoms: list[Index] = []
-        types: list[Index] = []
-        centers: list[Index] = []
-        lists: list[list[tuple[Index, Index, Array]]] = [[] for _ in self._edges]
+        atoms: list[Integers] = []
+        types: list[Integers] = []
+        centers: list[Integers] = []
+        lists: list[list[tuple[Integers, Integers, Array]]] = [[] for _ in self._edges]
         # number of atoms so far, and place of each atom in the present copy
         n_atoms, place = 0, np.empty(self.n_atoms, dtype=np.int64)
         for question in questions:
@@ -193,7 +194,7 @@ class FrozenMetatomic(Frozen):
         self.potential.check_finite([rows])
         return np.split(rows, np.cumsum([len(question.centers) for question in questions])[:-1])
 
-    def _surroundings(self, centers: Index) -> tuple[Index, list[Index]]:
+    def _surroundings(self, centers: Integers) -> tuple[Integers, list[Integers]]:
         """Atoms and edges that determine the energies of some centres.
 
         The centres are the first atoms. There is an array of edges for each neighbour list.

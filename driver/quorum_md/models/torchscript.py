@@ -18,7 +18,7 @@ from typing import Any
 
 import numpy as np
 
-from .frozen import Array
+from ..arrays import Array
 
 _STORAGES = {"FloatStorage": "<f4", "DoubleStorage": "<f8", "LongStorage": "<i8"}
 

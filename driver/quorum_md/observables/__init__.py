@@ -26,14 +26,15 @@ from typing import Any
 import numpy as np
 
 from .. import former
+from ..arrays import Array
+from ..checks import nearest
 from ..errors import QuorumError
 from ..structures.frames import Frames
 from ..structures.trajectory import Trajectory
 from ..tables import PathLike, in_order, match_steps
-from ..toml_input import nearest
 from ..values import convert, meant, path, unit_of
 from . import diffusion, order, structure
-from .frames import Array, Axis, PerFrame, Series
+from .frames import Axis, PerFrame, Series
 
 __all__ = ["RECIPES", "Axis", "Series", "Trajectory", "compute", "compute_many", "parse"]
 

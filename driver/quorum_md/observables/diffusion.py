@@ -16,14 +16,15 @@ from pathlib import Path
 
 import numpy as np
 
+from ..arrays import Array, Integers
 from ..averages.timeseries import variance_of_sum
+from ..checks import at_least, expect
 from ..errors import QuorumError
 from ..neighbours import complete_cells
 from ..structures.frames import Frames, join
 from ..tables import in_order
-from ..toml_input import at_least, expect
 from ..values import meant
-from .frames import Array, Axis, Integers, Series
+from .frames import Axis, Series
 
 BLOCK_BYTES = 1 << 25  # of the positions in a block of atoms
 

@@ -6,11 +6,12 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
+from ..arrays import Array, Integers
+from ..checks import expect
 from ..errors import QuorumError
-from ..neighbours import Array, Integers, NeighborList, complete_cells
+from ..neighbours import NeighborList, complete_cells
 from ..structures.frames import Frames
 from ..tables import match_steps
-from ..toml_input import expect
 
 # --- Series ---------------------------------------------------------------------------------------
 

@@ -8,11 +8,12 @@ from typing import Annotated, Literal
 import numpy as np
 from numpy.typing import NDArray
 
+from ..arrays import Array, Integers
+from ..checks import expect
 from ..errors import QuorumError, warn
-from ..neighbours import Array, Integers, perpendicular_widths
+from ..neighbours import perpendicular_widths
 from ..structures.frames import Frames, check_cell
 from ..structures.trajectory import first_structure
-from ..toml_input import expect
 from ..values import FilePath, either
 from .frames import Axis, Bonds, PerFrame, nearest_neighbours, neighbours_within
 from .structure import check_cutoff, pair_counts, pairs_of

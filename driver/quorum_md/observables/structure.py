@@ -9,10 +9,11 @@ from typing import Annotated
 
 import numpy as np
 
+from ..arrays import Array, Integers
+from ..checks import expect, one_of
 from ..errors import QuorumError
-from ..neighbours import Array, Integers, complete_cells, perpendicular_widths
+from ..neighbours import complete_cells, perpendicular_widths
 from ..structures.frames import Frames, check_cell
-from ..toml_input import expect, one_of
 from ..units import DALTON_A3_G_CM3
 from ..values import either, meant
 from .frames import Axis, PerFrame, pairs_within

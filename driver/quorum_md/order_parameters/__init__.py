@@ -19,9 +19,9 @@ from ase import Atoms
 from ase.calculators.calculator import Calculator, PropertyNotImplementedError, all_changes
 from ase.stress import full_3x3_to_voigt_6_stress
 
+from ..arrays import Array
 from ..errors import QuorumError, warn
 from ..native import open_order_library
-from ..tables import Array
 from ..units import PLUMED_EV_KJ_MOL
 
 __all__ = ["BACKENDS", "Answer", "BiasCalculator", "PlumedInput", "find_kernel", "open_variables"]

@@ -20,10 +20,11 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
+from ..arrays import Array
+from ..checks import nearest
 from ..errors import QuorumError
 from ..files import write_atomically
-from ..toml_input import nearest
-from . import Array, PlumedInput, Variables, open_variables
+from . import PlumedInput, Variables, open_variables
 
 RESTRAINT = "quorum_pin"  # label of the bias in the input that an engine gets
 _OUTPUT = ("PRINT", "FLUSH", "RESTART")  # actions that change no value

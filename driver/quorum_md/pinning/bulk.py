@@ -8,10 +8,11 @@ from typing import Any
 
 import numpy as np
 
+from ..arrays import Array
 from ..averages.equilibration import frames_to_discard
 from ..averages.timeseries import variance_of_mean
 from ..units import EV_A3_GPA, thermal_energy_eV
-from .jobs import Array, Job
+from .jobs import Job
 
 FEWEST_FRAMES = 32  # rows needed for a mean with an error
 SAME = 1e-3  # compositions that differ by less are equal

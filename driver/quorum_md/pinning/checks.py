@@ -13,10 +13,11 @@ from itertools import product
 import numpy as np
 from scipy.special import chdtr, chdtrc, stdtr
 
+from ..arrays import Array
 from ..averages.timeseries import variance_of_mean
 from ..units import EV_A3_GPA
 from .bulk import FEWEST_FRAMES, Bulk, PinnedRun, alike, block_averages, mean_of, phases_in_box
-from .jobs import Array, Job
+from .jobs import Job
 
 
 @dataclass(frozen=True)

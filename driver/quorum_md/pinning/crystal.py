@@ -16,9 +16,9 @@ from ase import Atoms
 from ase.build import bulk, make_supercell
 from scipy.spatial.transform import Rotation
 
+from ..arrays import Array
 from ..neighbours import NeighborList, periodic_box
 from .input import PinFile
-from .jobs import Array
 
 
 def _substitute(file: PinFile, atoms: Atoms) -> None:

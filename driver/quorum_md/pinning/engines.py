@@ -18,6 +18,7 @@ from ase import Atoms
 from ase.io import read, write
 
 from .. import units
+from ..arrays import Array
 from ..errors import QuorumError
 from ..exchange.layout import read_forces, write_forces
 from ..files import write_atomically
@@ -25,7 +26,7 @@ from ..lammps import scripts
 from ..lammps.replica import F, Replica, X, check_masses
 from ..order_parameters.pinned import Density, Named, PinnedVariable, Restraint
 from .input import PinFile
-from .jobs import Array, Stage
+from .jobs import Stage
 
 # --- LAMMPS ---------------------------------------------------------------------------------------
 

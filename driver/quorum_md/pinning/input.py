@@ -7,10 +7,11 @@ import re
 from dataclasses import dataclass, field
 from typing import Annotated, Literal
 
+from ..checks import at_least, duration_s, expect, one_of
 from ..elements import formula
 from ..errors import QuorumError
 from ..order_parameters import BACKENDS
-from ..toml_input import InputFile, at_least, duration_s, expect, one_of, read_file
+from ..toml_input import InputFile, read_file
 from ..units import LAMMPS_UNITS
 from ..values import Element, FilePath, either
 
@@ -64,7 +65,7 @@ class Crystal:
 
 
 @dataclass(frozen=True)
-class Box:
+class BoxTable:
     """The box with both phases; its long axis z is normal to the interface."""
 
     atoms: int = 2000  # smallest number of atoms
@@ -148,7 +149,7 @@ def _check_temperatures(kelvin: tuple[float, ...]) -> None:
 
 
 @dataclass(frozen=True)
-class Potential:
+class PotentialTable:
     """The potential, and the program that moves the atoms."""
 
     elements: tuple[Element, ...]  # element of each atom type, in order
@@ -216,7 +217,7 @@ class Pin:
 
 
 @dataclass(frozen=True)
-class Run:
+class RunTable:
     """Length and number of the runs."""
 
     production_steps: int  # length of each pinned run
@@ -261,7 +262,7 @@ class Run:
 
 
 @dataclass(frozen=True)
-class Output:
+class PinOutput:
     """What is written, and where."""
 
     folder: FilePath = "pin"  # folder for all output
@@ -277,13 +278,13 @@ class PinInput:
 
     crystal: Crystal
     state: State
-    potential: Potential
-    run: Run
-    box: Box = field(default_factory=Box)
+    potential: PotentialTable
+    run: RunTable
+    box: BoxTable = field(default_factory=BoxTable)
     order_parameter: OrderVariable = field(default_factory=OrderVariable)
     pin: Pin = field(default_factory=Pin)
     liquid: Liquid = field(default_factory=Liquid)
-    output: Output = field(default_factory=Output)
+    output: PinOutput = field(default_factory=PinOutput)
 
 
 PinFile = InputFile[PinInput]

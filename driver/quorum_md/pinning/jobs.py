@@ -17,8 +17,8 @@ from typing import Any
 import numpy as np
 
 from .. import files
+from ..arrays import Array
 from ..errors import QuorumError
-from ..tables import Array
 from ..toml_input import from_table
 from ..units import EV_A3_GPA, thermal_energy_eV
 from .input import PinFile, label_K, label_x

@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 from scipy.special import xlogy
 
+from ..arrays import Array
 from ..averages import free_energy
 from ..averages.free_energy import FreeEnergies, MeltingPoint, free_energies
 from ..averages.verdict import INDEPENDENT_DOUBTFUL
@@ -32,11 +33,11 @@ from .bulk import (
     phases_in_box,
     pinned_run,
 )
-from .jobs import Array, Job
+from .jobs import Job
 
 
 @dataclass(frozen=True)
-class Run:
+class JudgedRun:
     """One pinned run: its Δμ, or why there is none."""
 
     job: Job
@@ -66,7 +67,7 @@ class Point:
     melt_fraction: float  # of the first element, as left in the melt by the crystal
     delta_mu_eV: float | None  # None where every run was refused
     error_eV: float | None  # of sampling
-    runs: list[Run]
+    runs: list[JudgedRun]
     fusion: Fusion | None = None  # from the bulk runs; None if these are refused or too few
     shift: FreeEnergies | None = None  # δμ of the members; None as `fusion`, or without a committee
     covariance: FreeEnergies | None = None  # the same to first order, from the pinned runs
@@ -109,7 +110,7 @@ def point(
     if solid is None or liquid is None:
         which = "solid" if solid is None else "liquid"
         missing = f"there is no bulk {which} at {T:g} K to compare with"
-        found.runs = [Run(job, None, [checks.Refusal("failed", missing)]) for job in jobs]
+        found.runs = [JudgedRun(job, None, [checks.Refusal("failed", missing)]) for job in jobs]
         return found
     melts, left = checks.usable_melts(solid, melts)
     both = phases_in_box(first, solid, liquid, melts)
@@ -118,10 +119,10 @@ def point(
         run = equilibrated(job, discard)
         why = wrong or checks.check_job(run, solid.job) or checks.check_bias(run, solid)
         if why:
-            found.runs.append(Run(job, None, [why]))
+            found.runs.append(JudgedRun(job, None, [why]))
         else:
             box = pinned_run(run, *both)
-            found.runs.append(Run(job, box, checks.refusals(box, stress_GPa)))
+            found.runs.append(JudgedRun(job, box, checks.refusals(box, stress_GPa)))
     good, refused = found.good, [one for run in found.runs for one in run.refused]
     fraction = float(np.mean([m.solid_fraction for m in good])) if good else 0.5
     found.melt_fraction = melt_fraction(first, solid.job, fraction)

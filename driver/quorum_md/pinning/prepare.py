@@ -17,6 +17,7 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
+from ..arrays import Array
 from ..errors import QuorumError, QuorumWarning, warn
 from ..files import sha256_of
 from ..lammps.plugin import is_built
@@ -28,7 +29,7 @@ from ..units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV, 
 from .crystal import Box, build_box, identity_of, nearest_distance, scaled
 from .engines import ENGINES, check_script
 from .input import PinFile
-from .jobs import Array, Job, JobFolder, Planned, Stage, planned_jobs, words
+from .jobs import Job, JobFolder, Planned, Stage, planned_jobs, words
 
 
 @dataclass(frozen=True)

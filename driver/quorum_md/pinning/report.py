@@ -16,16 +16,16 @@ from .. import former
 from ..averages.expansion import upper_bound
 from ..averages.explain import rounded
 from ..averages.free_energy import MeltingPoint, for_json
+from ..checks import expect
 from ..errors import QuorumError
 from ..figures import BLUE, DARK, GREY, legend, new_panels, save, style
 from ..figures.draw import draw_across, draw_errors
-from ..toml_input import expect
 from ..units import BOLTZMANN_EV_K
 from . import melting
 from .bulk import SAME, bulk, first_fraction, fusion
 from .checks import check_bulk
 from .jobs import Job, read_jobs
-from .melting import Branch, Liquidus, Point, Run
+from .melting import Branch, JudgedRun, Liquidus, Point
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -339,7 +339,7 @@ def _point(p: Point) -> dict[str, Any]:
     }
 
 
-def _run(one: Run) -> dict[str, Any]:
+def _run(one: JudgedRun) -> dict[str, Any]:
     job, m = one.job, one.mean
     content = _named(job, "name seed status kappa_eV center n_atoms n_frames interval_fs")
     content["refused"] = [asdict(refusal) for refusal in one.refused]

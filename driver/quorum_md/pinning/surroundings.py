@@ -7,9 +7,9 @@ from pathlib import Path
 import numpy as np
 from ase import Atoms
 
+from ..arrays import Array
 from ..files import write_atomically
 from ..neighbours import NeighborList, periodic_box
-from ..tables import Array
 from .crystal import nearest_distance
 
 INPUT = "crystal.dat"

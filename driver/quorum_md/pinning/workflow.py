@@ -16,10 +16,10 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
+from ..checks import duration_s, nearest
 from ..errors import QuorumError, progress
 from ..files import STOPPED, GrowingFile, Stop, write_atomically, writing
 from ..mpi import same_files
-from ..toml_input import duration_s, nearest
 from .bulk import bulk
 from .crystal import with_composition
 from .engines import ENGINES

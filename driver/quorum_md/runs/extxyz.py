@@ -9,12 +9,13 @@ from pathlib import Path
 import numpy as np
 
 from .. import tables
+from ..arrays import Array
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError
 from ..structures.beside import facts_beside
 from ..structures.formats import value_of
 from ..structures.scan import scan
-from ..tables import Array, Column, NumberRows, PathLike, Table
+from ..tables import Column, NumberRows, PathLike, Table
 from ..units import LAMMPS_UNITS
 from .run import REPLICA, Run, Vocabulary, assemble, positive_temperature
 

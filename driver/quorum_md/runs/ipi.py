@@ -15,9 +15,10 @@ from zipfile import BadZipFile, ZipFile
 import numpy as np
 
 from .. import tables
+from ..arrays import Integers
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError, warn
-from ..tables import Column, PathLike, Steps, Table
+from ..tables import Column, PathLike, Table
 from ..units import HARTREE_EV, ipi_unit
 from . import ipi_files
 from .ipi_files import Force, IpiInput, IpiSystem
@@ -241,7 +242,7 @@ def _in_state(
     state: IpiSystem,
     facts: IpiInput,
     record: Path | None,
-    exchanges: tuple[list[str], Steps, Steps] | None,
+    exchanges: tuple[list[str], Integers, Integers] | None,
 ) -> Run:
     """Frames of a file that were sampled in a state, with a column `REPLICA` if it is known."""
     table, chosen, replicas = run.table, np.ones(len(run.steps), dtype=bool), None

@@ -13,9 +13,10 @@ from xml.etree.ElementTree import Element
 import numpy as np
 
 from .. import tables
+from ..arrays import Array, Integers
 from ..errors import QuorumError
 from ..files import read_digests
-from ..tables import Array, Column, NumberRows, PathLike, Steps, Table
+from ..tables import Column, NumberRows, PathLike, Table
 from ..text import read_text
 from ..units import ATOMIC_TIME_FS, ATOMIC_UNIT, IPI_UNITS, ipi_unit
 
@@ -480,7 +481,7 @@ def _kept_unit(name: str, unit: str) -> tuple[str, float]:
 
 def read_committee(
     paths: PathLike | Sequence[PathLike], *, unit: str = "hartree"
-) -> tuple[Steps, Array]:
+) -> tuple[Integers, Array]:
     """Steps (n,) and member energies (n, K) in eV of an extras file; the mean of one per bead.
 
     ``<trajectory extra_type='committee_pot'>extras</trajectory>`` writes them, in Hartree. Raises
@@ -503,7 +504,7 @@ def read_committee(
     return steps, total
 
 
-def _read_extras(path: PathLike) -> tuple[Steps, Array]:
+def _read_extras(path: PathLike) -> tuple[Integers, Array]:
     """Steps and member energies of one bead, in the unit of the file."""
     steps, n_rows = array("q"), 0
     rows = NumberRows(path, "members as in its first row")
@@ -533,7 +534,7 @@ def _read_extras(path: PathLike) -> tuple[Steps, Array]:
     return found[keep], tables.taken(rows.finish(), keep)
 
 
-def read_states(path: PathLike) -> tuple[list[str], Steps, Steps] | None:
+def read_states(path: PathLike) -> tuple[list[str], Integers, Integers] | None:
     """Names of the states, if the header has them, (m,) steps of replica exchanges, and (m, S)
     numbers of states (or replicas) after each, as i-PI or `quorum i-pi` wrote them. None if the
     file is empty or missing."""

@@ -12,10 +12,11 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from ..arrays import Array
 from ..averages.canonical import barostat_doubt
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError, few, warn
-from ..tables import Array, Column, PathLike, Table, check_finite, current_branch, match_steps
+from ..tables import Column, PathLike, Table, check_finite, current_branch, match_steps
 from ..units import LAMMPS_UNITS, thermal_energy_eV
 from .lammps_log import (
     ThermoTable,

@@ -15,19 +15,10 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..files import read_digests
-from ..tables import (
-    Array,
-    NumberRows,
-    PathLike,
-    Steps,
-    number,
-    taken,
-    text_blocks,
-    text_lines,
-    whole_numbers,
-)
+from ..tables import NumberRows, PathLike, number, taken, text_blocks, text_lines, whole_numbers
 from .lammps_headings import Headings
 from .lammps_script import MODEL, Script, Words, after, another_process
 from .run import REPLICA, most_common_stride, positive_temperature
@@ -75,7 +66,7 @@ class ThermoTable:
         return self.values[:, self.names.index(name)]
 
     @cached_property
-    def steps(self) -> Steps:
+    def steps(self) -> Integers:
         """(n,) steps."""
         return whole_numbers(f"{self.path}, line {self.line}", "Step", self.column("Step"))
 

@@ -10,7 +10,7 @@ from itertools import pairwise, takewhile
 
 import numpy as np
 
-from ..tables import Array
+from ..arrays import Array
 from .lammps_log import ThermoTable
 from .lammps_script import ACCELERATOR, Fix, Script, Words, number_of
 

@@ -16,12 +16,13 @@ from typing import Any
 
 import numpy as np
 
+from ..arrays import Array
 from ..averages import ensemble
 from ..averages.canonical import fluctuation_doubt, growth_ratio
 from ..errors import QuorumError
 from ..files import with_digests
 from ..observables import MOVING, RECIPES, Request, Series, Trajectory, compute_many, parse
-from ..tables import Array, energy_unit_eV
+from ..tables import energy_unit_eV
 from ..units import EV_A3_BAR, thermal_energy_eV
 from .run import Bias, Observable, Run, exchanges_of_runs, positive_temperature, volumes_A3
 from .same_run import Watched, check_same_run

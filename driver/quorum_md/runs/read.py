@@ -17,11 +17,12 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .. import tables
+from ..arrays import Array, Integers
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError
 from ..files import add_seal, check_seal, write_atomically
 from ..outputs import RECORD_FORMAT, RecordFile
-from ..tables import Array, Column, PathLike, Steps, Table
+from ..tables import Column, PathLike, Table
 from ..text import encoding_of, open_bytes, open_text
 from ..units import ipi_unit
 from . import extxyz, ipi, lammps
@@ -402,7 +403,7 @@ def read_colvar(path: PathLike) -> Table:
 
 
 def at_steps(
-    table: Table, name: str, steps: Steps, *, timestep_fs: float, time_unit: str
+    table: Table, name: str, steps: Integers, *, timestep_fs: float, time_unit: str
 ) -> tuple[NDArray[np.intp], Array]:
     """A column of a COLVAR file at the steps of a run: indices of those that it has, and values.
 

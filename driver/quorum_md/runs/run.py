@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
+from ..arrays import Array, Integers
 from ..averages import ensemble
 from ..averages.canonical import barostat_doubt, covariance_ratio, thermostat_doubt
 from ..averages.ensemble import ExchangeFrames, FrameWeights
@@ -25,7 +26,7 @@ from ..averages.reweighting import Reweighted, function_of_average, heat_capacit
 from ..averages.timeseries import variance_of_mean
 from ..averages.verdict import worst
 from ..errors import QuorumError, warn
-from ..tables import Array, Column, Steps, Table, check_finite, energy_unit_eV, fluctuates
+from ..tables import Column, Table, check_finite, energy_unit_eV, fluctuates
 from ..units import BOHR_A, ENERGY_EV, EV_A3_BAR, ipi_unit, thermal_energy_eV
 
 if TYPE_CHECKING:
@@ -95,7 +96,7 @@ class Run:
     """Frames of one simulation with the energies of its committee; None for what is not known."""
 
     table: Table  # a row for each frame
-    steps: Steps  # (n,)
+    steps: Integers  # (n,)
     energies_eV: Array  # (n, K) of the members; (n, 1) without a committee
     temperature_K: float
     words: Vocabulary  # meaning of the columns
@@ -534,7 +535,7 @@ def rms(values: Array) -> float:
     return float(np.sqrt(np.mean(values**2)))
 
 
-def most_common_stride(steps: Steps) -> int:
+def most_common_stride(steps: Integers) -> int:
     """Most common distance between steps; 1 of a single one."""
     if len(steps) < 2:
         return 1

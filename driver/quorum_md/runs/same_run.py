@@ -11,12 +11,13 @@ from pathlib import Path
 
 import numpy as np
 
+from ..arrays import Array, Integers
 from ..errors import QuorumError
 from ..files import sha256_of
 from ..observables import Series, Trajectory
 from ..structures.frames import Frames, join
 from ..structures.scan import frame_format, scan
-from ..tables import Array, Steps, in_order, match_steps, number
+from ..tables import in_order, match_steps, number
 from .run import ALLOWED_KT, Run, volumes_A3
 
 _KEYS = ("energy", "potential_energy")  # of extended XYZ, in any letter case
@@ -82,7 +83,7 @@ def check_same_run(run: Run, trajectory: Watched, volumes: Series | None) -> Non
             return
 
 
-def _energies_in_frames(trajectory: Watched, run: Run) -> tuple[Steps, Array] | None:
+def _energies_in_frames(trajectory: Watched, run: Run) -> tuple[Integers, Array] | None:
     """Steps and energies (n, 1) in the first frames of an extended XYZ file that the run has, too;
     None without any, or if they are of another size, as from another program."""
     if frame_format(trajectory.path) != "xyz":
@@ -104,7 +105,7 @@ def _energies_in_frames(trajectory: Watched, run: Run) -> tuple[Steps, Array] | 
     return np.array([*energies], dtype=np.int64), found[:, None]
 
 
-def _energies_by_model(trajectory: Watched, run: Run) -> tuple[Steps, Array] | None:
+def _energies_by_model(trajectory: Watched, run: Run) -> tuple[Integers, Array] | None:
     """Steps and member energies (n, K) of a few frames, by the model that the run names; None if it
     is not at hand, or the system is large."""
     n_atoms, model = trajectory.first().n_atoms, _model_of(run)

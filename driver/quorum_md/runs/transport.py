@@ -7,10 +7,11 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
+from ..arrays import Array
 from ..averages.currents import zero_frequency
 from ..averages.timeseries import block_means
 from ..errors import QuorumError, warn
-from ..tables import Array, PathLike, number
+from ..tables import PathLike, number
 from ..units import BOLTZMANN_EV_K, EV_A3_BAR, EV_A3_GPA, LAMMPS_UNITS
 from .lammps_log import ThermoTable, read_log, with_scripts
 from .lammps_script import NOT_CANONICAL, Script

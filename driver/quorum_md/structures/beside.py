@@ -23,7 +23,7 @@ _HEAD_CHARACTERS = 1 << 20  # part of a log that is read: its commands are at th
 _MOST_FILES = 50
 
 
-class Facts(NamedTuple):
+class DumpFacts(NamedTuple):
     """Facts about a dump from its log or script."""
 
     units: str | None
@@ -32,7 +32,7 @@ class Facts(NamedTuple):
     group: bool = False  # the dump has only some of the atoms
 
 
-def facts_beside(dump: str) -> Facts:
+def facts_beside(dump: str) -> DumpFacts:
     """Find the units and elements of a dump in the logs and scripts of its folder.
 
     Only files with a command that writes the dump count. Facts that they do not have, or that
@@ -42,7 +42,7 @@ def facts_beside(dump: str) -> Facts:
 
 
 @lru_cache(maxsize=64)  # valid until the folder changes
-def _facts_beside(dump: str, _: int) -> Facts:
+def _facts_beside(dump: str, _: int) -> DumpFacts:
     path, facts = Path(dump), []
     files = sorted(file for file in path.parent.iterdir() if _NAMES.fullmatch(file.name))
     for file in files[:_MOST_FILES]:
@@ -56,10 +56,10 @@ def _facts_beside(dump: str, _: int) -> Facts:
                 groups = {words[2 if words[0] == "dump" else 1] for words in dumps}
                 units = dict(words[:2] for words in commands if len(words) > 1).get("units")
                 elements = _elements(commands, path.parent)
-                facts.append(Facts(units, elements, str(file), groups != {"all"}))
+                facts.append(DumpFacts(units, elements, str(file), groups != {"all"}))
     stated = {each.units for each in facts if each.units}
     known = {each.elements for each in facts if each.elements}
-    return Facts(
+    return DumpFacts(
         stated.pop() if len(stated) == 1 else None,
         known.pop() if len(known) == 1 else (),
         facts[0].source if facts else "",

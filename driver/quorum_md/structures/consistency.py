@@ -15,15 +15,9 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
+from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
-from ..neighbours import (
-    Array,
-    Integers,
-    NeighborList,
-    complete_cells,
-    periodic_box,
-    perpendicular_widths,
-)
+from ..neighbours import NeighborList, complete_cells, periodic_box, perpendicular_widths
 from ..units import HARTREE_EV
 from .label_units import STATEMENT, unit_of
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import numpy as np
 
-from ..neighbours import Array
+from ..arrays import Array
 from ..tables import number
 from ..units import IPI_UNITS, LAMMPS_UNITS, ipi_unit
 
@@ -55,7 +55,7 @@ class Columns:
 
 
 @dataclass
-class Header:
+class FrameHeader:
     """Header of a frame, which stands above its atoms."""
 
     n_atoms: int  # number of atoms, which is the number of lines that follow
@@ -164,7 +164,7 @@ class XyzFormat:
         """Lines of the header: the number of atoms and the comment."""
         return [first, next(lines, "")]
 
-    def header(self, lines: list[str]) -> Header:
+    def header(self, lines: list[str]) -> FrameHeader:
         """Parse the two lines of a header; raises `BadHeader` or `Unusable`."""
         n_atoms, comment = int(lines[0].strip()[:18]), lines[1]
         if "CELL" in comment and comment.lstrip().startswith("#"):
@@ -172,9 +172,9 @@ class XyzFormat:
         no_cell, aperiodic = (0.0,) * 9, (False,) * 3
         if comment.lstrip().startswith("Atoms. Timestep:"):
             step = _found(_STEP, comment)
-            return Header(n_atoms, step, no_cell, aperiodic, _LAMMPS, lost_cell="LAMMPS")
+            return FrameHeader(n_atoms, step, no_cell, aperiodic, _LAMMPS, lost_cell="LAMMPS")
         if match := _CP2K.match(comment):
-            return Header(n_atoms, int(match[1]), no_cell, aperiodic, _PLAIN, lost_cell="CP2K")
+            return FrameHeader(n_atoms, int(match[1]), no_cell, aperiodic, _PLAIN, lost_cell="CP2K")
         pairs = pairs_of(comment)
         known = {key.lower(): value for key, value in pairs.items()}
         cell = _lattice(known["lattice"]) if "lattice" in known else no_cell
@@ -193,9 +193,9 @@ class XyzFormat:
                 value = float(text)
                 step = int(value) if value.is_integer() and abs(value) < 2**53 else None
         bead = _found(_BEAD, title)
-        return Header(n_atoms, step, cell, pbc, columns, bead=bead, pairs=pairs)
+        return FrameHeader(n_atoms, step, cell, pbc, columns, bead=bead, pairs=pairs)
 
-    def _ipi(self, n_atoms: int, comment: str) -> Header:
+    def _ipi(self, n_atoms: int, comment: str) -> FrameHeader:
         match = _ABC.search(comment)
         if match is None:
             raise BadHeader(f"no CELL(abcABC) in {shown(comment, 80)}")
@@ -205,7 +205,7 @@ class XyzFormat:
         columns = _CENTROID if quantity and quantity[1] == "x_centroid" else _IPI
         cell = _cell_of(match[1], cell_A)
         step, bead = _found(_STEP, comment), _found(_BEAD, comment)
-        return Header(n_atoms, step, cell, (True,) * 3, columns, length_A, bead=bead)
+        return FrameHeader(n_atoms, step, cell, (True,) * 3, columns, length_A, bead=bead)
 
 
 def _lattice(text: str) -> tuple[float, ...]:
@@ -289,7 +289,7 @@ def _named(
 _CORNER, _FEWEST_ATOMS = 0.2, 64
 
 
-def lost_cell(header: Header, positions_A: Array, stated: Sequence[float] | None) -> Array:
+def lost_cell(header: FrameHeader, positions_A: Array, stated: Sequence[float] | None) -> Array:
     """Cell (3, 3) in Å for a frame without one; zero for atoms in vacuum.
 
     Args:
@@ -360,7 +360,7 @@ class LammpsFormat:
             header.append(next(lines, ""))
         return header
 
-    def header(self, lines: list[str]) -> Header:
+    def header(self, lines: list[str]) -> FrameHeader:
         """Parse the items of a header; raises `BadHeader` or `Unusable`."""
         text = "".join(lines)
         items = _ITEMS.search(text)
@@ -378,7 +378,7 @@ class LammpsFormat:
             )
         cell, origin, pbc = _box(items[3], items[4].splitlines())
         columns = _dump_columns(items[5])
-        return Header(int(items[2]), int(items[1]), cell, pbc, columns, origin=origin)
+        return FrameHeader(int(items[2]), int(items[1]), cell, pbc, columns, origin=origin)
 
 
 @lru_cache(maxsize=16)

@@ -7,9 +7,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from ..arrays import Array, Integers
 from ..elements import ISOTOPES_DA, atomic_number, mass_Da, symbol
 from ..errors import QuorumError
-from ..neighbours import Array, Integers
 
 Codes = NDArray[np.int16]
 

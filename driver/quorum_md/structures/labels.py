@@ -10,13 +10,11 @@ from typing import Any, NamedTuple
 import numpy as np
 from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
-from numpy.typing import NDArray
 
+from ..arrays import Array
 from ..errors import QuorumError, warn
 from .consistency import check_units
 from .label_units import STATEMENT, unit_of
-
-Array = NDArray[np.float64]
 
 # --- Labels ---------------------------------------------------------------------------------------
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from ..errors import QuorumError
 from ..text import PathLike, encoding_of, lines_of, open_bytes
-from .formats import BadHeader, Format, Header, LammpsFormat, Unusable, XyzFormat, shown
+from .formats import BadHeader, Format, FrameHeader, LammpsFormat, Unusable, XyzFormat, shown
 
 REPAIR = "the file is damaged there, repair or cut it"
 _CUT_SHORT = "the last frame is cut short and was left out"
@@ -22,7 +22,7 @@ _OF_VASP = re.compile(r"POSCAR|CONTCAR|XDATCAR")  # files whose first line may b
 class RawFrame(NamedTuple):
     """Complete frame whose atoms are not parsed yet."""
 
-    header: Header
+    header: FrameHeader
     line: int  # number of the line with its header
     rows: str  # lines with its atoms
 

@@ -12,13 +12,14 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from ..arrays import Array, Integers
 from ..elements import element_of_mass, spelled
 from ..errors import QuorumError, progress
 from ..tables import PathLike, in_order
-from .beside import Facts, facts_beside
+from .beside import DumpFacts, facts_beside
 from .foreign import read_with_ase
-from .formats import Header, Unusable, lost_cell
-from .frames import Array, Codes, Frames, Integers, frames_of, join
+from .formats import FrameHeader, Unusable, lost_cell
+from .frames import Codes, Frames, frames_of, join
 from .scan import REPAIR, RawFrame, frame_format, scan
 
 CHUNK_BYTES = 1 << 24  # text read at a time; numpy needs several times this memory
@@ -117,7 +118,7 @@ class Trajectory:
         if (text := f"{self.path}: {sentence}") not in self.notes:
             self.notes.append(text)
 
-    def facts_beside(self) -> Facts:
+    def facts_beside(self) -> DumpFacts:
         """Units and elements from the log beside a dump, with a note on their source."""
         facts = facts_beside(self.path)
         known = [f"units {facts.units}"] * bool(facts.units)
@@ -153,7 +154,7 @@ class FrameReader:
         self.trajectory, self.path = trajectory, trajectory.path
         self.elements = known
         self.n_frames = 0
-        self._first: Header | None = None
+        self._first: FrameHeader | None = None
         self._identities: Integers | None = None
 
     def check(self, frame: RawFrame) -> None:
@@ -252,7 +253,7 @@ class FrameReader:
         truths = {name for name, kind, _ in fields if kind == "L"} & {*texts}
         return table | texts | {name: np.isin(texts[name], _TRUE) for name in truths}
 
-    def _species(self, table: dict[str, Any], header: Header) -> Codes:
+    def _species(self, table: dict[str, Any], header: FrameHeader) -> Codes:
         """(F, N) indices into `elements`, from columns with names or with LAMMPS types."""
         numbers, types = table.pop("Z", None), table.pop("lammps_type", None)
         names = table.pop("species", numbers)
@@ -332,7 +333,7 @@ class FrameReader:
             raise Unusable("the numbers (id) of the atoms change; dump a constant group")
         return {name: np.take_along_axis(x, order, axis=1) for name, x in table.items()}
 
-    def _steps(self, headers: list[Header]) -> Integers:
+    def _steps(self, headers: list[FrameHeader]) -> Integers:
         """(F,) steps of the frames."""
         every, steps = self.trajectory.every, [header.step for header in headers]
         if not self.trajectory.needs_steps:

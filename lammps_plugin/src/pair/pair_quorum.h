@@ -6,7 +6,7 @@
 #include "model/drive.h"
 #include "pair.h"
 #include "pair/deviation.h"
-#include "swap/local_energies.h"
+#include "model/local_energies.h"
 
 #include <functional>
 

@@ -16,8 +16,8 @@
 #pragma once
 
 #include "common/team.h"
-#include "pair/measure.h"
-#include "swap/clusters.h"
+#include "model/measure.h"
+#include "model/clusters.h"
 
 namespace quorum {
 

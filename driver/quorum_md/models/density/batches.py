@@ -13,10 +13,10 @@ from functools import cache
 from typing import Any
 
 import numpy as np
-import numpy.typing as npt
 import torch
 from ase import Atoms
 
+from ...arrays import Array, Integers
 from ...errors import QuorumError, warn
 from ...neighbours import NeighborList, periodic_box
 from ...structures.consistency import check_units
@@ -24,22 +24,19 @@ from ..compiled import call, kernel_code
 from ..potential import check_cell
 from . import DensityNet, environments, repulsion, repulsion_tables
 
-Array = npt.NDArray[np.float64]
-Index = npt.NDArray[np.int64]
-
 VOIGT = (0, 1, 2, 1, 0, 0), (0, 1, 2, 2, 2, 1)  # indices of xx yy zz yz xz xy, ASE's order
 
 
 @dataclass
-class Structure:
+class TrainingStructure:
     """One structure of n atoms and E directed edges, sorted by centre."""
 
-    species: Index  # (n,) index into the list of elements
+    species: Integers  # (n,) index into the list of elements
     energy_eV: float  # minus references and repulsion
     forces_eV_A: Array  # (n, 3) minus repulsion; NaN where not given
     virial_eV: Array  # (6,) minus repulsion; NaN where not given or not periodic
-    first: Index  # (E,) atoms of an edge
-    second: Index
+    first: Integers  # (E,) atoms of an edge
+    second: Integers
     vectors_A: Array  # (E, 3) from the first to the second atom
 
 
@@ -101,7 +98,7 @@ def given_forces(atoms: Atoms) -> Array:
 
 def structure(
     atoms: Atoms, atomic_types: Sequence[int], reference_eV: Array, cutoff_A: float
-) -> Structure:
+) -> TrainingStructure:
     """Arrays of one frame, references and repulsion subtracted."""
     # one thread: tiny structures, and the order of edges must not depend on the machine
     neighbors = NeighborList(cutoff=cutoff_A, full_list=True, n_threads=1)
@@ -126,10 +123,10 @@ def structure(
         stress = stress[VOIGT] if stress.shape == (3, 3) else stress
         virial = -stress * atoms.cell.volume + (vectors.T @ edge_gradient)[VOIGT]
     energy = float(results["energy"]) - float(reference_eV[species].sum()) - float(core.detach())
-    return Structure(species, energy, forces, virial, i, j, vectors)
+    return TrainingStructure(species, energy, forces, virial, i, j, vectors)
 
 
-class Batch:
+class TrainingBatch:
     """B structures with N atoms, at most M neighbours each, as constants of a training.
 
     Attributes:
@@ -142,7 +139,7 @@ class Batch:
 
     def __init__(
         self,
-        structures: Sequence[Structure],
+        structures: Sequence[TrainingStructure],
         indices: Sequence[int],
         weights: Array,
         cutoff_A: float,
@@ -255,7 +252,9 @@ class _Density(torch.autograd.Function):
     """Density (16, N, A·n) of an embedding (S, A)."""
 
     @staticmethod
-    def forward(ctx: Any, embedding: torch.Tensor, batch: Batch, n_radial: int) -> torch.Tensor:
+    def forward(
+        ctx: Any, embedding: torch.Tensor, batch: TrainingBatch, n_radial: int
+    ) -> torch.Tensor:
         ctx.save_for_backward(embedding)
         ctx.of = batch, n_radial
         density = embedding.new_empty((16, len(batch.centers), embedding.shape[1] * n_radial))
@@ -275,7 +274,7 @@ class _Edges(torch.autograd.Function):
 
     @staticmethod
     def forward(
-        ctx: Any, slope: torch.Tensor, embedding: torch.Tensor, batch: Batch, n_radial: int
+        ctx: Any, slope: torch.Tensor, embedding: torch.Tensor, batch: TrainingBatch, n_radial: int
     ) -> torch.Tensor:
         slope = slope.contiguous()
         ctx.save_for_backward(slope, embedding)

@@ -22,12 +22,12 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-import numpy.typing as npt
 import torch
 from ase import Atoms
 from metatomic.torch import ModelMetadata
 
 from ... import __version__
+from ...arrays import Array
 from ...averages.reliability import (
     Score,
     alpha_error,
@@ -44,8 +44,8 @@ from ..metatomic import ALPHA_ERROR_KEY, ALPHA_KEY, SEEN_KEY, MetatomicPotential
 from ..potential import DATA
 from . import DensityNet, DensityPotential, export
 from .batches import (
-    Batch,
-    Structure,
+    TrainingBatch,
+    TrainingStructure,
     atomic_references,
     check_frames,
     given_forces,
@@ -55,8 +55,6 @@ from .batches import (
 from .heads import energy_features, refit
 from .properties import potential_of
 from .training import Kept, Trainee, Training, train
-
-Array = npt.NDArray[np.float64]
 
 FIT_KEY, REPORT_KEY = "quorum:fit", "quorum:held_out"  # in the file's metadata
 ROUNDING_MAX_EV = 1e-4  # rounding of an energy per atom that a file may have
@@ -406,12 +404,12 @@ def _with_sizes_of(fitted: DensityPotential, asked: FitOptions) -> FitOptions:
 
 
 def _steps(
-    structures: Sequence[Structure],
+    structures: Sequence[TrainingStructure],
     indices: Sequence[int],
     weights: Array,
     options: FitOptions,
     threads: int = 1,
-) -> list[list[Batch]]:
+) -> list[list[TrainingBatch]]:
     """The structures ``indices``, in this order, in steps of about as many atoms; each step in as
     many batches as there are threads, if it has as many structures."""
     n_atoms = sum(len(structures[k].species) for k in indices)
@@ -427,18 +425,18 @@ def _steps(
         n += len(structures[k].species)
     pieces = [np.array_split(part, min(threads, len(part))) for part in parts]
     return [
-        [Batch(structures, one.tolist(), weights, options.cutoff_A) for one in step]
+        [TrainingBatch(structures, one.tolist(), weights, options.cutoff_A) for one in step]
         for step in pieces
     ]
 
 
-def _force_errors(model: Trainee, batch: Batch) -> torch.Tensor:
+def _force_errors(model: Trainee, batch: TrainingBatch) -> torch.Tensor:
     """(3, n) errors in eV/Å of the forces on the atoms whose forces are given."""
     _, forces, _ = model(batch, training=False)
     return (forces - batch.forces).detach().double()[:, batch.has_forces > 0]
 
 
-def _is_worse_than_nothing(model: Trainee, sample: Sequence[Batch]) -> bool:
+def _is_worse_than_nothing(model: Trainee, sample: Sequence[TrainingBatch]) -> bool:
     """Forces of 0 would be nearer to those of the data than the model's."""
     errors = torch.cat([_force_errors(model, batch) for batch in sample], dim=1)
     forces = torch.cat([batch.forces[:, batch.has_forces > 0] for batch in sample], dim=1)
@@ -448,7 +446,7 @@ def _is_worse_than_nothing(model: Trainee, sample: Sequence[Batch]) -> bool:
 def _judge(
     model: Trainee,
     members: Array,
-    apart: Sequence[Batch],
+    apart: Sequence[TrainingBatch],
     groups: Sequence[str],
     other_source: bool,
 ) -> tuple[float, float | None, list[Score], Array, Array]:

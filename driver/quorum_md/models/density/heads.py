@@ -20,15 +20,12 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import Executor
 
 import numpy as np
-import numpy.typing as npt
 import torch
 
+from ...arrays import Array, Integers
 from ...averages.reliability import same_composition
-from .batches import Batch
+from .batches import TrainingBatch
 from .training import Trainee
-
-Array = npt.NDArray[np.float64]
-Index = npt.NDArray[np.int64]
 
 # structures of a group that weighs as much as any other: the shared features know fewer by heart
 GROUP_MIN = 50
@@ -39,7 +36,7 @@ SPREAD_MIN = 0.01  # of the rms error
 _STEPS = 200
 
 
-def energy_features(model: Trainee, batch: Batch) -> Array:
+def energy_features(model: Trainee, batch: TrainingBatch) -> Array:
     """(B, P) derivatives of the energies with respect to a head's P = H + S weights (hidden units,
     then shifts per element, whose derivatives are the numbers of atoms)."""
     with torch.no_grad():
@@ -54,7 +51,7 @@ def trained_head(model: Trainee) -> Array:
 
 
 def energies_to_judge(
-    x: Array, error: Array, group: Index, n_species: int, rng: np.random.Generator
+    x: Array, error: Array, group: Integers, n_species: int, rng: np.random.Generator
 ) -> Iterator[tuple[Array, Array, Array]]:
     """Derivatives, errors and weights of the energies that the spread has to fit: of structures
     ``x`` (n, P) and ``error`` (n,), of some of one group together, and differences between each
@@ -63,7 +60,7 @@ def energies_to_judge(
     Structures of one element weigh more the more elements there are, as each has errors of its own.
     """
 
-    def weights(group: Index) -> Array:
+    def weights(group: Integers) -> Array:
         result = 1 / np.maximum(np.bincount(group), GROUP_MIN)[group]
         return result / result.sum() / len(TOGETHER)
 
@@ -118,7 +115,7 @@ def likeliest(
 
 def refit(
     model: Trainee,
-    data: Sequence[Batch],
+    data: Sequence[TrainingBatch],
     groups: Sequence[str],
     n_members: int,
     rng: np.random.Generator,

@@ -41,15 +41,14 @@ from metatomic.torch import (
     System,
 )
 
+from ...arrays import Array
 from ...errors import QuorumError
 from ...neighbours import Neighbours
 from ..compiled import parameters_of, sizes_of
 from ..load import find_model
 from ..metatomic import MetatomicPotential
-from ..systems import Batch
+from ..systems import SystemBatch
 from . import DensityNet, DensityPotential, export
-
-Array = npt.NDArray[np.float64]
 
 # in the metadata: the numbers that a property runs over, and how many members it has
 AXIS_KEY, MEMBERS_KEY = "quorum:axis", "quorum:members"
@@ -345,7 +344,7 @@ def _features(
     neighbours = Neighbours([(one.cutoff, True) for one in requests])
     how = requests, neighbours, torch.float64, torch.device("cpu"), False
     with torch.no_grad():
-        found = [model.features(Batch([atoms], *how).systems, None, kind) for atoms in frames]
+        found = [model.features(SystemBatch([atoms], *how).systems, None, kind) for atoms in frames]
     return [(x.numpy(), labels.values.numpy().astype(np.int64)) for x, labels in found]
 
 

@@ -23,7 +23,7 @@ import torch
 from ...errors import warn
 from ...files import write_atomically
 from . import L_MAX, DensityNet, DensityPotential
-from .batches import Batch
+from .batches import TrainingBatch
 
 # eigenvalues of the density covariance below this fraction of the largest are not amplified further
 PCA_FLOOR = 1e-4
@@ -118,7 +118,7 @@ class Trainee(torch.nn.Module):
         self.register_buffer("feature_mean", torch.zeros(net.n_features))
         self.register_buffer("feature_scale", torch.ones(net.n_features))
 
-    def initialise(self, sample: Sequence[Batch], generator: torch.Generator) -> None:
+    def initialise(self, sample: Sequence[TrainingBatch], generator: torch.Generator) -> None:
         """Mixing from principal components, features to unit variance, random weights."""
         net = self.net
         n_species, n_alchemical = net.embedding.shape
@@ -146,7 +146,9 @@ class Trainee(torch.nn.Module):
             net.weight_2.copy_(normal(*net.weight_2.shape) * (2 / len(net.weight_2)) ** 0.5)
             self.head.copy_(0.3 * normal(len(self.head)) / len(self.head) ** 0.5)
 
-    def standardise(self, densities: Sequence[torch.Tensor], sample: Sequence[Batch]) -> None:
+    def standardise(
+        self, densities: Sequence[torch.Tensor], sample: Sequence[TrainingBatch]
+    ) -> None:
         """Mean and deviation of the features in ``sample``, with its densities."""
         pairs = zip(densities, sample, strict=True)
         features = torch.cat([self.net.features(d, b.centers) for d, b in pairs])
@@ -156,7 +158,7 @@ class Trainee(torch.nn.Module):
         self.feature_scale.copy_(deviation + 1e-3 * deviation.mean() + 1e-6)
 
     def start_from(
-        self, fitted: DensityPotential, rows: Sequence[int], sample: Sequence[Batch]
+        self, fitted: DensityPotential, rows: Sequence[int], sample: Sequence[TrainingBatch]
     ) -> None:
         """Begin with the weights of a fitted potential. ``rows`` are the numbers that the elements
         of the data have in it, or −1 for one that it does not know: the mean of its elements."""
@@ -194,14 +196,14 @@ class Trainee(torch.nn.Module):
         weight = self.net.weight_1 / self.feature_scale[:, None]
         return weight, self.net.bias_1 - self.net.gate * (self.feature_mean @ weight)
 
-    def hidden(self, batch: Batch) -> tuple[torch.Tensor, torch.Tensor]:
+    def hidden(self, batch: TrainingBatch) -> tuple[torch.Tensor, torch.Tensor]:
         """Last hidden layer (N, H), and the density that it is a function of."""
         density = batch.density(self.net).requires_grad_()  # also where no weight asks for it
         features = self.net.features(density, batch.centers)
         return self.net.hidden(features, *self.first_layer(), batch.centers), density
 
     def forward(
-        self, batch: Batch, training: bool = True
+        self, batch: TrainingBatch, training: bool = True
     ) -> tuple[torch.Tensor, torch.Tensor, torch.Tensor]:
         """Energies (B,), forces (3, N) and virials (B, 6)."""
         hidden, density = self.hidden(batch)
@@ -221,8 +223,8 @@ class Trainee(torch.nn.Module):
 
 def loss(
     model: Trainee,
-    batch: Batch,
-    whole: Sequence[Batch],
+    batch: TrainingBatch,
+    whole: Sequence[TrainingBatch],
     energy_weight: float,
     virial_weight: float,
 ) -> torch.Tensor:
@@ -263,7 +265,7 @@ class Kept:
 
 def train(
     model: Trainee,
-    steps: Sequence[Sequence[Batch]],
+    steps: Sequence[Sequence[TrainingBatch]],
     options: Training,
     rng: np.random.Generator,
     team: ThreadPoolExecutor,
@@ -274,7 +276,7 @@ def train(
     parameters = list(model.parameters())
     optimizer = Soap(model.named_parameters(), options.learning_rate)
 
-    def gradients(batch: Batch, *how: Any) -> tuple[torch.Tensor, ...]:
+    def gradients(batch: TrainingBatch, *how: Any) -> tuple[torch.Tensor, ...]:
         return torch.autograd.grad(loss(model, batch, *how), parameters)
 
     n_steps = options.epochs * len(steps)

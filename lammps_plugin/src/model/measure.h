@@ -8,7 +8,7 @@
 #pragma once
 
 #include "model/few_atoms.h"
-#include "swap/clusters.h"
+#include "model/clusters.h"
 
 #include <limits>
 #include <numeric>

@@ -10,8 +10,8 @@
 
 #include "atom.h"
 #include "neigh_list.h"
-#include "pair/measure.h"
-#include "swap/clusters.h"
+#include "model/measure.h"
+#include "model/clusters.h"
 
 #include <cmath>
 #include <cstring>

@@ -1,0 +1,49 @@
+"""Checks of single values, whose errors say what was given and what was expected."""
+
+import difflib
+import json
+import math
+import re
+from collections.abc import Iterable
+
+from .errors import QuorumError
+
+_TIME = re.compile(r"(?:(\d+)-)?(\d+):(\d\d):(\d\d)$")
+
+
+def at_least(name: str, value: int, least: int = 1) -> None:
+    """Raise `QuorumError` if the value is too small."""
+    expect(value >= least, name, value, f"a whole number of at least {least}")
+
+
+def expect(good: object, name: str, value: object, expected: str) -> None:
+    """Raise `QuorumError` about the value of a key unless it is good."""
+    if not good:
+        got = f"{value:g}" if isinstance(value, float) else json.dumps(value, ensure_ascii=False)
+        raise QuorumError(f"{name}: got {got}, expected {expected}")
+
+
+def one_of(name: str, value: str, known: Iterable[str]) -> None:
+    """Raise `QuorumError` for an unknown word."""
+    if value not in (names := list(known)):
+        raise QuorumError(f'{name}: got "{value}"; {nearest(value, names)}')
+
+
+def duration_s(name: str, text: str) -> float:
+    """Seconds of "23:50:00" or "1-12:00:00"; infinite for "". Raises QuorumError for others."""
+    if not text:
+        return math.inf
+    match = _TIME.match(text)
+    if match is None:
+        raise QuorumError(f'{name}: got "{text}", expected "HH:MM:SS" or "D-HH:MM:SS"')
+    days, hours, minutes, seconds = (int(one or 0) for one in match.groups())
+    return float(((24 * days + hours) * 60 + minutes) * 60 + seconds)
+
+
+def nearest(word: str, known: Iterable[str]) -> str:
+    """'did you mean "x"?', or all known words."""
+    names = {name.lower(): name for name in known}
+    close = difflib.get_close_matches(word.lower(), names, 1, 0.6)
+    if close:
+        return f'did you mean "{names[close[0]]}"?'
+    return f"expected one of {', '.join(names.values())}"
