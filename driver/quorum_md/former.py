@@ -61,6 +61,7 @@ NAMES = {  # module, which may be gone: former names in it, and the modules of t
         **dict.fromkeys(("draw_errors", "draw_named", "elements_of", "figure"), "figures.draw"),
         **dict.fromkeys(("draw_parity", "reliability_figure"), "figures.quality"),
     },
+    "neighbours": {"Integers": "arrays"},
     "toml_input": dict.fromkeys(
         ("at_least", "expect", "one_of", "nearest", "duration_s"), "checks"
     ),
@@ -85,7 +86,13 @@ RENAMED = {  # module of today: former names of things in it, and their names of
     "exchange.run": {"Checkpoints": "CheckpointFolder"},
     "ipi.driver": {"Client": "ClientConnection"},
     "lammps.replica": {"Facts": "SystemFacts"},
-    "models.density.batches": {"Batch": "TrainingBatch", "Structure": "TrainingStructure"},
+    "models.density.batches": {
+        "Batch": "TrainingBatch",
+        "Structure": "TrainingStructure",
+        "Index": "Integers",
+    },
+    "models.density.heads": {"Index": "Integers"},
+    "models.frozen": {"Index": "Integers"},
     "models.probe": {"Facts": "ModelFacts"},
     "models.systems": {"Batch": "SystemBatch"},
     "pinning.input": {
@@ -132,18 +139,18 @@ class _WithFormerNames(SourceFileLoader):
     def exec_module(self, module: ModuleType) -> None:
         vars(module)["__getattr__"] = _names_of(module.__name__)
         super().exec_module(module)
-        renamed = RENAMED.get(module.__name__.partition(".")[2], {})
-        vars(module).update({former: getattr(module, today) for former, today in renamed.items()})
 
 
 def _names_of(module: str) -> Callable[[str], Any]:
-    """The ``__getattr__`` of a module in `NAMES`."""
-    moved = NAMES.get(module.partition(".")[2], {})
+    """The ``__getattr__`` of a module in `NAMES` or `RENAMED`."""
+    within = module.partition(".")[2]
+    moved, renamed = NAMES.get(within, {}), RENAMED.get(within, {})
 
     def find(name: str) -> Any:
-        if name not in moved:
+        if name not in moved | renamed:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
-        return getattr(importlib.import_module(f"{_PACKAGE}.{moved[name]}"), name)
+        place = importlib.import_module(f"{_PACKAGE}.{moved.get(name, within)}")
+        return getattr(place, renamed.get(name, name))
 
     return find
 

@@ -72,9 +72,9 @@ class IpiInput:
     systems: tuple[IpiSystem, ...] = (IpiSystem(),)  # with those of <system_template>
     properties: dict[str, list[str]] = field(default_factory=dict)  # columns of each file
     committee: tuple[str, ...] = ()  # files of `committee_pot` extras, without the bead
-    positions: tuple[str, ...] = ()  # files of positions, without bead and ending
     exchange: str = ""  # file of i-PI's replica exchange; "" without any
     replicas: str = ""  # file of `quorum i-pi` with the replica in each state
+    positions: tuple[str, ...] = ()  # files of positions, without bead and ending
 
     @property
     def main(self) -> str | None:
@@ -159,7 +159,7 @@ def _read(path: str, content: str) -> IpiInput:
                 now = dict(zip(order, states, strict=True))
                 states = [replace(now[k], prefix=one.prefix) for k, one in enumerate(states)]
     properties = {prefix + x.get("filename", "out"): _list(x) for x in output.findall("properties")}
-    return IpiInput(path, tuple(states), properties, committee, positions, exchange, replicas)
+    return IpiInput(path, tuple(states), properties, committee, exchange, replicas, positions)
 
 
 def system_elements(root: Element) -> list[Element]:
