@@ -61,6 +61,7 @@ def finish(process: subprocess.Popen[bytes]) -> int:
         return process.wait()
     finally:
         process.terminate()
+        process.wait()  # for its checkpoint
 
 
 def first_error(path: Path) -> str:

@@ -28,7 +28,7 @@ from ..errors import QuorumError, QuorumWarning, progress
 from ..files import CONTINUE, STOPPED, lock, read_json, write_json, writing
 from ..lammps import plugin
 from ..models import Potential, load_potential
-from ..models.density.fit import fit_potential
+from ..models.density.fit import FitOptions, fit_potential
 from ..models.density.training import Training
 from ..structures.read import read_frames
 from ..units import EV_A3_GPA
@@ -71,6 +71,9 @@ _MELTING_KINDS = [
     *[(MELT, k < 3) for k in range(13)],
     *[(STRAINED_MELT, False)] * 2,
 ]
+# Small cells have one energy for few forces. With the sizes and the weight of `quorum fit`, a fit
+# learns these energies by heart, and is twice as far off for other structures.
+_N_HIDDEN, _ENERGY_WEIGHT = 32, 20.0
 _N_CHECKED = 3  # structures of the last check
 _MOST_PARTS = 5  # continuations of a run, each of which doubles its length
 _MOST_LEFT = 3  # rounds in a row whose runs leave the known region
@@ -340,7 +343,9 @@ class _Loop:
                 held_out_fraction=0.0,
                 n_members=min(committee.members, len(training) // 2),
                 cutoff_A=committee.cutoff_A,
-                training=Training(epochs=committee.epochs),
+                n_mixed=min(FitOptions.n_mixed, FitOptions.n_radial * len(set(self.cell.symbols))),
+                n_hidden=_N_HIDDEN,
+                training=Training(epochs=committee.epochs, final_energy_weight=_ENERGY_WEIGHT),
                 seed=self.settings.run.seed + number,
                 shown=True,
                 kept_state=path.with_suffix(".training"),
