@@ -1,7 +1,18 @@
 """Swap Monte Carlo on any potential: a Metropolis chain with batched energy evaluations.
 
-The random numbers of a trial depend only on the seed and its number. So the energies of coming
-trials can be evaluated in one call, and the chain does not depend on how many there are in it.
+Positions stay fixed, and atoms change their elements. The chain samples the same distribution as
+this plain Metropolis step::
+
+    i, j = two random atoms of different elements
+    before = energy(atoms)
+    swap(atoms, i, j)
+    if random() >= exp(-(energy(atoms) - before) / kT):
+        swap(atoms, i, j)  # rejected
+
+`SwapMonteCarlo` makes the step cheaper in three ways. It evaluates only the atoms near a change,
+where the potential allows that. It rejects most hopeless trials by an estimate (`log_largest`). And
+it evaluates several coming trials in one call. The random numbers of a trial depend only on the
+seed and the trial's number, so the chain does not depend on the size of that batch.
 """
 
 import logging
@@ -29,22 +40,20 @@ from .units import BOLTZMANN_EV_K
 
 __all__ = ["CanonicalSwap", "Flip", "Move", "NeighborSwap", "PairCount", "SwapMonteCarlo"]
 
-# energy in eV that a bias adds if a change is made to a structure with these elements
+# bias(atomic numbers, change): the change in the bias energy, in eV
 Bias = Callable[[Integers, Change], float]
 
-_DRAWN = 4096  # trials whose random numbers are drawn at once
+_DRAWN = 4096  # number of trials whose random numbers are drawn at once
 
 
 def log_largest(s: float) -> float:
-    """ln g(s): of the largest probability with which a trial is accepted whose cost is estimated
-    to be s, in kT.
+    """ln g(s), where g(s) is the upper limit on the acceptance of a trial of estimated cost s kT.
 
-    With the true cost d the probability is min(g(s), g(−s) exp(−d)). Trials whose random number is
-    above g(s) are rejected without d, which is expensive: nearly all where few are accepted. The
-    way back has −s and −d, so that detailed balance holds for any estimate and any g (delayed
-    acceptance: Christen and Fox, J. Comput. Graph. Stat. 14, 795 (2005),
-    doi:10.1198/106186005X76983). At least one trial in 55 is evaluated, so that a poor estimate,
-    as of exchanges between a surface and the inside, cannot stop them.
+    A trial of true cost d kT is accepted with probability min(g(s), g(−s) exp(−d)). If its random
+    number is above g(s), it is rejected without the expensive d. The reverse trial has −s and −d,
+    so detailed balance holds for any estimate and any g (delayed acceptance: Christen and Fox, J.
+    Comput. Graph. Stat. 14, 795 (2005), doi:10.1198/106186005X76983). The floor of e⁻⁴ has one
+    trial in 55 evaluated, so that a poor estimate (surface against bulk) cannot block a swap.
     """
     return max(-4.0, min(0.0, 1.5 - s))
 
@@ -53,13 +62,13 @@ class Trial(NamedTuple):
     """A proposed change."""
 
     change: Change  # empty for a null move (like atoms)
-    pair: tuple[int, int]  # elements exchanged, in the order of the species; of a flip from and to
-    work_eV: float = 0.0  # added to the difference of energy: chemical potentials
-    token: tuple[int, ...] = ()  # for the move itself
+    pair: tuple[int, int]  # atomic numbers: of a swap in the order of species, of a flip (from, to)
+    work_eV: float = 0.0  # added to the energy difference: chemical potentials
+    token: tuple[int, ...] = ()  # private data of the move, for `Move.accepted`
 
 
 class Move(ABC):
-    """Proposes trials from four uniform numbers, the last of which decides on acceptance.
+    """A kind of trial move. Each trial has four uniform numbers; the last decides on acceptance.
 
     The reverse of a trial must be proposed as often as the trial.
     """
@@ -81,14 +90,14 @@ class Move(ABC):
 
     @abstractmethod
     def propose(self, u: Sequence[float]) -> Trial:
-        """The trial that these numbers give in the current state."""
+        """The trial that the uniform numbers `u` give in the current state."""
 
     @abstractmethod
     def accepted(self, trial: Trial) -> None:
         """Update the state after a trial was accepted."""
 
     def state(self) -> dict[str, list[int]]:
-        """What a restart needs beyond the structure."""
+        """The state of the move that a restart needs besides the structure."""
         return {}
 
     def restore(self, state: dict[str, list[int]]) -> None:  # noqa: B027 - most have no state
@@ -117,8 +126,8 @@ class CanonicalSwap(Move):
             pairs = dict.fromkeys(pairs, 1.0)
         self._given = pairs
         for pair, weight in (pairs or {}).items():
-            two = len(set(pair)) == len(pair) == 2 and set(pair) <= set(atomic_numbers)
-            if not two or not 0 < weight < np.inf:
+            two_elements = len(set(pair)) == len(pair) == 2 and set(pair) <= set(atomic_numbers)
+            if not two_elements or not 0 < weight < np.inf:
                 raise QuorumError(
                     f"swaps: got the pair {pair} with weight {weight}; expected two symbols, as "
                     "(Nb, W), and a positive weight"
@@ -155,8 +164,8 @@ class CanonicalSwap(Move):
 
     def accepted(self, trial: Trial) -> None:
         a, p, b, q = trial.token
-        one, other = self._slots[a], self._slots[b]
-        one[p], other[q] = other[q], one[p]
+        slots_a, slots_b = self._slots[a], self._slots[b]
+        slots_a[p], slots_b[q] = slots_b[q], slots_a[p]
 
     def state(self) -> dict[str, list[int]]:
         return {str(z): list(s) for z, s in zip(self._species, self._slots, strict=True)}
@@ -171,7 +180,7 @@ class NeighborSwap(Move):
     Exchanges follow diffusion, and in strongly ordered alloys more of them are accepted.
 
     Args:
-        distance_A: how far neighbours may be, Å
+        distance_A: largest distance between neighbours, Å
     """
 
     def __init__(self, distance_A: float):
@@ -265,9 +274,9 @@ class Flip(Move):
         if self._kappa:
             # N Σ (c − c0)² after minus before, with one atom more and one less
             n = len(self._sites)
-            excess = self._count[new] / n - self._goal[new]
-            lack = self._count[old] / n - self._goal[old]
-            work += self._kappa * 2.0 * (excess - lack + 1.0 / n)
+            excess_new = self._count[new] / n - self._goal[new]
+            excess_old = self._count[old] / n - self._goal[old]
+            work += self._kappa * 2.0 * (excess_new - excess_old + 1.0 / n)
         x, y = self._species[old], self._species[new]
         return Trial(((site, y),), (x, y), work_eV=work)
 
@@ -287,14 +296,14 @@ class PairCount(NamedTuple):
 
 
 def momenta_of_masses(momenta: Array, before: Array, after: Array) -> Array:
-    """Momenta for new masses: the same kinetic energy, and Maxwell's law of the new masses.
+    """Momenta after a change of masses, with the same kinetic energy and a Maxwell distribution.
 
-    u = p/√m has one law for all atoms, and is at right angles to √m where the total momentum is 0.
-    It is turned by the rotation that takes √m to √m′ (of unit length), axis by axis: the total
-    momentum stays 0, which thermostats with 3N − 3 degrees of freedom need.
+    u = p/√m has the same distribution for all atoms, and is orthogonal to √m if the total momentum
+    is 0. Axis by axis, u gets the rotation that takes the unit vector along √m to that along √m′.
+    So the total momentum stays 0, which thermostats with 3N − 3 degrees of freedom need.
 
     Args:
-        momenta: (N, 3); components of 0 are of atoms that are held, and stay.
+        momenta: (N, 3); a component of 0 belongs to a fixed atom, and stays 0.
         before, after: (N,) masses, in one unit.
     """
     result = np.zeros_like(momenta)
@@ -316,15 +325,15 @@ class SwapMonteCarlo:
         temperature_K: T > 0; may be set between runs
         seed: 0 to 2¹²⁸ − 1
         species: symbols that take part, in the order of drawing; by default all, by atomic number
-        batch: differences of energy evaluated together, or "auto"; the chain does not depend on it
+        batch: energy differences evaluated in one call, or "auto"; the chain does not depend on it
         move: `CanonicalSwap` (default), `NeighborSwap` or `Flip`
         sites: indices of the atoms that may change; by default all
-        bias: further energy, see `Bias`
-        estimate: a cheaper potential of the same elements: trials that it finds hopeless are not
-            evaluated. The states are still exactly those of ``potential``.
+        bias: ``bias(numbers, change)``, the change of a further energy in eV
+        estimate: a cheaper potential for the same elements. Most trials that it finds hopeless are
+            not evaluated. The chain still samples ``potential`` exactly.
 
     Raises:
-        QuorumError: what cannot be sampled, such as a single species.
+        QuorumError: the system cannot be sampled, for example because it has a single species.
 
     Momenta, where the structure has them, change with the masses: see `momenta_of_masses`.
     """
@@ -358,12 +367,12 @@ class SwapMonteCarlo:
         self.seed = int(seed)
         self.move = CanonicalSwap() if move is None else move
         self._bias, self._sites = bias, sites
-        # of the first structure, if none are given: one that has died out may come back
+        # by default the species of the first structure: one that has died out may come back
         self._species: tuple[int, ...] | None = None
         if species is not None:
             for known in (p.species for p in (self.potential, self._cheap) if p is not None):
-                twice = len(set(species)) < len(species)
-                if twice or not set(species) <= set(known or atomic_numbers):
+                repeated = len(set(species)) < len(species)
+                if repeated or not set(species) <= set(known or atomic_numbers):
                     got, names = " ".join(species), " ".join(known or ["any"])
                     raise QuorumError(f"species: got {got}; expected some of {names}, once")
             self._species = tuple(atomic_numbers[s] for s in species)
@@ -375,7 +384,7 @@ class SwapMonteCarlo:
 
     @property
     def how(self) -> str:
-        """How differences of energy are found."""
+        """A sentence that says how energy differences are computed."""
         return self.energies.how
 
     def set_atoms(self, atoms: Atoms) -> None:
@@ -392,7 +401,7 @@ class SwapMonteCarlo:
         self._symbols = [chemical_symbols[z] for z in self._species]
         sites = sites[np.isin(self._start[sites], self._species)]
         self.move.start(self._atoms, sites, self._species)
-        before = getattr(self, "energies", None)
+        previous = getattr(self, "energies", None)
         frozen = freeze(self.potential, self._atoms)
         charges = self._atoms.get_initial_charges()[sites]
         if frozen.near is None and np.ptp(charges) > 0:  # a calculator may use them
@@ -400,13 +409,13 @@ class SwapMonteCarlo:
                 "swaps: the charges of the sites differ, and would not follow the elements; remove "
                 "them with atoms.set_initial_charges(), or give all sites the same"
             )
-        verify = before is None or not before.local
+        verify = previous is None or not previous.local
         self.energies = self._estimating = LocalEnergies(frozen, self._start, verify)
         if self._cheap is not None:
             frozen = freeze(self._cheap, self._atoms)
             self._estimating = CheaperEnergies(frozen, self._start, verify)
-        if before is not None:
-            self._drift = max(self._drift, before.largest_drift_eV)
+        if previous is not None:
+            self._drift = max(self._drift, previous.largest_drift_eV)
         elif not self.energies.local:
             logging.getLogger(__name__).warning("%s", self.energies.how)
 
@@ -437,7 +446,7 @@ class SwapMonteCarlo:
                         self.energies.check()
 
     def _accepts(self, trial: Trial, drawn: Sequence[Sequence[float]], k: int) -> bool:
-        """Whether the k-th trial of those drawn is accepted."""
+        """Decide on a trial, whose random numbers are ``drawn[k]``."""
         s = self._estimate(trial)
         if s is None:
             coming = (self.move.propose(u).change for u in drawn[k : k + 4 * self._ahead.size])
@@ -455,47 +464,48 @@ class SwapMonteCarlo:
         if self._bias is not None:
             difference += self._bias(self.energies.numbers, trial.change)
         kT = BOLTZMANN_EV_K * self.temperature_K
-        # in this order, as a difference that is no number is never accepted
+        # min() keeps a NaN in its first argument, so a NaN difference is never accepted
         return drawn[k][3] < exp(min(log_largest(-s) - difference / kT, log_largest(s)))
 
     def _estimate(self, trial: Trial) -> float | None:
-        """What a trial is thought to cost, in kT; None if it is not known yet."""
-        found = self._estimating.estimate_eV(trial.change)
-        if found is None:
+        """Estimated cost of a trial in kT; None if the estimate has not been computed yet."""
+        estimate_eV = self._estimating.estimate_eV(trial.change)
+        if estimate_eV is None:
             return None
-        work = 0.0 if self._cheap is None else trial.work_eV  # without energies it tells nothing
-        return (found + work) / (BOLTZMANN_EV_K * self.temperature_K)
+        # chemical potentials help only beside the energies of a cheaper potential
+        work = 0.0 if self._cheap is None else trial.work_eV
+        return (estimate_eV + work) / (BOLTZMANN_EV_K * self.temperature_K)
 
     def _look_ahead(self, coming: Sequence[Sequence[float]]) -> None:
-        """Evaluate what the coming trials need if none of them is accepted."""
-        wanted: dict[Change, None] = {}
+        """Evaluate the changes that the coming trials need, assuming that none is accepted."""
+        needed: dict[Change, None] = {}
         for u in coming[: 4 * self._ahead.size]:
             trial = self.move.propose(u)
             s = self._estimate(trial) if trial.change else None
             if s is not None and u[3] < exp(log_largest(s)):
-                wanted |= dict.fromkeys(self.energies.missing(trial.change))
-            if len(wanted) >= self._ahead.size:
+                needed |= dict.fromkeys(self.energies.missing(trial.change))
+            if len(needed) >= self._ahead.size:
                 break
-        self._ahead.adapt(len(wanted), self.energies.learn(list(wanted)))
+        self._ahead.adapt(len(needed), self.energies.learn(list(needed)))
 
     @property
     def atoms(self) -> Atoms:
         """A copy of the structure in its current state, momenta included."""
-        return self._with(self.energies.numbers)
+        return self._with_numbers(self.energies.numbers)
 
-    def _with(self, numbers: Integers) -> Atoms:
+    def _with_numbers(self, numbers: Integers) -> Atoms:
         atoms = self._atoms.copy()
-        before = atoms.get_masses()
-        if atoms.has("masses"):  # those that were set go with the atoms, which may be isotopes
-            masses = before.copy()
+        old_masses = atoms.get_masses()
+        if atoms.has("masses"):  # custom masses, such as of isotopes, move with the atoms
+            masses = old_masses.copy()
             for z in np.unique(numbers[numbers != self._start]):
-                was, came = self._start == z, (numbers == z) & (self._start != z)
-                left = [*before[was & (numbers != z)], *before[was]] or [atomic_masses[z]]
-                masses[came] = np.resize(left, came.sum())
+                was, arrived = self._start == z, (numbers == z) & (self._start != z)
+                freed = [*old_masses[was & (numbers != z)], *old_masses[was]] or [atomic_masses[z]]
+                masses[arrived] = np.resize(freed, arrived.sum())
             atoms.set_masses(masses)
         atoms.numbers = numbers
         if atoms.has("momenta"):
-            masses = before, atoms.get_masses()
+            masses = old_masses, atoms.get_masses()
             atoms.set_momenta(momenta_of_masses(atoms.get_momenta(), *masses))
         return atoms
 
@@ -525,7 +535,7 @@ class SwapMonteCarlo:
         return max(self._drift, self.energies.largest_drift_eV)
 
     def save(self, path: str | Path) -> None:
-        """Write what `restore` needs, beside the positions; whole or not at all."""
+        """Write the state for `restore`, whole or not at all. Positions are not included."""
         record = {
             "quorum_swaps": 1,
             "seed": self.seed,
@@ -544,20 +554,20 @@ class SwapMonteCarlo:
         """Continue a chain that `save` wrote, on the same positions with the same settings.
 
         Raises:
-            QuorumError: the file cannot be read, or is of another chain.
+            QuorumError: the file cannot be read, or belongs to another chain.
         """
         record = read_json(path, "start a new chain")
         numbers = np.array(record.get("numbers", ()), dtype=np.int64)
         seed, species = record.get("seed"), record.get("species", self._symbols)
-        atoms = len(numbers) == len(self._start)
+        same_atoms = len(numbers) == len(self._start)
         if not isinstance(self.move, Flip):
-            atoms = np.array_equal(np.sort(numbers), np.sort(self._start))
-        if not atoms or (seed, species) != (self.seed, self._symbols):
+            same_atoms = np.array_equal(np.sort(numbers), np.sort(self._start))
+        if not same_atoms or (seed, species) != (self.seed, self._symbols):
             raise QuorumError(
                 f"{path}: is of another chain, with {len(numbers)} atoms, seed {seed} and species "
                 f"{' '.join(species)}; expected the same structure, seed and species"
             )
-        self.set_atoms(self._with(numbers))
+        self.set_atoms(self._with_numbers(numbers))
         self.move.restore(record["move"])
         self.attempts, self.accepted = record["attempts"], record["accepted"]
         self._counts.clear()
