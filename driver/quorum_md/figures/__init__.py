@@ -1,6 +1,6 @@
-"""Figures; here are the look, sizes, colours and output that all of them share.
+"""The look, sizes, colours and output that all figures share.
 
-They are made without pyplot, which has a display and a global state. Only drawing loads matplotlib.
+Figures do not use pyplot, with its display and global state. Only drawing imports matplotlib.
 """
 
 from __future__ import annotations
@@ -51,8 +51,8 @@ _STYLE: dict[str, Any] = {
     "text.usetex": False,
     "agg.path.chunksize": 10_000,  # lines of a million points
 }
-# what the user's own styles set, while there is a look
-_OWN: ContextVar[dict[str, Any] | None] = ContextVar("own", default=None)
+# the settings of the user's styles while `style` is active; None outside it
+_USER_STYLE: ContextVar[dict[str, Any] | None] = ContextVar("own", default=None)
 # units whose name in a file is not their symbol
 _SYMBOLS = {
     "electronvolt": "eV",
@@ -73,14 +73,14 @@ _SYMBOLS = {
 
 
 def symbol(unit: str, *, paired: bool) -> str:
-    """ "Å³"; "" where there is none, or it is not known; `paired`: of energies of the members."""
+    """The symbol of a unit, such as "Å³". With `paired` (member energies), atomic units are Ha."""
     if unit == "atomic_unit":
         return "Ha" if paired else "a.u."
     return _SYMBOLS.get(unit.lower(), unit)
 
 
 def check_figure_path(path: str | Path) -> None:
-    """Before any work: is there a matplotlib, and can the file be written?"""
+    """Raise `QuorumError` if matplotlib is missing, or no figure can be written to `path`."""
     if Path(path).suffix.lower() not in SUFFIXES:
         raise QuorumError(f"{path}: expected a file name that ends in {', '.join(SUFFIXES)}")
     FigureFile(path).check()
@@ -92,43 +92,41 @@ def check_figure_path(path: str | Path) -> None:
 
 @contextmanager
 def style(look: str | None = None) -> Iterator[None]:
-    """The look of all figures while in this context: ours, with what a `matplotlibrc` of the user
-    sets, and then `look`, a style of matplotlib or a file.
+    """Set the look of figures: ours, then the user's `matplotlibrc`, then `look`.
 
-    Within another such context, one without `look` changes nothing.
+    `look` is a matplotlib style or a file. A nested context without `look` changes nothing.
     """
     from matplotlib import get_data_path, matplotlib_fname, rc_context, rc_params_from_file
     from matplotlib import style as styles
 
-    if look is None and _OWN.get() is not None:
+    if look is None and _USER_STYLE.get() is not None:
         yield
         return
     if look is not None and look not in styles.available and not Path(look).is_file():
         raise QuorumError(f"--style: {look} is neither a style of matplotlib nor a file")
-    own: dict[str, Any] = {}
+    settings: dict[str, Any] = {}
     file = matplotlib_fname()
     if not file.startswith(get_data_path()):
-        own |= rc_params_from_file(file, use_default_template=False)
+        settings |= rc_params_from_file(file, use_default_template=False)
     if look in styles.available:
-        own |= styles.library[look]
+        settings |= styles.library[look]
     elif look is not None:
-        own |= rc_params_from_file(look, use_default_template=False)
-    own.pop("backend", None)
-    before = _OWN.set(own)
+        settings |= rc_params_from_file(look, use_default_template=False)
+    settings.pop("backend", None)
+    token = _USER_STYLE.set(settings)
     try:
-        with rc_context(_STYLE | own):
+        with rc_context(_STYLE | settings):
             yield
     finally:
-        _OWN.reset(before)
+        _USER_STYLE.reset(token)
 
 
 def new_figure(width: float, height: float) -> Figure:
-    """An empty figure that belongs to no window, of this size in inches unless a style of the user
-    sets another."""
+    """An empty figure without a window. Its size is in inches; a user's style may override it."""
     from matplotlib.backends.backend_agg import FigureCanvasAgg
     from matplotlib.figure import Figure
 
-    size = (_OWN.get() or {}).get("figure.figsize", (width, height))
+    size = (_USER_STYLE.get() or {}).get("figure.figsize", (width, height))
     figure = Figure(figsize=size, layout="constrained")
     FigureCanvasAgg(figure)
     return figure
@@ -147,8 +145,7 @@ def height_of(n: int, width: float) -> float:
 
 
 def new_panels(n: int, width: float | None = None) -> tuple[Figure, list[Axes]]:
-    """A figure with n panels, in one column of a journal or, for several, in two, unless `width`
-    in inches says else."""
+    """A figure with n panels. Its default width is one journal column, or two if n > 1."""
     width = width or (COLUMN_IN if n == 1 else PAGE_IN)
     figure = new_figure(width, height_of(n, width))
     return figure, panels_in(figure, n)
@@ -164,30 +161,32 @@ def panels_in(figure: Figure | SubFigure, n: int) -> list[Axes]:
 
 
 def colors(n: int) -> list[Any]:
-    """Colours of n things in their order: ever lighter, unless a style of the user has its own."""
+    """Colours for n ordered things, from dark to light, unless the user's style has its own."""
     from matplotlib import colormaps
 
-    if n == 1 or "axes.prop_cycle" in (_OWN.get() or {}):
+    if n == 1 or "axes.prop_cycle" in (_USER_STYLE.get() or {}):
         return [f"C{k}" for k in range(n)]
     return [colormaps["viridis"](0.85 * k / (n - 1)) for k in range(n)]
 
 
 def legend(figure: Figure | SubFigure, panels: Sequence[Axes], place: str = "") -> None:
-    """Name everything in the panels once: above them, where it covers nothing, or at a `place` in
-    the first, as matplotlib calls it; "none" leaves it out."""
+    """Add one legend for all panels, by default above them.
+
+    `place` is a matplotlib location in the first panel, or "none" for no legend.
+    """
     if place == "none":
         return
-    named: dict[str, Any] = {}
+    handles: dict[str, Any] = {}
     for ax in panels:
         for handle, label in zip(*ax.get_legend_handles_labels(), strict=True):
-            named.setdefault(label, handle)
-    last = {"doubtful", "invalid"} & named.keys()
-    named |= {label: named.pop(label) for label in sorted(last)}
-    if not named:
+            handles.setdefault(label, handle)
+    last = {"doubtful", "invalid"} & handles.keys()
+    handles |= {label: handles.pop(label) for label in sorted(last)}
+    if not handles:
         return
     if place:
         try:
-            panels[0].legend(named.values(), named.keys(), loc=place)
+            panels[0].legend(handles.values(), handles.keys(), loc=place)
         except ValueError as error:
             raise QuorumError(f"--legend: {error}") from error
         return
@@ -195,20 +194,19 @@ def legend(figure: Figure | SubFigure, panels: Sequence[Axes], place: str = "") 
     from matplotlib.font_manager import FontProperties
 
     letter_in = 0.55 * FontProperties(size=rcParams["legend.fontsize"]).get_size_in_points() / 72
-    across = int(figure.bbox.width / figure.dpi / letter_in / (max(map(len, named)) + 6))
-    across = max(1, min(across, len(named)))
-    across = -(-len(named) // -(-len(named) // across))  # rows of one length
-    figure.legend(named.values(), named.keys(), loc="outside upper center", ncols=across)
+    across = int(figure.bbox.width / figure.dpi / letter_in / (max(map(len, handles)) + 6))
+    across = max(1, min(across, len(handles)))
+    across = -(-len(handles) // -(-len(handles) // across))  # rows of one length
+    figure.legend(handles.values(), handles.keys(), loc="outside upper center", ncols=across)
 
 
 def plain(text: str) -> str:
-    """A text that is not ours, such as the name of a file: its "$" begin no formula."""
+    """Escape "$" in a user's text, such as a file name, so that it does not begin a formula."""
     return text.replace("$", r"\$")
 
 
 def save(figure: Figure, path: str | Path, look: str | None = None) -> None:
-    """Write a figure in the format of its suffix, atomically and without a date; `look` as in
-    `style`."""
+    """Write a figure atomically and without a date, in the format of its suffix."""
     kind = Path(path).suffix.lower().lstrip(".")
     metadata = {"pdf": {"CreationDate": None}, "svg": {"Date": None}}.get(kind, {})
     buffer = io.BytesIO()

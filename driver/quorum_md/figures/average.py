@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-_PARTS = np.arange(2, 21) / 20  # of the run, whose averages are drawn
+_PARTS = np.arange(2, 21) / 20  # fractions of the run whose averages are drawn
 _Item = tuple[Run, Observable, Reweighted]
 
 
@@ -49,38 +49,38 @@ def unit_symbol(observable: Observable) -> str:
 
 
 def label(observable: Observable) -> str:
-    """ "volume / Å³"."""
+    """The name and unit of an observable: "volume / Å³"."""
     return " / ".join(filter(None, [observable.name, unit_symbol(observable)]))
 
 
 def figure(runs: Sequence[Run], results: Sequence[tuple[Observable, Reweighted]]) -> Figure:
-    """Averages with both errors; `runs` are the frames that each is from.
+    """Draw averages with both errors; `runs` holds the frames of each result.
 
-    A number has a row with its average of ever more frames, the part of each frame in its model
-    error, and the effective samples. Numbers with names and curves are drawn as by `draw.figure`.
+    A single number gets three panels: its running average, each frame's contribution to its model
+    error, and the effective samples. Named numbers and curves are drawn as by `draw.figure`.
     """
-    averages = [_averages(*one) for one in zip(runs, results, strict=True)]
-    alone = all(result.n_members == 1 for _, result in results)
-    counts = [len(one.titles) if one.axes else 1 if alone else 3 for one in averages]
+    averages = [_averages(*pair) for pair in zip(runs, results, strict=True)]
+    single = all(result.n_members == 1 for _, result in results)
+    counts = [len(average.titles) if average.axes else 1 if single else 3 for average in averages]
     width = COLUMN_IN if max(counts) == 1 else PAGE_IN
     heights = [
-        names_height(one, width) if one.names else height_of(n, width) + 0.3
-        for one, n in zip(averages, counts, strict=True)
+        names_height(average, width) if average.names else height_of(n, width) + 0.3
+        for average, n in zip(averages, counts, strict=True)
     ]
     with style():
         fig = new_figure(width, sum(heights))
         parts = fig.subfigures(len(results), 1, squeeze=False, height_ratios=heights)[:, 0]
-        named = False  # once is enough for all rows of this kind
-        every = zip(parts, counts, averages, runs, results, strict=True)
-        for part, n, one, run, (observable, result) in every:
+        has_legend = False  # one legend serves all rows of single numbers
+        rows = zip(parts, counts, averages, runs, results, strict=True)
+        for part, n, average, run, (observable, result) in rows:
             name = _quantity(run, observable)
-            if one.names:
-                draw_named(part, one, "", name)
+            if average.names:
+                draw_named(part, average, "", name)
                 continue
             panels = panels_in(part, n)
-            if one.axes:
+            if average.axes:
                 for k, ax in enumerate(panels):
-                    draw_curves(ax, one, k)
+                    draw_curves(ax, average, k)
                     ax.set_ylabel(name)
             else:
                 item = run, observable, result
@@ -89,9 +89,9 @@ def figure(runs: Sequence[Run], results: Sequence[tuple[Observable, Reweighted]]
                 if result.n_members > 1:
                     _influence(panels[1], item)
                     _effective(panels[2], result)
-            if one.axes or not named:
+            if average.axes or not has_legend:
                 legend(part, panels)
-            named = named or not one.axes
+            has_legend = has_legend or not average.axes
     return fig
 
 
@@ -105,7 +105,7 @@ def _unit(observable: Observable) -> str:
 
 
 def _in_words(observable: Observable, result: Reweighted) -> str:
-    """ "1104.12 ± 0.11 ± 1.24 Å³, ok"."""
+    """An average as a title: "1104.12 ± 0.11 ± 1.24 Å³, ok"."""
     errors = result.statistical_error, result.model_error, result.model_error_bound
     mean, sampling, model = rounded(result.mean, *errors)
     text = f"{mean} ± {sampling}" + f" ± {model}" * (result.n_members > 1)
@@ -115,7 +115,7 @@ def _in_words(observable: Observable, result: Reweighted) -> str:
 def _averages(run: Run, pair: tuple[Observable, Reweighted]) -> Averages:
     """One average as a series of one temperature."""
     observable, result = pair
-    mean, sampling, model, members = (one[None] for one in _numbers(result))
+    mean, sampling, model, members = (array[None] for array in _numbers(result))
     return Averages(
         np.array([run.temperature_K]),
         mean,
@@ -136,37 +136,37 @@ def _numbers(result: Reweighted) -> tuple[Array, ...]:
 
 
 def _running(ax: Axes, item: _Item) -> None:
-    """Averages of the first parts of the run; of several runs, of the same part of each."""
+    """Draw the running average. Of several runs, the same fraction of each is averaged."""
     run, observable, whole = item
     weights = run.frame_weights
     lengths = (len(run.steps),) if weights is None else weights.lengths
-    place = np.concatenate([np.arange(1, n + 1) / n for n in lengths])
-    x, found = [], []
+    fractions = np.concatenate([np.arange(1, n + 1) / n for n in lengths])
+    x, partial_results = [], []
     for part in _PARTS:
-        rows = np.flatnonzero(place <= part + 1e-9)
+        rows = np.flatnonzero(fractions <= part + 1e-9)
         with suppress(QuorumError):  # too few frames, or all alike
-            found.append(whole if part == 1 else _average_of(item, rows))
+            partial_results.append(whole if part == 1 else _average_of(item, rows))
             x.append(run.steps[rows[-1]] if len(lengths) == 1 else 100 * part)
-    numbers = (np.array(one) for one in zip(*map(_numbers, found), strict=True))
+    numbers = (np.array(column) for column in zip(*map(_numbers, partial_results), strict=True))
     _bands(ax, np.array(x, dtype=float), *numbers)
-    words = "averaged up to step"
+    xlabel = "averaged up to step"
     if len(lengths) > 1:
-        words = f"averaged part of {len(lengths)} runs / %"
-    ax.set(xlabel=words, ylabel=_quantity(run, observable))
+        xlabel = f"averaged part of {len(lengths)} runs / %"
+    ax.set(xlabel=xlabel, ylabel=_quantity(run, observable))
 
 
 def _average_of(item: _Item, rows: Integers) -> Reweighted:
-    """The same average of some frames, with the weights that they have among all."""
+    """The average over some frames, with the weights that they have in the whole run."""
     run, observable, whole = item
     part, weights = replace(run, weights=None).part(rows), run.weights
     if weights is not None:
         part = replace(part, weights=weights.part(rows))
-    some = replace(observable, values=observable.values[rows])
-    return part.average(some, method=whole.method, order=whole.order)
+    subset = replace(observable, values=observable.values[rows])
+    return part.average(subset, method=whole.method, order=whole.order)
 
 
 def _bands(ax: Axes, x: Array, mean: Array, sampling: Array, model: Array, members: Array) -> None:
-    """Light orange with a firm edge outside, dark blue inside: two shades of grey on paper."""
+    """Draw both errors as bands, light orange and dark blue, which also differ in grey."""
     if members.shape[1] > 1:
         lines = ax.plot(x, members, color=GREY, lw=0.5, alpha=0.6, zorder=1)
         lines[0].set_label("members")
@@ -179,7 +179,7 @@ def _bands(ax: Axes, x: Array, mean: Array, sampling: Array, model: Array, membe
 
 
 def _influence(ax: Axes, item: _Item) -> None:
-    """Contribution of every frame."""
+    """Draw each frame's contribution to the model error."""
     run, observable, result = item
     frames = ensemble(run.energies_eV, run.kT_eV, run.reference, run.frame_weights)
     values = observable.values
@@ -202,7 +202,7 @@ def _influence(ax: Axes, item: _Item) -> None:
 
 
 def _effective(ax: Axes, result: Reweighted) -> None:
-    """Effective samples, most first, against the run and the limits."""
+    """Draw the members' effective samples, sorted, beside the number of frames and the limit."""
     samples = np.sort(result.effective_samples)[::-1]
     ax.bar(np.arange(1, len(samples) + 1), samples, color=BLUE, lw=0, label="_effective samples")
     ax.axhline(result.n_frames, color=DARK, lw=1, label=f"all {result.n_frames} frames")

@@ -1,4 +1,4 @@
-"""Figures of errors: of a fit, and of what a committee predicts."""
+"""Figures of a model's quality: the errors of a fit, and predicted against true errors."""
 
 from __future__ import annotations
 
@@ -18,20 +18,23 @@ if TYPE_CHECKING:
 
 
 def draw_parity(energies_eV: Array, forces_eV_A: Array, path: str | Path) -> None:
-    """Reference and fit: energies per atom above the elements (n, 2), force components (m, 2)."""
+    """Draw fit against reference, for energies (n, 2) and force components (m, 2).
+
+    Energies are per atom, relative to those of the elements.
+    """
     quantities = [
         (energies_eV, "energy", "eV per atom", 1e3, "meV per atom"),
         (forces_eV_A, "force", "(eV/Å)", 1.0, "eV/Å"),
     ][: 2 if len(forces_eV_A) else 1]
     with style():
         figure, panels = new_panels(len(quantities))
-        for ax, (values, name, unit, factor, small) in zip(panels, quantities, strict=True):
+        for ax, (values, name, unit, factor, error_unit) in zip(panels, quantities, strict=True):
             step = -(-len(values) // 30_000)
             x, y = values[::step].T
             ends = np.array([values.min(), values.max()])
             ax.plot(ends, ends, color=DARK, lw=0.8, ls=":")
-            off = factor * float(np.sqrt(np.mean((values[:, 1] - values[:, 0]) ** 2)))
-            label = f"rms error {off:.3g} {small}"
+            rms_error = factor * float(np.sqrt(np.mean((values[:, 1] - values[:, 0]) ** 2)))
+            label = f"rms error {rms_error:.3g} {error_unit}"
             ax.scatter(x, y, s=4, color=BLUE, alpha=0.4, lw=0, rasterized=True, label=label)
             ax.set(xlabel=f"reference {name} / {unit}", ylabel=f"fitted {name} / {unit}")
             ax.set_aspect("equal")
@@ -43,8 +46,11 @@ def draw_parity(energies_eV: Array, forces_eV_A: Array, path: str | Path) -> Non
 def reliability_figure(
     results: Sequence[tuple[str, Reliability]], *, title: str = "", unit: str = ""
 ) -> Figure:
-    """One reliability, or several of the same structures (before and after a calibration), the last
-    of which is the one that counts, each with its name. The unit is that of errors and spreads."""
+    """Draw true against predicted errors, both in `unit`.
+
+    `results` are named reliabilities of the same structures, such as before and after a
+    calibration. The last one is drawn in full.
+    """
     height = 0.5 + max(2.2, 0.15 * len(results[0][1].groups))
     with style():
         fig = new_figure(PAGE_IN, height)

@@ -5,8 +5,8 @@ import re
 from ..values import unit_of
 from . import plain, symbol
 
-# by the names of columns and observables in lower case; {} takes the elements or the number
-# behind the name, as in steinhardt:6
+# Symbols by the lower-case name of a column or observable. {} takes the elements or the number
+# after the name, as in steinhardt:6.
 _SYMBOLS = {
     **dict.fromkeys(("poteng", "pe", "potential", "potential_energy"), r"E_\mathrm{pot}"),
     **dict.fromkeys(("toteng", "etotal", "total_energy"), "E"),
@@ -28,10 +28,10 @@ def quantity(name: str, unit: str = "", per: str = "", fixed: str = "") -> str:
     """The label of an axis: symbol and unit, as "$C_p/Nk_\\mathrm{B}$" of a heat capacity.
 
     Args:
-        name: of a column or an observable, with its options or without.
+        name: name of a column or an observable, with or without its options.
         unit: as in `tables.Column`, or a symbol.
-        per: "atom", if the quantity is divided by their number.
-        fixed: "p" or "V", what a heat capacity is taken at.
+        per: "atom" for a quantity per atom.
+        fixed: "p" or "V", whichever is constant for a heat capacity.
     """
     base, _, argument = name.partition(":")
     base = re.sub("^[vcf]_", "", base)
@@ -39,15 +39,15 @@ def quantity(name: str, unit: str = "", per: str = "", fixed: str = "") -> str:
     base = base.removesuffix(f"_{unit_of(base)}")
     argument = argument.partition(",")[0]
     known = _ELEMENTS.fullmatch(argument)
-    below = rf"_\mathrm{{{argument.replace('-', '')}}}" if known else ""
-    found = _SYMBOLS.get(base.lower())
-    found = plain(base.replace("_", " ")) if found is None else found.replace("_{}", below)
+    subscript = rf"_\mathrm{{{argument.replace('-', '')}}}" if known else ""
+    text = _SYMBOLS.get(base.lower())
+    text = plain(base.replace("_", " ")) if text is None else text.replace("_{}", subscript)
     if base == "heat_capacity" and unit:
-        found = f"{found}_{fixed}" if fixed else found
-        return rf"${found}/{'N' * bool(per)}k_\mathrm{{B}}$"
+        text = f"{text}_{fixed}" if fixed else text
+        return rf"${text}/{'N' * bool(per)}k_\mathrm{{B}}$"
     if base.lower() in _SYMBOLS:
-        found = f"${found}$"
-    return " / ".join(filter(None, [found, " per ".join(filter(None, [typeset(unit), per]))]))
+        text = f"${text}$"
+    return " / ".join(filter(None, [text, " per ".join(filter(None, [typeset(unit), per]))]))
 
 
 def unit_in(name: str) -> str:
@@ -56,7 +56,7 @@ def unit_in(name: str) -> str:
 
 
 def typeset(unit: str) -> str:
-    """The symbol of a unit behind a stroke."""
+    """A unit as it is written after the slash of an axis label."""
     if unit == "W/(m K)":
         return "W m⁻¹ K⁻¹"
     return f"({unit})" if "/" in unit else unit.replace("k_B", r"$k_\mathrm{B}$")

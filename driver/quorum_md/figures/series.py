@@ -1,4 +1,4 @@
-"""Averages of one or several runs, as `quorum reweight --json` wrote them, for a figure."""
+"""Series of averages for a figure, read from the output of `quorum reweight --json`."""
 
 from __future__ import annotations
 
@@ -20,36 +20,34 @@ from ..runs.run import check_atoms
 from . import plain, symbol
 from .quantities import quantity
 
-_PER_ATOM = ("eV", "meV", "Ha", "kJ/mol", "kcal/mol", "Å³", "k_B")  # of what grows with the system
+_PER_ATOM = ("eV", "meV", "Ha", "kJ/mol", "kcal/mol", "Å³", "k_B")  # extensive quantities
 _MOMENTA_KB = 1.5  # heat capacity of an atom's momenta
 _SOURCE = "give what `quorum reweight --json` wrote"
-_LONGEST = 30  # letters of a file in the legend
+_LONGEST = 30  # most characters of a file name in a legend
 
 
 @dataclass(frozen=True)
 class Averages:
-    """One observable at n temperatures, or whatever `x` is, in the order of `x`.
+    """Averages of one observable at n values of `x`, usually temperatures, in ascending order.
 
-    Numbers with names, as the order of each pair of elements, and curves have further dimensions.
+    Curves and named numbers, such as the order of each pair of elements, have further dimensions.
     """
 
     x: Array  # (n,)
     mean: Array  # (n, …)
     sampling: Array  # (n, …)
-    model: Array  # (n, …) or its bound where the run does not resolve it; NaN if not known
-    members: Array  # (n, K, …), K = 0 without a committee, NaN of fewer members than K
-    axes: tuple[Axis, ...] = ()  # of the further dimensions
-    names: tuple[str, ...] = ()  # of all numbers at one x; none of curves
-    label: str = ""  # of the axis, with symbol and unit; the name of the observable if empty
+    model: Array  # (n, …) model error, or its bound where it is not resolved; NaN if unknown
+    members: Array  # (n, K, …); K = 0 without a committee; smaller committees are padded with NaN
+    axes: tuple[Axis, ...] = ()  # one for each further dimension
+    names: tuple[str, ...] = ()  # names of the numbers at one x; empty for curves
+    label: str = ""  # axis label with symbol and unit; by default the observable's name
     verdicts: tuple[str, ...] = ()  # at each x, if known
-    labels: tuple[str, ...] = ()  # at each x, of the potential or run; those of one are joined
-    bounds: NDArray[np.bool_] | None = (
-        None  # (n, …) whether `model` is the bound; False if left out
-    )
+    labels: tuple[str, ...] = ()  # potential or run at each x; a line joins equal labels
+    bounds: NDArray[np.bool_] | None = None  # (n, …) True where `model` is a bound
 
     @property
     def at_most(self) -> NDArray[np.bool_]:
-        """`bounds`, of all numbers."""
+        """Mask of the model errors that are upper bounds; all False without `bounds`."""
         return np.zeros(self.mean.shape, dtype=bool) if self.bounds is None else self.bounds
 
     @property
@@ -60,7 +58,7 @@ class Averages:
     @property
     def titles(self) -> list[str]:
         """Titles of the panels, as "shell 2"; a single panel has none."""
-        return [", ".join(one) for one in product(*(axis.labels for axis in self.axes[:-1]))]
+        return [", ".join(labels) for labels in product(*(axis.labels for axis in self.axes[:-1]))]
 
 
 def read_series(
@@ -75,14 +73,14 @@ def read_series(
 
     Args:
         paths: files; each may hold several temperatures.
-        names: observables; if there are none, all single numbers, or else those with names, or else
-            curves.
-        at: what belongs to each average instead of its temperature.
-        n_atoms: divide energies, volumes and heat capacities by this, unless it is 0; None stands
-            for the number in each run.
+        names: observables to read. By default all single numbers; failing that, named numbers;
+            failing that, curves.
+        at: x of each average, in place of its temperature.
+        n_atoms: divisor of energies, volumes and heat capacities. 0 does not divide, and None takes
+            the number of atoms of each run.
         momenta: add the 3/2 k_B of an atom's classical momenta to heat capacities.
-        labels: what each file stands for, as a potential. Without them all files are of one, unless
-            two have the same x: then their names tell them apart.
+        labels: a label for each file, such as its potential. By default all files form one line;
+            if two have the same x, their names tell them apart.
     """
     reports, owners = _read(paths)
     inputs = [report["inputs"] for report in reports]
@@ -90,38 +88,38 @@ def read_series(
         raise QuorumError(f"--at: got {len(at)} numbers for {len(reports)} averages")
     if labels and len(labels) != len(paths):
         raise QuorumError(f"--label: got {len(labels)} for {len(paths)} files, one for each")
-    places = np.array(at or [one["temperature_K"] for one in inputs], dtype=float)
-    owned = [labels[k] for k in owners] if labels else _told_apart(places, owners, paths, inputs)
+    places = np.array(at or [run["temperature_K"] for run in inputs], dtype=float)
+    tags = [labels[k] for k in owners] if labels else _told_apart(places, owners, paths, inputs)
     order = np.argsort(places, kind="stable")
-    places, own = places[order], tuple(owned[k] for k in order)
+    places, sorted_tags = places[order], tuple(tags[k] for k in order)
     counts = _atoms(n_atoms, [inputs[k] for k in order])
-    constant = {one.get("constant_volume") for one in inputs}
+    constant = {run.get("constant_volume") for run in inputs}
     fixed = {(True,): "V", (False,): "p"}.get(tuple(constant), "")
     tables = [{x["name"]: x for x in reports[k]["observables"]} for k in order]
     if not set.intersection(*map(set, tables)):  # of several programs, which name them otherwise
         tables = [{ALIASES.get(name, name): x for name, x in table.items()} for table in tables]
-    found = {}
+    series = {}
     for name in _chosen(names, tables):
-        one = _averages(name, [table[name] for table in tables], places, own)
-        about, label = tables[0][name], name
-        unit = symbol(about["unit"], paired=about["paired"])
-        grows = unit in _PER_ATOM or name == "volume"  # of i-PI in atomic units
-        per = "atom" if counts is not None and grows and "per_atom" not in name else ""
+        data = _averages(name, [table[name] for table in tables], places, sorted_tags)
+        entry, label = tables[0][name], name
+        unit = symbol(entry["unit"], paired=entry["paired"])
+        extensive = unit in _PER_ATOM or name == "volume"  # of i-PI in atomic units
+        per = "atom" if counts is not None and extensive and "per_atom" not in name else ""
         if per and counts is not None:
-            one = _divided(one, counts)
+            data = _divided(data, counts)
         if per and momenta and unit.startswith("k_B"):
             label = f"{name} with momenta"
-            one = replace(one, mean=one.mean + _MOMENTA_KB, members=one.members + _MOMENTA_KB)
+            data = replace(data, mean=data.mean + _MOMENTA_KB, members=data.members + _MOMENTA_KB)
         # a reader expects 3 k_B per atom of a crystal: say that the kinetic half is left out
         part = fixed if label != name else rf"{fixed or '{}'}^\mathrm{{pot}}"
-        one = replace(one, label=quantity(name, unit, per, part))
+        data = replace(data, label=quantity(name, unit, per, part))
         unit = f"{unit} per atom" if per else unit
-        found[f"{label} / {unit}" if unit else label] = one
-    return found
+        series[f"{label} / {unit}" if unit else label] = data
+    return series
 
 
 def _read(paths: Sequence[str]) -> tuple[list[dict[str, Any]], list[int]]:
-    """All reports in the files, and the number of the file of each."""
+    """All reports in the files, and for each the index of its file."""
     reports: list[dict[str, Any]] = []
     owners: list[int] = []
     for number, path in enumerate(paths):
@@ -129,26 +127,26 @@ def _read(paths: Sequence[str]) -> tuple[list[dict[str, Any]], list[int]]:
         parts = (content.get(name) for name in ("temperatures", "potentials"))
         reports += next(filter(None, parts), [content])
         owners += [number] * (len(reports) - len(owners))
-        if not all("observables" in one for one in reports):
+        if not all("observables" in report for report in reports):
             raise QuorumError(f"{path}: holds no averages; {_SOURCE}")
     return reports, owners
 
 
 def _atoms(given: int | None, inputs: Sequence[dict[str, Any]]) -> Array | None:
-    """The number of atoms of each run; None where nothing is to be divided by it."""
+    """The number of atoms of each run; None if nothing is divided by it."""
     if given == 0:
         return None
-    for one in inputs:
-        known, path = one.get("n_atoms"), one.get("properties", "").partition(",")[0]
+    for run in inputs:
+        known, path = run.get("n_atoms"), run.get("properties", "").partition(",")[0]
         if given is not None:
             check_atoms(given, known, path)
         elif known is None:
             raise QuorumError(f"{path}: does not say how many atoms it has; give --atoms")
-    return np.array([given or one["n_atoms"] for one in inputs], dtype=float)
+    return np.array([given or run["n_atoms"] for run in inputs], dtype=float)
 
 
 def _chosen(names: Sequence[str], tables: Sequence[dict[str, Any]]) -> list[str]:
-    """Observables that all files have, by the names that were asked for or of one kind."""
+    """Names of the observables to draw: those asked for, or the shared ones of one kind."""
     common = {n: x for n, x in tables[0].items() if all(n in table for table in tables)}
     chosen = [name if name in common else ALIASES.get(name, name) for name in names]
     for asked, name in zip(names, chosen, strict=True):
@@ -156,36 +154,36 @@ def _chosen(names: Sequence[str], tables: Sequence[dict[str, Any]]) -> list[str]
             raise QuorumError(f"{asked}: not in all files; there are {', '.join(common)}")
     if not common:
         raise QuorumError("the files have no observable in common; choose one with --observable")
-    numbers = [name for name, one in common.items() if np.ndim(one["mean"]) == 0]
+    numbers = [name for name, entry in common.items() if np.ndim(entry["mean"]) == 0]
     return chosen or numbers or [n for n, x in common.items() if x.get("names")] or [*common]
 
 
-def _divided(one: Averages, counts: Array) -> Averages:
-    """Averages over a number for each x."""
+def _divided(data: Averages, counts: Array) -> Averages:
+    """Averages divided by a count for each x."""
 
-    def over(values: Array) -> Array:
+    def divide(values: Array) -> Array:
         return values / counts.reshape(-1, *[1] * (values.ndim - 1))
 
     return replace(
-        one,
-        mean=over(one.mean),
-        sampling=over(one.sampling),
-        model=over(one.model),
-        members=over(one.members),
+        data,
+        mean=divide(data.mean),
+        sampling=divide(data.sampling),
+        model=divide(data.model),
+        members=divide(data.members),
     )
 
 
 def _averages_in(report: dict[str, Any]) -> dict[str, Any]:
-    """A report of averages; one is made of what `quorum transport --json` wrote."""
+    """Convert a report of `quorum transport` to the form of `quorum reweight`; keep others."""
     values = {k: x for k, x in report.items() if isinstance(x, dict) and "sampling_error" in x}
     if not values:
         return report
     return {
         "inputs": {"temperature_K": next(iter(values.values())).get("temperature_K")},
         "observables": [
-            {"name": name, "paired": False, "mean": one["value"], **one}
-            | {"members": one["members"] or None}
-            for name, one in values.items()
+            {"name": name, "paired": False, "mean": entry["value"], **entry}
+            | {"members": entry["members"] or None}
+            for name, entry in values.items()
             if " along " not in name
         ],
     }
@@ -194,19 +192,19 @@ def _averages_in(report: dict[str, Any]) -> dict[str, Any]:
 def _told_apart(
     places: Array, owners: Sequence[int], paths: Sequence[str], inputs: Sequence[dict[str, Any]]
 ) -> list[str]:
-    """The potential or, where two files have an average at one place, the file of each average."""
-    if any(one.get("potential") for one in inputs):
-        return [plain(one.get("potential") or "") for one in inputs]
+    """A label for each average: its potential, or its file if two files have the same x."""
+    if any(run.get("potential") for run in inputs):
+        return [plain(run.get("potential") or "") for run in inputs]
     if len({*zip(places, owners, strict=True)}) == len({*places}):
         return [""] * len(places)
-    runs = [one.get("properties", "") for one in inputs]
+    runs = [run.get("properties", "") for run in inputs]
     files = runs if len({*runs}) == len({*owners}) else [paths[k] for k in owners]
     parts = [Path(file).parts for file in files]
-    while all(parts) and len({one[0] for one in parts}) == 1:
-        parts = [one[1:] for one in parts]
-    while all(parts) and len({one[-1] for one in parts}) == 1:
-        parts = [one[:-1] for one in parts]
-    names = ["/".join(one) for one in parts]
+    while all(parts) and len({path[0] for path in parts}) == 1:
+        parts = [path[1:] for path in parts]
+    while all(parts) and len({path[-1] for path in parts}) == 1:
+        parts = [path[:-1] for path in parts]
+    names = ["/".join(path) for path in parts]
     half = _LONGEST // 2
     short = [x if len(x) <= _LONGEST else f"{x[:half]}…{x[-half:]}" for x in names]
     return [plain(name) for name in short]
@@ -216,22 +214,22 @@ def _averages(
     name: str, entries: Sequence[dict[str, Any]], places: Array, labels: tuple[str, ...]
 ) -> Averages:
     def column(key: str) -> Array:
-        rows = [np.nan if one[key] is None else one[key] for one in entries]
+        rows = [np.nan if entry[key] is None else entry[key] for entry in entries]
         return np.array([np.broadcast_to(np.array(x, float), shape) for x in rows])  # null is NaN
 
-    kinds = [(one["unit"], one.get("axes"), np.shape(one["mean"])) for one in entries]
-    if any(one != kinds[0] for one in kinds):
+    kinds = [(entry["unit"], entry.get("axes"), np.shape(entry["mean"])) for entry in entries]
+    if any(kind != kinds[0] for kind in kinds):
         raise QuorumError(f"{name}: has other units or names in one of the files; draw them apart")
     shape = kinds[0][2]
     mean = column("mean")
     model, bounds = np.full_like(mean, np.nan), None
-    if any(one["members"] is not None for one in entries):
+    if any(entry["members"] is not None for entry in entries):
         model = column("model_error")
         known = "model_error_bound" in entries[0]
         bound = column("model_error_bound" if known else "model_error_noise")
         bounds = np.isfinite(bound) & ~(model > 0)
         model = np.where(bounds, bound, model)
-    counts = [len(one["members"] or ()) for one in entries]
+    counts = [len(entry["members"] or ()) for entry in entries]
     sizes = {pair for pair in zip(labels, counts, strict=True) if pair[1]}  # others are gaps
     if len(sizes) > len({label for label, _ in sizes}):
         raise QuorumError(
@@ -239,8 +237,8 @@ def _averages(
             "own --label"
         )
     members = np.full((len(mean), max(counts), *mean.shape[1:]), np.nan)
-    for row, one, count in zip(members, entries, counts, strict=True):
-        row[:count] = one["members"] or row[:0]
+    for row, entry, count in zip(members, entries, counts, strict=True):
+        row[:count] = entry["members"] or row[:0]
     return Averages(
         places,
         mean,
@@ -249,7 +247,7 @@ def _averages(
         members,
         axes_of([Axis(**axis) for axis in entries[0].get("axes", ())], shape),
         tuple(entries[0].get("names", ())),
-        verdicts=tuple(one.get("verdict", "") for one in entries),
+        verdicts=tuple(entry.get("verdict", "") for entry in entries),
         labels=labels,
         bounds=bounds,
     )
@@ -259,9 +257,9 @@ def doubts(series: dict[str, Averages], against: str) -> list[str]:
     """A sentence for each observable with averages that are not ok."""
     name, _, unit = against.partition(" / ")
     sentences = []
-    for label, one in series.items():
+    for label, data in series.items():
         where: dict[str, list[str]] = {}
-        for x, verdict in zip(one.x, one.verdicts, strict=False):
+        for x, verdict in zip(data.x, data.verdicts, strict=False):
             if verdict not in ("", "ok"):
                 where.setdefault(verdict, []).append(f"{x:g}")
         texts = [f"{verdict} at {name} = {', '.join(x)} {unit}" for verdict, x in where.items()]
@@ -277,36 +275,36 @@ def axes_of(axes: Sequence[Axis], shape: Sequence[int]) -> tuple[Axis, ...]:
 
 
 def as_text(series: dict[str, Averages], against: str) -> str:
-    """The numbers of a figure as columns; a verdict stands behind its row as a comment."""
+    """The numbers of a figure as a table; a comment after each row holds its verdict."""
     lines = []
-    for label, one in series.items():
-        n, size = len(one.x), one.mean[0].size
-        numbers = [x.reshape(n, size) for x in (one.mean, one.sampling, one.model)]
-        numbers += [x.reshape(n, size) for x in np.moveaxis(one.members, 1, 0)]
+    for label, data in series.items():
+        n, size = len(data.x), data.mean[0].size
+        numbers = [x.reshape(n, size) for x in (data.mean, data.sampling, data.model)]
+        numbers += [x.reshape(n, size) for x in np.moveaxis(data.members, 1, 0)]
         columns = np.stack(numbers, axis=-1)  # (n, size, columns)
-        pairs = zip(one.labels or [""] * n, one.verdicts or [""] * n, strict=True)
+        pairs = zip(data.labels or [""] * n, data.verdicts or [""] * n, strict=True)
         remarks = [", ".join(filter(None, pair)) for pair in pairs]
-        if one.is_curve:
-            along = one.axes[-1]
+        if data.is_curve:
+            along = data.axes[-1]
             places, unit = (
                 np.array(along.values, dtype=float),
                 f" / {along.unit}" * bool(along.unit),
             )
-            for x, rows, remark in zip(one.x, columns, remarks, strict=True):
-                for title, part in zip(one.titles, np.split(rows, len(one.titles)), strict=True):
+            for x, rows, remark in zip(data.x, columns, remarks, strict=True):
+                for title, part in zip(data.titles, np.split(rows, len(data.titles)), strict=True):
                     head = [label, title, f"{against} = {x:g}" * bool(against), remark]
                     lines += _block(head, f"{along.name}{unit}", places, part, [""] * len(part))
             continue
-        for k, name in enumerate(one.names or [""]):
+        for k, name in enumerate(data.names or [""]):
             head = [": ".join(filter(None, [label, name]))]
-            lines += _block(head, against, one.x, columns[:, k], remarks)
+            lines += _block(head, against, data.x, columns[:, k], remarks)
     return "\n".join(lines)
 
 
 def _block(
     head: Sequence[str], against: str, x: Array, columns: Array, remarks: Sequence[str]
 ) -> list[str]:
-    """One table, and an empty line."""
+    """The lines of one table, ending with an empty line."""
     lines = ["# " + ", ".join(filter(None, head))]
     lines.append(f"# {against}, mean, ± sampling, ± model (or its bound), members")
     for row, remark in zip(np.column_stack([x, columns]), remarks, strict=True):

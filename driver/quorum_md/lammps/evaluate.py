@@ -1,8 +1,8 @@
 """The process in which `pair_style quorum` evaluates models that only Python can run.
 
-The plugin starts this module as a program whose standard input is a socket. A message is its length
-and as many float64; an answer is the lengths of a text and of an array, and both. If the array is
-empty, the text is a problem.
+The plugin starts this module as a program whose standard input is a socket. A message is a count
+followed by that many float64. An answer is the length of a text, the length of an array, the text
+and the array. If the array is empty, the text is an error message.
 """
 
 from __future__ import annotations
@@ -35,15 +35,18 @@ class _Model:
         self.evaluation: Evaluation
 
     def facts(self) -> list[float]:
-        """Number of columns, error of the baseline, and atomic numbers."""
+        """The first answer: number of columns, error of the baseline, known atomic numbers."""
         numbers = [atomic_numbers[s] for s in self.potential.species or chemical_symbols[1:]]
         sigma_eV = 0.0 if self.weighting is None else self.weighting.sigma_eV
         return [self.potential.n_members + (self.weighting is not None), sigma_eV, *numbers]
 
     def answer(self, message: Array) -> Array:
-        """To 2 and a factor per column, the `gradient`; to 0, or 1 where that will follow, pbc,
-        cell, and (ID, Z, x, y, z) per atom: energies (N, columns), or their sums (1, columns) where
-        there are none per atom."""
+        """Answer one message, whose first number is its type.
+
+        Type 2 brings a factor for each column, and asks for the `gradient`. Types 0 and 1 bring
+        pbc, cell, and (ID, Z, x, y, z) of each atom; 1 says that type 2 will follow. Their answer
+        is the energies (N, columns), or the totals (1, columns) of a model without atomic energies.
+        """
         if message[0] == 2:
             return self.gradient(message[None, 1:].copy())
         table = message[13:].reshape(-1, 5)
@@ -55,18 +58,18 @@ class _Model:
         self.potential.check_finite(total)
         if self.evaluation.atom_energies_eV is not None:
             rows = self.evaluation.atom_energies_eV[0]
-            rows = rows + (total - rows.sum(axis=0)) / len(rows)  # of models in float32
+            rows = rows + (total - rows.sum(axis=0)) / len(rows)  # rounding of float32 models
         if self.weighting is not None:
             rows = np.concatenate([self.weighting.members(rows), rows[:, -1:]], axis=1)
         return rows
 
     def gradient(self, factors: Array) -> Array:
-        """Forces (N, 3) of the columns (1, M) by their factors, and below them ∂E/∂cell (3, 3)."""
+        """Forces (N, 3) of the columns weighted by `factors` (1, M), then ∂E/∂cell (3, 3)."""
         if self.weighting is not None:
             factors[:, -1] += self.weighting.baseline_in_member * factors[:, :-1].sum()
         (forces,), (virial,) = self.evaluation.gradient(factors)
         self.potential.check_finite([forces])
-        by_cell = np.zeros((3, 3))  # what the positions leave of the virial: nothing in open space
+        by_cell = np.zeros((3, 3))  # from the virial less the positions' part; 0 without pbc
         if any(self.atoms.pbc):
             rest = virial - self.atoms.positions.T @ forces
             by_cell = -np.linalg.pinv(self.atoms.cell.T) @ rest
@@ -84,11 +87,11 @@ def _problem(error: Exception) -> str:
 
 
 def _end_with(link: socket.socket) -> None:
-    """End this process if the other one is gone, even in the middle of an evaluation."""
+    """End this process when LAMMPS is gone, even in the middle of an evaluation."""
     waiting = poll()
-    waiting.register(link, 0)  # the end of the connection is told always
+    waiting.register(link, 0)  # poll always reports a closed connection
     waiting.poll()
-    threading.Event().wait(2.0)  # for what is done at the end of a program
+    threading.Event().wait(2.0)  # leave time for a normal exit
     os._exit(1)
 
 
@@ -103,18 +106,18 @@ def choose_gpu(device: str, local_rank: int) -> str:
 
 def main(model: str, device: str, dtype: str, extensions: str, local_rank: str) -> None:
     """Load a model and answer until LAMMPS ends."""
-    for one in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1):
-        signal.signal(one, signal.SIG_IGN)  # for LAMMPS, with which this process ends
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGUSR1):
+        signal.signal(number, signal.SIG_IGN)  # LAMMPS handles them; this process ends with it
     link = socket.socket(fileno=os.dup(0))
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     threading.Thread(target=_end_with, args=(link,), daemon=True).start()
-    # by these launchers tell programs of MPI that they belong together; this is none
+    # these variables would make this process look like a rank of the MPI job
     for name in [name for name in os.environ if name.startswith(("PMI", "OMPI_", "MPI_LOCAL"))]:
         del os.environ[name]
     try:
         device = choose_gpu(device, int(local_rank))
         served = _Model(load_quietly(model, device, dtype or None, extensions or None))
-    except Exception as error:  # noqa: BLE001 - LAMMPS says it
+    except Exception as error:  # noqa: BLE001 - LAMMPS reports it
         _send(link, _problem(error))
         return
     _send(link, served.potential.digest, served.facts())
@@ -123,7 +126,7 @@ def main(model: str, device: str, dtype: str, extensions: str, local_rank: str) 
         message = np.frombuffer(stream.read(8 * struct.unpack("q", size)[0]))
         try:
             text, answer = "", served.answer(message)
-        except Exception as error:  # noqa: BLE001 - LAMMPS says it
+        except Exception as error:  # noqa: BLE001 - LAMMPS reports it
             text, answer = _problem(error), np.empty(0)
         _send(link, text, answer)
 

@@ -37,22 +37,22 @@ def attach(
 ) -> Potential:
     """Let a committee act on the atoms of a LAMMPS instance.
 
-    ``f_members[*]`` are the energies of the members, ``f_members`` that of the committee, which is
-    in ``pe`` and, per atom, in `compute pe/atom`. There is no spread per atom.
+    ``f_members[*]`` are the energies of the members. ``f_members`` is the energy of the committee,
+    which is part of ``pe`` and of `compute pe/atom`. There is no spread per atom.
 
     Args:
         lmp: `lammps.lammps` on one rank, with its box and atoms defined.
         model: as in `quorum_md.models.load_potential`.
         elements: chemical symbols of the atom types, in order.
         fix: ID of the fix, so the members are f_ID[1] … f_ID[K] in thermo output.
-        pair_style: put in place, so that LAMMPS has one (2 Å of ghosts: the model finds its
-            neighbours itself); None keeps that of the script, which then adds to the model.
+        pair_style: a placeholder, as LAMMPS needs one (2 Å of ghosts: the model finds its own
+            neighbours). None keeps the script's pair style, which then adds to the model.
         options: device, dtype and extensions of `load_potential`.
 
     Raises:
-        QuorumError: more than one rank, units other than metal and real, no box, no element for
-            each type that the model knows. What goes wrong later ends the run and is raised by the
-            method of `lmp` that ran it.
+        QuorumError: LAMMPS has several ranks, no box, or units other than metal and real; or an
+            atom type lacks an element that the model knows. A later error ends the run, and is
+            raised by the method of `lmp` that started it.
     """
     n_ranks, units = lmp.extract_setting("world_size"), lmp.extract_global("units")
     if n_ranks != 1:
@@ -86,15 +86,15 @@ def attach(
     lmp.command(f"fix_modify {fix} energy yes virial yes")
     lmp.fix_external_set_vector_length(fix, potential.n_members)
     failures: list[QuorumError] = []
-    own = weakref.ref(lmp)  # which could not be closed otherwise
+    weak_lmp = weakref.ref(lmp)  # a strong reference would keep the instance from closing
 
     def callback(caller: Any, step: int, n: int, tag: Array, x: Array, f: Array) -> None:
         f[:] = 0.0
-        lmp = own()
+        lmp = weak_lmp()
         if failures or lmp is None:  # the run ends after this step
             return
         try:
-            _act(lmp, fix, potential, np.array(["X", *symbols]), tag[:n].reshape(-1), x[:n], f)
+            _apply(lmp, fix, potential, np.array(["X", *symbols]), tag[:n].reshape(-1), x[:n], f)
         except Exception as failure:  # noqa: BLE001  an exception cannot pass through C++
             failures.append(QuorumError(f"fix external at step {step}: {failure}"))
             failures[0].__cause__ = failure
@@ -107,7 +107,7 @@ def attach(
 
 
 def _raising(method: Callable[..., Any], failures: list[QuorumError]) -> Callable[..., Any]:
-    """A method of lammps.lammps that raises what went wrong in the callback meanwhile."""
+    """Wrap a method of `lammps.lammps`, so that it raises errors that the callback stored."""
 
     @functools.wraps(method)
     def call(*args: Any, **kwargs: Any) -> Any:
@@ -119,7 +119,7 @@ def _raising(method: Callable[..., Any], failures: list[QuorumError]) -> Callabl
     return call
 
 
-def _act(
+def _apply(
     lmp: Any, fix: str, potential: Potential, symbol_of_type: Array, tag: Array, x: Array, f: Array
 ) -> None:
     """Set forces, energies and virial of the atoms with these IDs and positions."""

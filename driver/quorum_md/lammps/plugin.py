@@ -1,8 +1,9 @@
 """Build and installation of the LAMMPS plugin.
 
-It is tied to LAMMPS, torch and metatomic, so it is compiled where it runs, and kept under a key of
-their versions and the sources. ``quorumplugin.so`` knows neither torch nor the classes of LAMMPS,
-which loads it at every start; the other libraries are opened when a style is used.
+The plugin depends on the versions of LAMMPS, torch and metatomic. So it is compiled where it runs,
+and cached under a hash of these versions and the sources. LAMMPS loads ``quorumplugin.so`` at every
+start; it uses neither torch nor LAMMPS's classes. The other libraries are opened when a style is
+used.
 
 LAMMPS calls `plugin_folder` at every start (entry point ``lammps.plugins``), so this module imports
 the standard library only.
@@ -29,7 +30,7 @@ from ..native import installed_version
 PLUGIN = "quorumplugin.so"
 PAIR_PART = "libquorum_pair.so"
 TORCH_PART = "libquorum_torch.so"
-ORDER_PART = "order.o"  # of the pair part, and of the library that Python opens
+ORDER_PART = "order.o"  # linked into the pair library, and into the library that Python opens
 NEEDED = ("lammps", "torch", "metatomic-torch", "metatensor-torch", "metatensor-core")
 DATA = Path(__file__).resolve().parents[1] / "data"  # models that come with the package
 MONTHS = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split()
@@ -42,7 +43,7 @@ def lammps_date(version: str) -> str:
 
 
 def package_folder(name: str) -> Path:
-    """Folder of a package, which is not imported."""
+    """Folder of a package, found without importing it."""
     spec = importlib.util.find_spec(name)
     if spec is None or not spec.submodule_search_locations:
         raise QuorumError(f"{name} is not installed; pip install 'quorum-md[lammps]'")
@@ -50,7 +51,7 @@ def package_folder(name: str) -> Path:
 
 
 def build_folder() -> Path:
-    """Where the plugin for the present versions is kept, built or not."""
+    """Cache folder of the plugin for the installed versions, built or not."""
     versions = [f"{name} {installed_version(name)}" for name in NEEDED]
     # run paths into the environment are part of the libraries
     places = sys.implementation.cache_tag, sysconfig.get_path("purelib"), DATA
@@ -58,13 +59,13 @@ def build_folder() -> Path:
 
 
 def is_built() -> bool:
-    """Whether there is a plugin for the present versions."""
+    """Return whether the plugin is built for the installed versions."""
     folder = build_folder()
     return all(native.is_sound(folder / x) for x in (PLUGIN, ORDER_PART, PAIR_PART, TORCH_PART))
 
 
 def has_former_plugin() -> bool:
-    """Whether this installation has built a plugin for other versions: its data are named there."""
+    """Return whether the cache holds a plugin of this installation, found by its data path."""
     kept = native.cache_folder().glob(f"lammps-*/{PAIR_PART}")
     return any(f"{DATA}/".encode() in path.read_bytes() for path in kept)
 
@@ -91,23 +92,23 @@ def plugin_folder() -> str:
             if folder.exists():
                 raise QuorumError(f"{folder}: is damaged; run `quorum lammps build`")
             if has_former_plugin():
-                what = "quorum-md, LAMMPS or torch was updated since it was built"
-                raise QuorumError(f"{what}; run `quorum lammps build`")
-        except QuorumError as error:  # that, or others may write to the cache
+                reason = "quorum-md, LAMMPS or torch was updated since it was built"
+                raise QuorumError(f"{reason}; run `quorum lammps build`")
+        except QuorumError as error:  # one of the two above, or an unsafe cache folder
             if native.is_first_rank():
                 print(f"quorum-md: pair_style quorum is left out: {error}", file=sys.stderr)  # noqa: T201
     return ""
 
 
 def loads_by_itself() -> bool:
-    """Whether the installed metadata tell LAMMPS about this package."""
+    """Return whether the entry point is installed through which LAMMPS finds the plugin."""
     points = importlib.metadata.entry_points(group="lammps.plugins")
     return any(point.value.startswith("quorum_md.") for point in points)
 
 
 @dataclass(frozen=True)
 class Toolchain:
-    """What a build needs."""
+    """The compiler, headers and versions that a build needs."""
 
     compiler: tuple[str, ...]
     lammps_date: str
@@ -120,7 +121,7 @@ class Toolchain:
 def find_mpi_header() -> Path | None:
     """Folder of MPICH's mpi.h, whose binary interface the LAMMPS wheel has; None if missing."""
     files = importlib.metadata.files("mpich") if installed_version("mpich") else ()
-    headers = [Path(str(one.locate())).resolve() for one in files or () if one.name == "mpi.h"]
+    headers = [Path(str(file.locate())).resolve() for file in files or () if file.name == "mpi.h"]
     for header in (*headers, Path(sys.prefix, "include", "mpi.h")):
         if header.is_file() and "MPICH" in header.read_text(errors="replace"):
             return header.parent
@@ -128,8 +129,8 @@ def find_mpi_header() -> Path | None:
 
 
 def update_and_sizes(folder: Path) -> tuple[str, str]:
-    """What a LAMMPS package is beyond its date: "Update 4", and the sizes of its integers."""
-    # the text of `lmp -help`, in which the plugin looks for it, too
+    """The update ("Update 4") and the integer sizes ("SMALLBIG") of a LAMMPS package."""
+    # the plugin reads the update from the same text, that of `lmp -help`
     library = (folder / "liblammps.so").read_bytes()
     release = re.search(rb"Massively Parallel Simulator - ([^\n]*)", library)
     update = release[1].decode().partition(" - ")[2] if release else ""
@@ -138,7 +139,7 @@ def update_and_sizes(folder: Path) -> tuple[str, str]:
 
 
 def toolchain() -> Toolchain:
-    """Everything for a build; QuorumError says what is missing and how to get it."""
+    """Find the tools for a build; raises `QuorumError`, with the cure, if one is missing."""
     for name in NEEDED:
         if installed_version(name) is None:
             cure = "pip install 'quorum-md[lammps]'"
@@ -177,13 +178,13 @@ def commands(tools: Toolchain, folder: Path) -> list[list[str]]:
         objects = (f"{folder}/{part}" for part in parts)
         return [*tools.compiler, "-shared", *objects, "-o", f"{folder}/{name}"]
 
-    lammps = [f"-DLAMMPS_{tools.lammps_sizes}", *(f"-I{one}" for one in tools.lammps_includes)]
+    lammps = [f"-DLAMMPS_{tools.lammps_sizes}", *(f"-I{path}" for path in tools.lammps_includes)]
     places = [f'-DQUORUM_DATA_FOLDER="{DATA}"', f'-DQUORUM_PYTHON="{sys.executable}"']
-    torch = [f"-I{one}/include" for one in tools.torch_folders]
+    torch = [f"-I{path}/include" for path in tools.torch_folders]
     torch.append(f"-I{tools.torch_folders[0]}/include/torch/csrc/api/include")
-    # few of torch's headers, or all where another version of metatomic needs more
+    # try few of torch's headers first, and all of them if this version of metatomic needs more
     narrow = unit("torch", "-O1", "-DAT_PER_OPERATOR_HEADERS", "-Inarrow", *torch)
-    either = f"{shlex.join(narrow)} || {shlex.join(unit('torch', '-O1', *torch))}"
+    narrow_or_full = f"{shlex.join(narrow)} || {shlex.join(unit('torch', '-O1', *torch))}"
     return [
         # neither liblammps nor libmpi is linked: the process that loads the plugin has them
         [
@@ -194,18 +195,18 @@ def commands(tools: Toolchain, folder: Path) -> list[list[str]]:
         unit("order", *native.ORDER_OPTIONS),
         unit("pair", "-O2", *places, *lammps),
         unit("density", "-O2", "-pthread"),
-        ["/bin/sh", "-c", either],
+        ["/bin/sh", "-c", narrow_or_full],
         [*library(PAIR_PART, "pair.o", "order.o"), "-ldl"],
         [
             *library(TORCH_PART, "torch.o", "density.o"),
             "-pthread",
-            *(f"-L{one}/lib" for one in tools.torch_folders),
-            # metatomic's own run path names a folder that does not exist, hence old dtags, which
-            # hold for the libraries of libraries too
+            *(f"-L{path}/lib" for path in tools.torch_folders),
+            # metatomic's own run path names a folder that does not exist. Old dtags (RPATH) make
+            # our run path apply to indirect dependencies too.
             "-Wl,--disable-new-dtags,--no-as-needed",
             *("-lmetatomic_torch", "-lmetatensor_torch", "-lmetatensor"),
             *("-ltorch", "-ltorch_cpu", "-lc10"),
-            *(f"-Wl,-rpath,{one}/lib" for one in tools.torch_folders),
+            *(f"-Wl,-rpath,{path}/lib" for path in tools.torch_folders),
         ],
     ]
 
@@ -222,6 +223,6 @@ def build(force: bool = False, say: Callable[[str], None] = lambda _: None) -> P
         torch = installed_version("torch")
         say(f"building for LAMMPS {release} and torch {torch}: one to three minutes")
         native.compile_once("LAMMPS plugin", target, is_built, lambda x: commands(tools, x), force)
-    # jobs read inputs of biases where there may be no compiler
+    # link this library now too: jobs may read PLUMED inputs on machines without a compiler
     native.open_order_library(target / ORDER_PART)
     return target

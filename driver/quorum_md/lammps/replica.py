@@ -1,9 +1,10 @@
 """One LAMMPS instance of one thermodynamic state.
 
-Every checkpoint ends with `Replica.build`, so that a run that is continued does exactly what one
-does that was not interrupted, whatever fixes keep to themselves. A configuration that came from
-another state brings its forces: LAMMPS sets up anew (`run 0`), which draws new noise for fix
-langevin, and half a step with other noise than the half before it would cool.
+Every checkpoint ends with `Replica.build`. So a continued run does exactly the same as an
+uninterrupted one, whatever hidden state the fixes have.
+
+A configuration from another state brings its forces along. LAMMPS sets up anew (`run 0`), which
+draws new noise for fix langevin, and two half steps with different noise would cool the system.
 """
 
 from __future__ import annotations
@@ -26,45 +27,46 @@ from ..errors import QuorumError
 from ..units import LAMMPS_UNITS
 from .scripts import path_word, variable_text
 
-# columns of `Configuration.rows`; more come for atoms that have more
+# columns of `Configuration.rows`; optional properties of atoms begin at MORE
 TYPE, IMAGE, X, V, F, MORE = 0, 1, slice(2, 5), slice(5, 8), slice(8, 11), 11
 
 
 @dataclass(frozen=True)
 class Sample:
-    """What a state is at the end of a stretch of dynamics."""
+    """The measured values of a state at the end of a stretch of dynamics."""
 
     energy_eV: float  # potential energy, with that of fixes which say `energy yes`
     volume_A3: float
     kinetic_K: float  # temperature by the momenta, as in thermo output
     step: int  # of LAMMPS
-    members_eV: Array  # (K,) with all else that is in `energy_eV`, empty without a committee
-    columns: Array  # (C,) of the quantities asked for
+    members_eV: Array  # (K,) each with the other terms of `energy_eV`; empty without a committee
+    columns: Array  # (C,) values of `Replica.columns`
 
 
 @dataclass
 class Configuration:
-    """All that goes with a configuration from state to state; rows in the order of atom IDs."""
+    """The atoms and box that move from state to state; rows are in the order of atom IDs."""
 
-    rows: Array  # (n, M) type, image flags, positions, velocities, forces, what else atoms have
+    rows: Array  # (n, M) type, image flags, positions, velocities, forces, optional properties
     box: Array  # (9,) lower and upper corner, xy, xz, yz
 
 
 @dataclass(frozen=True)
 class SystemFacts:
-    """What the scripts have made: of all instances alike."""
+    """Properties of the system that the scripts made, which all instances must share."""
 
-    atoms_of_type: tuple[int, ...]  # how many there are of each
+    atoms_of_type: tuple[int, ...]  # number of atoms of each type
     groups: str  # a digest of which atoms (by ID) are in which groups
     box: tuple[float, ...]  # (9,) as in `Configuration` at constant volume; else empty
     n_members: int
     timestep_fs: float
     masses: tuple[float, ...]  # of the atom types; empty where atoms have their own
-    mean_drives: bool = True  # no weighted baseline, nor members that lack a part of the energy
+    # the members' mean is the energy: no weighted baseline, no missing term
+    mean_drives: bool = True
 
 
 def check_masses(where: str, elements: Sequence[str], masses: Sequence[float]) -> None:
-    """Raise `QuorumError` if two or more atom types have the masses (g/mol) of each other.
+    """Raise `QuorumError` if two or more atom types have each other's masses (g/mol).
 
     Masses that fit no element, or the same element for several types, are taken as deliberate
     (isotopes, equal masses for all). `where` is the file and key, for errors.
@@ -76,17 +78,17 @@ def check_masses(where: str, elements: Sequence[str], masses: Sequence[float]) -
             standard[name] = mass_Da(name)
     known, weights = [*standard], np.array([*standard.values()])
     nearest = list(elements)
-    leads = np.eye(len(names))  # from an element to that which its mass belongs to
+    links = np.eye(len(names))  # graph from each element to the element whose mass it has
     for t, mass in enumerate(masses):
-        off = np.abs(weights - mass)
-        if elements[t] in known and off.min() < 0.6:
-            nearest[t] = known[int(off.argmin())]
-            leads[names.index(elements[t]), names.index(nearest[t])] = 1
-    # in a ring, which leads back, each should have what another has
-    leads = np.linalg.matrix_power(leads, len(names))
+        distances = np.abs(weights - mass)
+        if elements[t] in known and distances.min() < 0.6:
+            nearest[t] = known[int(distances.argmin())]
+            links[names.index(elements[t]), names.index(nearest[t])] = 1
+    # only a cycle in this graph is a mix-up of the order
+    links = np.linalg.matrix_power(links, len(names))
     meant = [
-        there if leads[names.index(there), names.index(here)] else here
-        for here, there in zip(elements, nearest, strict=True)
+        by_mass if links[names.index(by_mass), names.index(named)] else named
+        for named, by_mass in zip(elements, nearest, strict=True)
     ]
     if meant != list(elements):
         raise QuorumError(
@@ -95,7 +97,7 @@ def check_masses(where: str, elements: Sequence[str], masses: Sequence[float]) -
         )
 
 
-# what atoms may have besides positions and velocities, and goes with them: name, width
+# optional properties of atoms that move with a configuration: name → (LAMMPS's flag, width)
 _OPTIONAL = {"q": ("q_flag", 1), "rmass": ("rmass_flag", 1), "mu": ("mu_flag", 4)}
 _MEMBERS = "quorum_members"
 
@@ -106,10 +108,10 @@ class Replica:
 
     comm: Any  # mpi4py communicator of these ranks
     label: str  # "state 3 (600 K)", for errors
-    log: Path  # of LAMMPS; appended to
-    variables: Mapping[str, object]  # of the scripts
-    arguments: tuple[str, ...] = ()  # of LAMMPS's command line
-    pressure_GPa: float | None = None  # ${pressure} of the run's script, there in LAMMPS's unit
+    log: Path  # LAMMPS's log file, which is appended to
+    variables: Mapping[str, object]  # variables of the scripts
+    arguments: tuple[str, ...] = ()  # for LAMMPS's command line
+    pressure_GPa: float | None = None  # the script gets it as ${pressure}, in LAMMPS's unit
     # "c_ID" of the vector of member energies, or one word of thermo_style for each; "" finds
     # pair_style quorum
     members: str = ""
@@ -122,7 +124,7 @@ class Replica:
     def begin(self, structure: str, restart: Path) -> None:
         """Run the script of the structure, and keep what it made as a restart file.
 
-        Raises `QuorumError` if LAMMPS refuses something, or states cannot exchange what it made.
+        Raises `QuorumError` if LAMMPS refuses the script, or states cannot exchange such a system.
         """
         self._open()
         self._get(lambda: self._lmp.file(structure), structure)
@@ -131,9 +133,10 @@ class Replica:
         self.close()
 
     def build(self, restart: Path, script: str, seed: int, forces: Array | None) -> None:
-        """The instance that moves, from a restart file and the script of the run, with its ${seed}.
+        """Start the instance for dynamics from a restart file and the run's script, with ${seed}.
 
-        `forces` (n, 3) are of the last step, in the order of the IDs; None: those of the set-up.
+        `forces` (n, 3) are those of the last step, in the order of the IDs. None keeps the
+        set-up's.
         """
         self._open()
         self._set("seed", seed)
@@ -155,7 +158,7 @@ class Replica:
             self._write_forces(forces)
 
     def save(self, restart: Path) -> None:
-        """Write a restart file; `build` must follow before it moves again."""
+        """Write a restart file; `build` must follow before any more dynamics."""
         try:
             self._do(f"write_restart {path_word(restart)}")
         except QuorumError as error:
@@ -165,28 +168,28 @@ class Replica:
 
     def close(self) -> None:
         if self._lmp is not None:
-            if self._failed:  # what LAMMPS was about to make is half there: its end would crash
+            if self._failed:  # closing a half-built instance would crash LAMMPS
                 self._lmp.opened = 0
             self._lmp.close()
             self._lmp = None
 
     def advance(self, steps: int) -> None:
-        """Go on, as if it had not stopped."""
+        """Run more steps without a new set-up, as if the dynamics had not stopped."""
         self._do(f"run {steps} pre no post no")
 
     def energy_eV(self, forbidden: bool = False) -> float:
-        """Potential energy now, as in `Sample`.
+        """The current potential energy, as in `Sample`; raises `QuorumError` if it is not finite.
 
-        `forbidden`: +inf is no error, but a configuration that this state does not allow.
+        With `forbidden`, +inf is returned: it marks a configuration that this state does not allow.
         """
         energy = self._get(lambda: self._lmp.extract_compute("thermo_pe", 0, 0))
         if not (np.isfinite(energy) or (forbidden and energy == np.inf)):
-            now = f"{energy} at step {self.step}"
-            raise QuorumError(f"{self.label}: the potential energy is {now}; shorten the timestep")
+            got = f"{energy} at step {self.step}"
+            raise QuorumError(f"{self.label}: the potential energy is {got}; shorten the timestep")
         return float(energy) * self.units.energy_eV
 
     def sample(self) -> Sample:
-        """What is there now; raises `QuorumError` for a column that LAMMPS cannot give."""
+        """Measure the current state; raises `QuorumError` for a column that LAMMPS cannot give."""
         columns = []
         for number, name in enumerate(self.columns):
             where = f"[output]: columns: {name}"
@@ -202,10 +205,10 @@ class Replica:
         )
 
     def facts(self) -> SystemFacts:
-        """Of the instance that moves."""
+        """Describe the system of the instance that `build` started."""
         lmp, members_eV = self._lmp, self._member_energies_eV()
-        own = np.column_stack([self._local(name) for name in ("id", "type", "mask")])
-        rows = self._all(own.astype(np.float64))
+        local_rows = np.column_stack([self._local(name) for name in ("id", "type", "mask")])
+        rows = self._all(local_rows.astype(np.float64))
         rows = rows[np.argsort(rows[:, 0])].astype(np.int64)
         counts = np.bincount(rows[:, 1], minlength=int(lmp.extract_setting("ntypes")) + 1)[1:]
         return SystemFacts(
@@ -219,15 +222,15 @@ class Replica:
         )
 
     def _member_energies_eV(self) -> Array:
-        lmp, found = self._lmp, []
+        lmp, values = self._lmp, []
         if (n := len(self.members.split())) > 1:
-            found = self._get(lambda: [lmp.extract_variable(f"{_MEMBERS}_{k}") for k in range(n)])
+            values = self._get(lambda: [lmp.extract_variable(f"{_MEMBERS}_{k}") for k in range(n)])
         elif self._vector:
-            found = self._get(lambda: lmp.numpy.extract_compute(self._vector, 0, 1))
-        energies_eV = np.array(found) * self.units.energy_eV
+            values = self._get(lambda: lmp.numpy.extract_compute(self._vector, 0, 1))
+        energies_eV = np.array(values) * self.units.energy_eV
         if self._vector == _MEMBERS:  # other styles and fixes add the same to all
-            own = self._get(lambda: lmp.extract_compute(_MEMBERS, 0, 0))
-            energies_eV += self.energy_eV() - own * self.units.energy_eV
+            pair_energy = self._get(lambda: lmp.extract_compute(_MEMBERS, 0, 0))
+            energies_eV += self.energy_eV() - pair_energy * self.units.energy_eV
         return energies_eV
 
     @property
@@ -235,7 +238,7 @@ class Replica:
         return int(self._lmp.extract_global("ntimestep"))
 
     def box(self) -> Array:
-        """(9,) as in `Configuration`."""
+        """The current box, shape (9,), as in `Configuration`."""
         low, high, xy, yz, xz, _, _ = self._lmp.extract_box()
         return np.array([*low, *high, xy, xz, yz])
 
@@ -246,7 +249,7 @@ class Replica:
         return box[3:6] - box[:3]
 
     def configuration(self) -> Configuration:
-        """All atoms, on every rank."""
+        """Gather the current configuration on every rank."""
         columns = [
             self._local("id").astype(np.float64),
             self._local("type").astype(np.float64),
@@ -258,8 +261,8 @@ class Replica:
         return Configuration(rows[np.argsort(rows[:, 0]), 1:], self.box())
 
     def place(self, one: Configuration, velocity_factor: float, forces: bool = True) -> None:
-        """Take over a configuration, velocities times a factor; `forces`: with those it brings."""
-        # change_box begins with wrapping atoms into the box that there is: it must be the right one
+        """Take over a configuration, with scaled velocities and, if `forces`, its forces."""
+        # change_box first wraps atoms into the current box, so that box must already be right
         if not np.array_equal(self.box(), one.box):
             self._set_box(one.box)
         rows = one.rows[np.searchsorted(self.ids, self._local("id"))]
@@ -272,17 +275,18 @@ class Replica:
             values = rows[:, start : start + width]
             self._local(name)[:] = values[:, 0] if width == 1 else values
             start += width
-        # and ends with moving them any distance to the ranks they belong to
+        # change_box also sends atoms to the ranks that own them, over any distance
         self._set_box(one.box)
         self._do("run 0 post no")
         if forces:
             self._write_forces(one.rows[:, F], 0.5 * (1.0 + velocity_factor))
 
     def renew_noise(self) -> None:
-        """Forces for half a step after one with other noise, where the old forces do not hold.
+        """Draw new noise for the next half step, for when the old forces no longer apply.
 
-        Two halves of one noise add up to four times the variance of either, so this one needs three
-        times that: φ of one draw and 1 − φ of the next, with φ² + (1 − φ)² = 3.
+        Two half steps with the same noise add up to four times the variance of one. With
+        independent noise the second half needs three times the variance. It takes φ of one draw and
+        1 − φ of the next, with φ² + (1 − φ)² = 3.
         """
         drawn = self.configuration().rows[:, F]
         self._do("run 0 post no")
@@ -295,31 +299,31 @@ class Replica:
         self._do(f"change_box all {words} units box".format(*box[[0, 3, 1, 4, 2, 5, 6, 7, 8]]))
 
     def _write_forces(self, forces: Array, weight: float = 1.0) -> None:
-        """Forces of the step before in place of the set-up's, of which 1 − weight is left.
+        """Set the forces to weight × `forces` (last step) + (1 − weight) × those of the set-up.
 
-        Without noise they are the same, whatever the weight. Noise of the step before has the
-        amplitude, and friction the velocity, of the temperature before: with the weight (1 + c)/2
-        for velocities times c, both are too small by the same part (c − 1)/2 in this step, so that
-        they keep the new temperature but for terms of (c − 1)².
+        Without noise the two are equal, and the weight does not matter. With noise, the last step's
+        noise and friction belong to the previous temperature. For velocities scaled by c, the
+        weight (1 + c)/2 makes both too small by the same fraction (c − 1)/2 in this step. So they
+        keep the new temperature up to terms in (c − 1)².
         """
-        before = forces[np.searchsorted(self.ids, self._local("id"))]
-        now = self._local("f")
-        now[:] = before if weight == 1.0 else weight * before + (1.0 - weight) * now
+        previous = forces[np.searchsorted(self.ids, self._local("id"))]
+        current = self._local("f")
+        current[:] = previous if weight == 1.0 else weight * previous + (1.0 - weight) * current
 
     def _local(self, name: str) -> npt.NDArray[Any]:
-        """LAMMPS's own memory: of the atoms of this rank."""
+        """A per-atom array of this rank's atoms, as a view of LAMMPS's memory."""
         array = self._lmp.numpy.extract_atom(name)
         n = int(self._lmp.extract_setting("nlocal"))
         return np.empty((0, 3)) if array is None else array[:n]
 
-    def _all(self, own: Array) -> Array:
-        """Rows of all ranks of the replica."""
+    def _all(self, local_rows: Array) -> Array:
+        """Gather the rows of all ranks of the replica."""
         if self.comm.size == 1:
-            return own
-        own = np.ascontiguousarray(own)
-        counts = np.array(self.comm.allgather(own.size))
-        rows = np.empty((int(counts.sum()) // own.shape[1], own.shape[1]))
-        self.comm.Allgatherv(own, [rows, counts])
+            return local_rows
+        local_rows = np.ascontiguousarray(local_rows)
+        counts = np.array(self.comm.allgather(local_rows.size))
+        rows = np.empty((int(counts.sum()) // local_rows.shape[1], local_rows.shape[1]))
+        self.comm.Allgatherv(local_rows, [rows, counts])
         return rows
 
     def _open(self) -> None:
@@ -328,8 +332,8 @@ class Replica:
         self.close()
         self._failed = False
         words = ["-log", "none", "-screen", "none", "-nocite"]
-        # of style index: a script's own `variable NAME index …` is then passed over; and not by a
-        # command, from which letters beyond ASCII would be missing
+        # -var makes index variables, which override a script's `variable NAME index …`. A command
+        # would lose characters beyond ASCII.
         for name, value in self.variables.items():
             words += ["-var", name, variable_text(value)]
         words += self.arguments

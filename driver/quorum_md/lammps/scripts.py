@@ -17,23 +17,23 @@ from ..models.potential import DATA
 from ..toml_input import InputFile
 from .plugin import use_shipped_potentials
 
-# what may be written otherwise when a run is continued: it moves nothing
+# commands that do not affect the dynamics, and so may change when a run is continued
 _REPORTS = (
     *("thermo", "thermo_style", "thermo_modify", "dump", "dump_modify", "undump", "print", "log"),
     *("echo", "info", "timer", "balance", "processors", "suffix", "package", "shell"),
 )
-# what LAMMPS refuses once there is a box
+# commands that LAMMPS refuses once there is a box
 BEFORE_BOX = ("newton", "processors", "atom_modify", "dimension", "package")
-# what is an input of a potential for sure
+# file names that certainly belong to a potential
 _FILE = re.compile(r"[\w./+-]*\.(eam|alloy|fs|adp|meam|sw|tersoff|pt|pth|pb|yace)")
-# with the blanks of $(a + f(b))
+# a word of a command; $(a + f(b)) is one word despite its blanks
 _WORD = re.compile(r"(?:\$\((?:[^()]|\([^()]*\))*\)|\S)+")
-Place = Callable[[str], Path]  # where a file is that a script names
+Place = Callable[[str], Path]  # resolves a file name of a script to its path
 
 
 @dataclass(frozen=True)
 class Line:
-    """A command, and where it stands."""
+    """A command of a script, with its file and line number."""
 
     file: str
     number: int
@@ -47,10 +47,10 @@ class Line:
 def read_script(place: Place, name: str, where: str, above: tuple[str, ...] = ()) -> list[Line]:
     """Commands of a script, with those of files that it includes; raises `QuorumError`.
 
-    Comments are left out, continued lines joined; what `if` does in quotes is a command too.
-    `where` the script is named is for errors; those `above` include it.
+    Comments are removed and continued lines joined. The quoted branches of `if` count as commands.
+    `where` names the script's key for errors, and `above` lists the scripts that include this one.
     """
-    found: list[Line] = []
+    commands: list[Line] = []
     start, joined = 1, ""
     for number, line in enumerate(read_text(place, name, where).splitlines(), 1):
         start = start if joined else number
@@ -61,38 +61,38 @@ def read_script(place: Place, name: str, where: str, above: tuple[str, ...] = ()
         words = command.split()
         if not words:
             continue
-        found.append(Line(name, start, command))
+        commands.append(Line(name, start, command))
         if words[0] == "if":
             for quoted in re.findall(r"\"([^\"]+)\"|'([^']+)'", command.partition(" then ")[2]):
                 if "".join(quoted).strip():
-                    found.append(Line(name, start, "".join(quoted)))
+                    commands.append(Line(name, start, "".join(quoted)))
         if words[0] == "include" and len(words) > 1:
-            other = words[1].strip("\"'")
-            if other not in (name, *above) and "$" not in other and place(other).is_file():
-                found += read_script(place, other, where, (name, *above))
-    return found
+            included = words[1].strip("\"'")
+            if included not in (name, *above) and "$" not in included and place(included).is_file():
+                commands += read_script(place, included, where, (name, *above))
+    return commands
 
 
 def read_text(place: Place, name: str, where: str) -> str:
-    """A script as it is; raises `QuorumError`."""
+    """The unparsed text of a script; raises `QuorumError` if it cannot be read."""
     with reading(f"{where}: {name}", "give the path of a LAMMPS script"):
         return place(name).read_text(encoding="utf-8", errors="replace")
 
 
 def variable_text(value: object) -> str:
-    """What a variable of a script is, for a number or a text."""
+    """A number or text as the value of a LAMMPS variable, without loss of digits."""
     return format(value, ".17g") if isinstance(value, float) else str(value)
 
 
 def path_word(path: str | os.PathLike[str], start: str | os.PathLike[str] = os.curdir) -> str:
     """A path as a word of a command, in quotes, for a LAMMPS that runs in the folder `start`.
 
-    It is relative to that folder, whose own name then does not matter. Raises `QuorumError` for
-    letters that LAMMPS takes out of commands (beyond ASCII), or that have a meaning in the names of
-    its restart files.
+    The path is relative to that folder, so the folder's own name does not matter. Raises
+    `QuorumError` for characters that LAMMPS drops (beyond ASCII) or expands in names of restart
+    files.
     """
     text = os.path.relpath(path, start)
-    quote = next((one for one in ('"', "'", '"""') if one not in text), "")
+    quote = next((mark for mark in ('"', "'", '"""') if mark not in text), "")
     if not text.isascii() or not text.isprintable() or set("*%") & set(text) or not quote:
         raise QuorumError(f"{text}: LAMMPS cannot have this name; expected ASCII without * and %")
     return f"{quote}{text}{quote}"
@@ -113,7 +113,7 @@ def before_box(text: str) -> tuple[list[str], str]:
 
 
 def order_problem(line: Line, elements: Sequence[str]) -> str:
-    """What is wrong with a `pair_coeff * *` that names our elements in another order."""
+    """A message if a `pair_coeff * *` names the `elements` in another order; else ""."""
     named, known = ([*map(_element, x)] for x in (line.words[-len(elements) :], elements))
     if line.words[0] != "pair_coeff" or sorted(named) != sorted(known) or named == known:
         return ""
@@ -131,7 +131,7 @@ def _element(word: str) -> str:
 
 
 def check_folder(file: InputFile[Any]) -> None:
-    """Raises `QuorumError` if LAMMPS cannot write into the output folder of a run.toml."""
+    """Raise `QuorumError` if LAMMPS cannot use the name of the output folder of a run.toml."""
     try:
         path_word(file.place(file.settings.output.folder), file.root)
     except QuorumError as error:
@@ -139,22 +139,22 @@ def check_folder(file: InputFile[Any]) -> None:
 
 
 def name_problem(line: Line, place: Place) -> str:
-    """What is wrong with the files that a command names."""
+    """A message if a command names a missing potential or a file beyond ASCII; else ""."""
     for word in re.findall(r"\"[^\"]*\"|'[^']*'|\S+", line.text):
         name = word.strip("\"'")
         if not name.isascii() and place(name).exists():
             return f"{name}: LAMMPS takes letters beyond ASCII out of its commands; rename it"
-        of_potential = line.words[0] in ("pair_style", "pair_coeff") and _FILE.fullmatch(name)
+        is_potential = line.words[0] in ("pair_style", "pair_coeff") and _FILE.fullmatch(name)
         bare = Path(name).name  # LAMMPS looks for it in the folders of LAMMPS_POTENTIALS
-        missing = of_potential and not (_find(place, name) or _find(place, bare))
-        if missing and "LAMMPS_POTENTIALS" in os.environ:  # else nobody knows what LAMMPS has
+        missing = is_potential and not (_find(place, name) or _find(place, bare))
+        if missing and "LAMMPS_POTENTIALS" in os.environ:  # otherwise its folders are unknown
             return f"{name}: no such file of a potential; put it beside the script, or correct it"
     return ""
 
 
 def _find(place: Place, word: str) -> Path | None:
     """The file that a word of a command names, as LAMMPS finds it, or a shipped model."""
-    with suppress(QuorumError):  # no LAMMPS of pip: that of the machine may know more folders
+    with suppress(QuorumError):  # no LAMMPS wheel: the machine's LAMMPS may know more folders
         use_shipped_potentials()
     folders = os.environ.get("LAMMPS_POTENTIALS", "").split(os.pathsep)
     others = [Path(folder) / word for folder in folders if folder]
@@ -163,20 +163,20 @@ def _find(place: Place, word: str) -> Path | None:
 
 
 def law_of(lines: Iterable[Line]) -> str:
-    """Commands that move something, without spaces."""
-    return "\n".join(" ".join(one.words) for one in lines if one.words[0] not in _REPORTS)
+    """The commands that affect the dynamics, one a line, with single spaces between words."""
+    return "\n".join(" ".join(line.words) for line in lines if line.words[0] not in _REPORTS)
 
 
 def named_files(place: Place, lines: Iterable[Line]) -> dict[str, str]:
     """SHA-256 of the files that commands name, found as LAMMPS does, and of shipped models."""
-    found = {}
-    kept = (one for one in lines if one.words[0] not in _REPORTS)
-    for word in sorted({word.strip("\"'") for one in kept for word in one.words[1:]}):
+    digests = {}
+    kept = (line for line in lines if line.words[0] not in _REPORTS)
+    for word in sorted({word.strip("\"'") for line in kept for word in line.words[1:]}):
         if word and "$" not in word and (file := _find(place, word)):
-            found[file.name if file.parent == DATA else word] = sha256_of(file)
-    return found
+            digests[file.name if file.parent == DATA else word] = sha256_of(file)
+    return digests
 
 
 def _without_comment(line: str) -> str:
-    """Up to the first # that is not in quotes."""
+    """The line up to its first # outside quotes."""
     return re.findall(r"""^(?:[^#"']|"[^"]*"?|'[^']*'?)*""", line)[0]
