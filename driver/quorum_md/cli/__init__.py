@@ -1,7 +1,7 @@
 """The command ``quorum``.
 
-The options of its subcommands are in `options` and `analysis_options`. What ``quorum i-pi`` does is
-in ``run_i_pi``, in a module that is imported when it runs, since that may load torch and more.
+The options of its subcommands are in `options` and `analysis_options`. ``quorum i-pi`` is run by
+``run_i_pi``, and so on. Their modules are imported on demand, since they may load torch.
 """
 
 import argparse
@@ -56,7 +56,7 @@ _GROUPS = {
     },
 }
 COMMANDS = {name: text for group in _GROUPS.values() for name, text in group.items()}
-# modules of several commands; the others have one of their own name
+# modules that hold several commands; any other command has a module of its own name
 _MODULES = {
     "start": ("new", "doctor", "lammps"),
     "structures": ("check", "cv", "score", "view"),
@@ -79,10 +79,10 @@ _python_showwarning = warnings.showwarning
 
 
 def write_report(path: str | None, report: Any) -> bool:
-    """Write numbers and arrays as JSON to a file, or print them for "-": only then it is True."""
+    """Write a report as JSON to a file, or print it for "-". Returns whether it was printed."""
     if path is None:
         return False
-    # JSON has no word for numbers that are not finite
+    # JSON has no NaN or infinity: they become null
     text = json.dumps(report, default=methodcaller("tolist"))
     plain = json.loads(text, parse_constant=lambda _: None)
     text = json.dumps(plain, indent=1, ensure_ascii=False)
@@ -94,28 +94,28 @@ def write_report(path: str | None, report: Any) -> bool:
 
 
 def _leave_working_folder() -> None:
-    """Import nothing from there: a numpy.py of somebody else would run in place of numpy.
+    """Remove the working folder from the import path: a stranger's numpy.py there would run.
 
-    `python -m` puts the working folder before all others, and an empty word in PYTHONPATH as well,
-    also for the processes that this one starts; where PYTHONPATH names it, it is meant.
+    `python -m` puts that folder first. So does an empty entry in PYTHONPATH, also for child
+    processes. The folder stays if PYTHONPATH names it.
     """
     here = os.path.realpath(os.curdir)
     words = [word for word in os.environ.get("PYTHONPATH", "").split(os.pathsep) if word]
     os.environ["PYTHONPATH"] = os.pathsep.join(words)
     if not any(os.path.realpath(word) == here for word in words):
-        sys.path[:] = [one for one in sys.path if os.path.realpath(one or os.curdir) != here]
+        sys.path[:] = [entry for entry in sys.path if os.path.realpath(entry or os.curdir) != here]
 
 
 def _help() -> str:
     text = "Averages from machine-learning potentials, with sampling and model errors.\n\n"
     for title, group in _GROUPS.items():
-        text += f"{title}:\n" + "".join(f"  {name:13}{what}\n" for name, what in group.items())
+        text += f"{title}:\n" + "".join(f"  {name:13}{brief}\n" for name, brief in group.items())
     text += "\n`quorum COMMAND --help` shows its options. Example:\n  quorum reweight log.lammps"
     return f"usage: quorum COMMAND [options]\n\n{text}"
 
 
 def parser_of(command: str, all_options: bool = False) -> argparse.ArgumentParser:
-    """The parser of a subcommand; its help leaves out groups of options unless asked for all."""
+    """The parser of a subcommand. Its help shows the option groups only with `all_options`."""
     module = analysis_options if command in _GROUPS["analysis"] else options
     add = getattr(module, f"add_{command.replace('-', '_')}")
     texts = options.texts(COMMANDS[command], add)
@@ -130,8 +130,8 @@ def parser_of(command: str, all_options: bool = False) -> argparse.ArgumentParse
 
 
 def run(command: str, args: argparse.Namespace) -> int:
-    """Do what a subcommand does with these arguments; returns the exit code."""
-    # columns such as "volume" are no files, but an output may have the same name
+    """Run a subcommand with parsed arguments, and return its exit code."""
+    # observables such as "volume" are not files, even if an output has the same name
     check_outputs({name: value for name, value in vars(args).items() if name != "observable"})
     look: AbstractContextManager[None] = nullcontext()
     if getattr(args, "plot", None) is not None:
@@ -148,7 +148,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Run one subcommand; returns the exit code (0 done, 2 input that cannot be used)."""
     if argv is None:  # a process of its own
         _leave_working_folder()
-    for stream in (sys.stdout, sys.stderr):  # a terminal may lack letters of ours
+    for stream in (sys.stdout, sys.stderr):  # a terminal may lack characters such as Å
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors=PLAIN)
     command, *arguments = (sys.argv[1:] if argv is None else argv) or ["--help"]
@@ -169,7 +169,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 2
     warnings.showwarning = _show_warning
     warnings.simplefilter("always", QuorumWarning)
-    # ASE, wherever mpi4py is imported; every rank reads its own files here
+    # ASE warns once mpi4py is imported; here every rank reads its own files
     warnings.filterwarnings("ignore", "MPI was initialized in ase.parallel", FutureWarning)
     try:
         return run(command, args)

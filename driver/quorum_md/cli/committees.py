@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-# waiting threads that spin take the cores from those that work; torch reads it when it is imported
+# threads that spin while waiting take cores from the others; torch reads this when it is imported
 os.environ.setdefault("OMP_WAIT_POLICY", "passive")
 
 import numpy as np
@@ -59,7 +59,7 @@ def run_fit(args: argparse.Namespace) -> None:
     state = TrainingFile(f"{out}.training")
     state.check()
     given: dict[str, Any] = vars(args) | {"n_partners": min(args.n_partners, args.n_mixed)}
-    if args.epochs is None:  # of few data, many passes make members that are too sure
+    if args.epochs is None:  # with few data, many epochs make the members overconfident
         given["epochs"] = 30 if args.fine_tune else 100
     training, options = (
         {f.name: given[f.name] for f in fields(kind) if f.name in given}
@@ -93,18 +93,18 @@ def _fit_property(args: argparse.Namespace, out: Path) -> None:
     if args.features is None:
         raise QuorumError("--property: needs --features, a potential of quorum fit for these atoms")
     frames = [atoms for path in (*args.data, *args.add) for atoms in read_frames(path)]
-    how = {"n_members": args.n_members, "seed": args.seed, "axis": args.axis}
-    fit = fit_property(args.features, frames, args.property, **how)
+    options = {"n_members": args.n_members, "seed": args.seed, "axis": args.axis}
+    fit = fit_property(args.features, frames, args.property, **options)
     save(fit.model, out)
-    off = float(np.sqrt((fit.errors**2).mean() / max((fit.size**2).mean(), 1e-300)))
+    fraction = float(np.sqrt((fit.errors**2).mean() / max((fit.size**2).mean(), 1e-300)))
     print(
         f"{out}: {args.property}, {args.n_members} members, fitted to {len(frames)} structures; "
-        f"off by {100 * off:.0f} % of what it varies by, on structures left out one by one"
+        f"off by {100 * fraction:.0f} % of what it varies by, on structures left out one by one"
     )
 
 
 def run_import(args: argparse.Namespace) -> None:
-    """Join models in one file, or take one member out; say what it is."""
+    """Join models in one file, or extract one member, and describe the result."""
     out = Path(args.output)
     paths = [find_model(m) for m in args.models]
     if args.member is not None:
@@ -127,7 +127,7 @@ def run_import(args: argparse.Namespace) -> None:
         names = ", ".join(p.name for p in paths)
         joined = assemble(parts, out, description=f"committee of {names}")
         if len(parts) > 1:
-            with suppress(RuntimeError):  # of a model that fails for a crystal
+            with suppress(RuntimeError):  # a model may fail for these crystals
                 _compare_zeros(parts, joined.species)
     range_A = joined.interaction_range_A
     reach = f"{range_A:g} Å" if math.isfinite(range_A) else "unlimited"
@@ -136,14 +136,15 @@ def run_import(args: argparse.Namespace) -> None:
 
 
 def _compare_zeros(parts: list[MetatomicPotential], species: tuple[str, ...]) -> None:
-    """Warn if the energies of an elemental crystal are so far apart that their zeros must be."""
+    """Warn if the models differ so much for an elemental crystal that their zeros must differ."""
     crystals = [elemental_crystal(atomic_numbers[symbol]) for symbol in species]
     energies = [part.forward(crystals, False).energies_eV.mean(axis=1) for part in parts]
-    apart = np.ptp(energies, axis=0) / [len(atoms) for atoms in crystals]
-    if (most := float(apart.max())) > 1.0:
+    gaps_eV = np.ptp(energies, axis=0) / [len(atoms) for atoms in crystals]
+    if (gap_eV := float(gaps_eV.max())) > 1.0:
         warn(
-            f"the models differ by {most:.1f} eV per atom for {species[apart.argmax()]}: if they "
-            "have different zeros of energy, list them in a Python file with align_energies = True"
+            f"the models differ by {gap_eV:.1f} eV per atom for {species[gaps_eV.argmax()]}: if "
+            "they have different zeros of energy, list them in a Python file with "
+            "align_energies = True"
         )
 
 
@@ -162,19 +163,19 @@ def run_calibrate(args: argparse.Namespace) -> None:
         frames = [atoms for atoms in frames if not is_free_atom(atoms)]
     energies = np.array([atoms.get_potential_energy() for atoms in frames])
     seen = json.loads(potential.metadata.extra.get(SEEN_KEY, "[]"))
-    known = len({digest_of(atoms) for atoms in frames} & set(seen))
-    if known:
+    n_seen = len({digest_of(atoms) for atoms in frames} & set(seen))
+    if n_seen:
         warn(
-            f"{args.heldout}: {path} was fitted to {known} or more of the {len(frames)} "
+            f"{args.heldout}: {path} was fitted to {n_seen} or more of the {len(frames)} "
             "structures, where errors are smaller than elsewhere; calibrate with others"
         )
     potential.check(frames)
-    fast, found = compiled(potential), []
+    fast_potential, rows = compiled(potential), []
     with progress(len(frames), "held-out structures", "structures") as bar:
         for atoms in frames:
-            found.append(fast.evaluate([atoms], forces=False)[0].member_energies_eV)
+            rows.append(fast_potential.evaluate([atoms], forces=False)[0].member_energies_eV)
             bar.update(1)
-    members = np.array(found)
+    members = np.array(rows)
     fitted = FIT_KEY in potential.metadata.extra
     numbers = energies, members, fitted
     frames, energies, members = _with_zeros_of(path, args.heldout, frames, *numbers)
@@ -196,8 +197,8 @@ def run_calibrate(args: argparse.Namespace) -> None:
         "quorum:calibration_structures": str(len(frames)),
         "quorum:calibration_file": Path(args.heldout).name,
     }
-    how: dict[str, Any] = {"alpha": alpha, "alpha_error": error, "extra": extra}
-    assemble([potential], out, description=description, **how)
+    options: dict[str, Any] = {"alpha": alpha, "alpha_error": error, "extra": extra}
+    assemble([potential], out, description=description, **options)
     print(reliability.report(before, after, alpha, error))
     print(f"{out}: {potential.n_members} members, calibrated on {len(frames)} structures")
     if args.plot is None:
@@ -205,11 +206,11 @@ def run_calibrate(args: argparse.Namespace) -> None:
     per_atom = members / counts[:, None]
     given, spread = 1e3 * (energies / counts), 1e3 * per_atom.std(axis=1, ddof=1)
     mean, n_members = 1e3 * per_atom.mean(axis=1), potential.n_members
-    how = {"groups": groups, "fitted": fitted}
+    options = {"groups": groups, "fitted": fitted}
     results = [
-        (name, reliability.reliability(given, mean, x * spread, n_members, alpha=x, **how))
+        (name, reliability.reliability(given, mean, x * spread, n_members, alpha=x, **options))
         for name, x in (("as given", 1.0), (f"calibrated, α = {alpha:.3g} ± {error:.1g}", alpha))
-        if x  # a spread of 0 predicts nothing, as was said
+        if x  # a spread of 0 predicts nothing; the user was warned above
     ]
     save_figure(reliability_figure(results, unit="meV per atom"), args.plot)
     print(f"\n{reliability.group_table(results[-1][1])}\n{args.plot}: figure")
@@ -218,8 +219,11 @@ def run_calibrate(args: argparse.Namespace) -> None:
 def _with_zeros_of(
     model: Path, data: str, frames: list[Atoms], energies: Array, members: Array, fitted: bool
 ) -> tuple[list[Atoms], Array, Array]:
-    """Structures, energies (n,) and those of the members (n, K) without other energies of the free
-    atoms, if there are any, as of another code; refuses energies by another method or unit."""
+    """Return structures, energies (n,) and member energies (n, K) with the same zeros of energy.
+
+    Data of another code may have other energies of the free atoms, which are removed. Raises
+    `QuorumError` for energies in another unit or by another method.
+    """
     elements = np.unique(np.concatenate([a.numbers for a in frames]))
     composition = np.array([(a.numbers[:, None] == elements).sum(axis=0) for a in frames])
     if unit := better_unit(energies, members.mean(axis=1), composition):
@@ -233,14 +237,14 @@ def _with_zeros_of(
             f"{symbol} {offset:+.3f}"
             for symbol, offset in zip(Atoms(elements).symbols, offsets.offsets_eV, strict=True)
         )
-        print(f"{data}: the free atoms have other energies, which are no errors: {table} eV")
+        print(f"{data}: the free atoms have other energies, which are not errors: {table} eV")
         frames = [atoms for atoms, kept in zip(frames, offsets.kept, strict=True) if kept]
         return frames, offsets.reference_eV, offsets.member_energies_eV
-    off = float(np.median((energies - members.mean(axis=1)) / composition.sum(axis=1)))
-    if abs(off) > 1:
+    offset_eV = float(np.median((energies - members.mean(axis=1)) / composition.sum(axis=1)))
+    if abs(offset_eV) > 1:
         raise QuorumError(
-            f"{data}: energies are {off:.3g} eV per atom from those of {model}, expected about 0; "
-            "give energies by the method that it was fitted to"
+            f"{data}: energies are {offset_eV:.3g} eV per atom from those of {model}, expected "
+            "about 0; give energies by the method that it was fitted to"
         )
     return frames, energies, members
 
@@ -255,7 +259,7 @@ def run_baseline(args: argparse.Namespace) -> None:
     paths = [find_model(args.model), find_model(args.baseline)]
     out = Path(args.output)
     committee, _ = parts = [MetatomicPotential(p, extensions=args.extensions) for p in paths]
-    if committee.n_members < 2 and not args.correction:  # whose spread of 0 leaves the baseline out
+    if committee.n_members < 2 and not args.correction:  # a spread of 0 switches the baseline off
         raise QuorumError(f"{paths[0]} has 1 member; expected a committee")
     offsets = parse_offsets(args.offsets or "")
     if args.align:

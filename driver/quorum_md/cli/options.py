@@ -1,6 +1,6 @@
 """Options of the commands. `add_fit` adds those of ``quorum fit``; its docstring ends their help.
 
-Those of analyses are in `analysis_options`. Nothing heavy is imported: ``--help`` answers at once.
+`analysis_options` has those of the analyses. Imports are light, so ``--help`` answers at once.
 """
 
 import argparse
@@ -12,9 +12,9 @@ from ..outputs import DerivedModelFile, FigureFile, ModelFile, ReportFile
 from .values import Elements, Rising
 
 Parser = argparse.ArgumentParser
-Add = Callable[..., Any]  # its add_argument, or that of a group of options
+Add = Callable[..., Any]  # add_argument of a parser, or of a group of options
 
-# the help of whatever names a model
+# help of every argument that names a model
 MODEL = (
     "nbmotaw, hea25, a metatomic file (.pt), a MACE file (.model), a Python file that defines "
     "`members` (ASE calculators or model files), or several of these in quotes"
@@ -43,14 +43,14 @@ _SHARED: dict[str, dict[str, Any]] = {
         **{"action": Rising, "nargs": 2, "type": float, "metavar": ("LOW", "HIGH")},
         "help": "temperatures in K",
     },
-    "--style": {"metavar": "STYLE", "help": "style of matplotlib for the figure, or a file of one"},
+    "--style": {"metavar": "STYLE", "help": "matplotlib style of the figure: a name or a file"},
     "--temperature": {"type": float, "metavar": "K", "help": f"temperature {_IF_UNKNOWN}"},
     "--timestep": {"type": float, "metavar": "FS", "help": f"time step {_IF_UNKNOWN}"},
 }
 
 
 def texts(what: str, add: Callable[..., None]) -> dict[str, Any]:
-    """For the parser of a command: what it does, and the docstring of what adds its options."""
+    """Texts for a command's parser: the summary `what`, and the docstring of `add` as epilog."""
     return {
         "description": f"{what[0].upper()}{what[1:]}.",
         "epilog": inspect.getdoc(add),
@@ -78,7 +78,7 @@ def add_renamed(add: Add, name: str, former: str, **options: Any) -> None:
     add(former, dest=target, **(options | hidden))
 
 
-# of `quorum new`: what a kind of run is, and its files in inputs/; the first one is run
+# kinds of `quorum new`: a description, and files in inputs/, of which the first is run
 KINDS = {
     "nvt": ("constant volume and temperature", "lammps/in.nvt"),
     "npt": ("constant pressure and temperature", "lammps/in.npt"),
@@ -146,7 +146,7 @@ def add_learn(parser: Parser, add: Add) -> None:
       quorum learn learn.toml
       quorum learn learn.toml --status
     """
-    add("input", metavar="learn.toml", help="structure, DFT, and the average that is wanted")
+    add("input", metavar="learn.toml", help="structure, DFT, and the average to compute")
     add("--status", action="store_true", help="show all rounds and what is next, run nothing")
     add("--check", action="store_true", help="check learn.toml, run nothing")
 
@@ -163,12 +163,12 @@ def add_fit(parser: Parser, add: Add) -> None:
     add("data", nargs="+", metavar="DATA.extxyz", help=data)
     add("-o", "--output", required=True, type=ModelFile, metavar="OUT.pt", help="file to write")
     add("--members", dest="n_members", type=int, default=32, metavar="K", help="members [32]")
-    add("--cutoff", dest="cutoff_A", type=float, default=5.0, metavar="Å", help="radius [5.0]")
+    add("--cutoff", dest="cutoff_A", type=float, default=5.0, metavar="Å", help="cutoff [5.0]")
     add("--seed", type=int, default=0, help="seed of the random numbers [0]")
-    apart = parser.add_mutually_exclusive_group().add_argument
+    exclusive = parser.add_mutually_exclusive_group().add_argument
     part = "fraction of each config_type held out for errors and calibration [0.1]"
-    apart("--held-out-fraction", type=float, default=0.1, metavar="X", help=part)
-    apart("--held-out", metavar="FILE", help="held-out structures from a file instead")
+    exclusive("--held-out-fraction", type=float, default=0.1, metavar="X", help=part)
+    exclusive("--held-out", metavar="FILE", help="held-out structures from a file instead")
     add("--add", nargs="+", default=[], metavar="FILE", help="more data, none of it held out")
     begin = "start from this model, for example hea25: better with few data"
     add("--fine-tune", metavar="MODEL", help=begin)
@@ -189,21 +189,21 @@ def add_fit(parser: Parser, add: Add) -> None:
     energy: dict[str, Any] = {"dest": "final_energy_weight", "metavar": "W", "help": weight}
     add("--energy-weight", type=float, default=2000.0, **energy)
     add("--no-stress", dest="stress", action="store_false", help="ignore stress in the data")
-    rare = "rare groups weigh more by (median size / size) to this power [0.7]"
+    rare = "give rare groups the weight (median size / size)^X [0.7]"
     add("--balance", type=float, default=0.7, metavar="X", help=rare)
     for option, name, default, text in (
         ("--radial", "n_radial", 8, "radial functions"),
         ("--alchemical", "n_alchemical", 4, "pseudo-elements"),
         ("--channels", "n_mixed", 24, "channels after mixing"),
-        ("--partners", "n_partners", 8, "how many of the --channels each is multiplied with"),
+        ("--partners", "n_partners", 8, "channels that each channel is multiplied with"),
         ("--hidden", "n_hidden", 64, "hidden units"),
     ):
         add(option, dest=name, type=int, default=default, metavar="N", help=f"{text} [{default}]")
-    add = parser.add_argument_group("another property than energies").add_argument
+    add = parser.add_argument_group("a property other than the energy").add_argument
     name = "fit this instead: numbers of a structure (a density of states) or of atoms (charges)"
     add("--property", metavar="NAME", help=name)
-    add("--features", metavar="MODEL", help="file of quorum fit that describes the atoms")
-    add("--axis", metavar="NAME", help="what the numbers run over: the energies of such a density")
+    add("--features", metavar="MODEL", help="model of quorum fit that supplies features")
+    add("--axis", metavar="NAME", help="name of the property's grid, such as the energies of a DOS")
 
 
 def add_import(parser: Parser, add: Add) -> None:
@@ -215,7 +215,7 @@ def add_import(parser: Parser, add: Add) -> None:
     kinds = "MACE (.model), checkpoints of metatrain (.ckpt: PET-MAD, UPET, …), metatomic (.pt)"
     add("models", nargs="+", metavar="MODEL", help=kinds)
     add("-o", "--output", required=True, **_MODEL_FILE)
-    add("--head", help="which energy, in files with several (pbe, r2scan, …)")
+    add("--head", help="energy output to use, if a file has several (pbe, r2scan, …)")
     add("--member", type=int, metavar="K", help="write this member alone, counted from 0")
     add_shared(add, "--extensions")
 
@@ -250,13 +250,13 @@ def add_baseline(parser: Parser, add: Add) -> None:
 
 
 def add_electrons(parser: Parser, add: Add) -> None:
-    """It acts on the forces too: atoms move as they do among hot electrons.
+    """The electrons' free energy also changes the forces.
     Example:
       quorum electrons al.pt dos.pt --temperature 10000 --valence Al=3 -o hot.pt
     """
     add("model", metavar="COMMITTEE.pt", help="committee for electrons in their ground state")
-    add("dos", metavar="DOS.pt", help="density of states, of quorum fit --property --axis")
-    add("--temperature", type=float, required=True, metavar="K", help="their temperature")
+    add("dos", metavar="DOS.pt", help="density of states, from quorum fit --property --axis")
+    add("--temperature", type=float, required=True, metavar="K", help="electron temperature")
     add("--valence", required=True, metavar="Nb=11,…", help="electrons in these states, by element")
     add("-o", "--output", required=True, **_MODEL_FILE)
 
@@ -271,7 +271,7 @@ def add_lammps(parser: Parser, add: Add) -> None:
     """
     what = "show what is installed (default), build the plugin, or print its folder"
     add("action", nargs="?", choices=("status", "build", "path"), default="status", help=what)
-    add("--force", action="store_true", help="build even if there is one")
+    add("--force", action="store_true", help="rebuild an existing plugin")
 
 
 def add_i_pi(parser: Parser, add: Add) -> None:
@@ -291,7 +291,7 @@ def add_i_pi(parser: Parser, add: Add) -> None:
     levels = ("quiet", "low", "medium", "high", "debug")
     add("-V", "--verbosity", choices=levels, help="i-PI's verbosity, in place of the input's")
     add("-S", "--sockets_prefix", "--sockets-prefix", help="prefix of UNIX sockets [the input's]")
-    wait = "seconds without a client after which a run with <ffsocket> ends (1800); 0: never"
+    wait = "seconds without a client after which a run with <ffsocket> ends [1800]; 0: never"
     add("--wait", type=float, default=1800.0, metavar="S", help=wait)
 
 
@@ -307,7 +307,7 @@ def add_client(parser: Parser, add: Add) -> None:
     add("--template", required=True, help="start structure of the run")
     add_shared(add, "--device", "--dtype", "--extensions")
     add("--wait", type=float, default=60.0, metavar="S", help="seconds to wait for i-PI [60]")
-    again = "come back to a server that vanished (lost), or that said EXIT too (always)"
+    again = "reconnect after a lost connection (lost), or also after EXIT (always)"
     when = ("lost", "always")
     add("--reconnect", nargs="?", const="lost", default="never", choices=when, help=again)
     add("--member-forces", action="store_true", help="send committee_force")
@@ -337,11 +337,11 @@ def add_remd(parser: Parser, add: Add) -> None:
     files = "say how many replicas are needed; FILE: outputs of short runs, or ladder.dat of a run"
     add("--plan", action="store_true", help=files)
     add_shared(add, "--range", "--temperature")
-    add("--atoms", type=int, metavar="N", help="of a harmonic solid (3/2 k_B per atom)")
-    add("--heat-capacity", type=float, metavar="C", help="of the whole system, in k_B")
-    add("--pressure", type=float, metavar="GPA", help="of short runs whose volume changes")
+    add("--atoms", type=int, metavar="N", help="atoms of a harmonic solid (3/2 k_B per atom)")
+    add("--heat-capacity", type=float, metavar="C", help="total heat capacity, in k_B")
+    add("--pressure", type=float, metavar="GPA", help="pressure of short runs whose volume changes")
     add("--replicas", type=int, metavar="N", help="number of replicas")
-    add("--acceptance", type=float, default=0.4, metavar="A", help="of exchanges [0.4]")
+    add("--acceptance", type=float, default=0.4, metavar="A", help="target acceptance [0.4]")
 
 
 def add_pin(parser: Parser, _: Add) -> None:
@@ -358,7 +358,7 @@ def add_pin(parser: Parser, _: Add) -> None:
         step = steps.add_parser(name, help=what, **texts(what, add_options))
         hidden: dict[str, Any] = {"default": argparse.SUPPRESS, "help": argparse.SUPPRESS}
         step.add_argument("--debug", action="store_true", **hidden)
-        step.add_argument("input", metavar="pin.toml", help="or, to analyse, its output folder")
+        step.add_argument("input", metavar="pin.toml", help="analyse also takes its output folder")
         add_options(step, step.add_argument)
 
 
@@ -371,10 +371,10 @@ def _add_pin_run(parser: Parser, add: Add) -> None:
       quorum pin run pin.toml --list
       quorum pin run pin.toml --only solid-0096.0K
     """
-    add("--plan", action="store_true", help="box, jobs and their cost; runs some steps only")
+    add("--plan", action="store_true", help="show box, jobs and their cost; runs a few steps only")
     add("--check", action="store_true", help="check pin.toml, do not run it")
     add("--list", "--status", action="store_true", help="show all jobs and what is left to do")
-    add("--only", "--job", metavar="JOB", help="this job alone, by its name or number in --list")
+    add("--only", "--job", metavar="JOB", help="run only this job, by its name or number in --list")
 
 
 def _add_pin_analyse(parser: Parser, add: Add) -> None:
@@ -385,8 +385,9 @@ def _add_pin_analyse(parser: Parser, add: Add) -> None:
       quorum pin analyse pin.toml
       quorum pin analyse pin --plot melting.pdf --json melting.json
     """
-    numbers = "numbers to FILE or terminal"
+    numbers = "write all numbers to FILE, or without FILE to the terminal"
     add("--json", type=ReportFile, metavar="FILE", nargs="?", const="-", help=numbers)
-    add_figure(add, "figure of Δμ(T), liquidus: .png, .pdf or .svg")
+    add_figure(add, "draw Δμ(T) or the liquidus: .png, .pdf or .svg")
     add("--discard", default="auto", metavar="auto|N|FRACTION", help="rows to drop at the start")
-    add("--stress", type=float, metavar="GPA", help="largest lateral stress (stiffness)")
+    stress = "largest lateral stress [enough to shift T_m by 1/400]"
+    add("--stress", type=float, metavar="GPA", help=stress)

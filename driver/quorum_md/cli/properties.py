@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 
 def run_free_energy(args: argparse.Namespace) -> None:
-    """Read all runs, and only then print or write."""
+    """Compute free energies or a melting point; nothing is written until all runs are read."""
     if args.scan is not None:
         lines, report = _melting(_scanned(args))
     elif args.melting_point is None and args.enthalpy is None:
@@ -60,25 +60,28 @@ def _difference(
     kelvin: float | None = None,
     within: float = 1e-3,
 ) -> FreeEnergies:
-    """F of a run, less that of the other, per atom if their number is known; `QuorumError` unless
-    both are at one temperature and pressure, `within` a part of `kelvin` if that is given."""
+    """Free energies of the run `files`, less those of `minus`; per atom if --atoms is given.
+
+    Raises `QuorumError` unless both runs have the same temperature and pressure. If `kelvin` is
+    given, their temperature must equal it up to the fraction `within`.
+    """
     if not files:
         raise QuorumError("RUN: got none, expected the files of a run: an i-PI input, or logs")
     atoms = args.atoms or [1]
     if len(atoms) not in (1, 1 if minus is None else 2):
         raise QuorumError(f"--atoms: got {len(atoms)} numbers, expected one for each run, or one")
-    how = {name: getattr(args, name) for name in ("reference", "discard", "lammps_units")}
-    how["temperature_K"] = args.temperature
-    runs = [pooled(read_runs(Request(tuple(one), **how))) for one in (files, minus) if one]
+    options = {name: getattr(args, name) for name in ("reference", "discard", "lammps_units")}
+    options["temperature_K"] = args.temperature
+    runs = [pooled(read_runs(Request(tuple(x), **options))) for x in (files, minus) if x]
     check_models(runs)
     first, last = runs[0], runs[-1]
-    T, p, own = first.temperature_K, first.pressure_bar, last.pressure_bar
+    T, p, last_p = first.temperature_K, first.pressure_bar, last.pressure_bar
     for run, wanted, part in ((first, kelvin or T, within), (last, T, 1e-3)):
         if abs(run.temperature_K - wanted) > part * wanted:
-            found = f"is at {run.temperature_K:g} K, expected {wanted:g} K"
-            raise QuorumError(f"{run.table.path}: {found}; run both phases there")
-    if p is not None and own is not None and abs(own - p) > 1 + 1e-3 * abs(p):
-        raise QuorumError(f"{last.table.path}: is at {own:g} bar, expected {p:g} bar")
+            problem = f"is at {run.temperature_K:g} K, expected {wanted:g} K"
+            raise QuorumError(f"{run.table.path}: {problem}; run both phases there")
+    if p is not None and last_p is not None and abs(last_p - p) > 1 + 1e-3 * abs(p):
+        raise QuorumError(f"{last.table.path}: is at {last_p:g} bar, expected {p:g} bar")
     for run in runs:
         for bias in run.biases:
             warn(f"{run.table.path}: {bias.name} acted, which changes free energies; run without")
@@ -86,7 +89,7 @@ def _difference(
     for frames, n in zip(runs, (atoms[0], atoms[-1]), strict=False):
         if args.atoms is not None:
             check_atoms(n, frames.n_atoms, frames.table.path)
-        one = free_energies(
+        energies = free_energies(
             frames.energies_eV,
             kT_eV=frames.kT_eV,
             reference=frames.reference,
@@ -94,26 +97,26 @@ def _difference(
             weights=frames.frame_weights,
             order=args.order,
         )
-        parts.append(one.per(n))
+        parts.append(energies.per(n))
     return parts[0] if minus is None else parts[0].minus(parts[1])
 
 
 def _shifted(args: argparse.Namespace) -> MeltingPoint:
-    """From the melting point and the enthalpy of fusion of the driving potential."""
+    """Melting points of the members, from T_m and the fusion enthalpy of the driving potential."""
     given = (args.melting_point or [], args.enthalpy or [])
-    if not all(0 < len(one) < 3 for one in given) or args.minus is None or args.atoms is None:
+    if not all(0 < len(x) < 3 for x in given) or args.minus is None or args.atoms is None:
         raise QuorumError(
             "--melting-point: expected --melting-point and --enthalpy (a number and its error), "
             "RUN of the solid, --minus of the liquid, and --atoms"
         )
-    (T, T_error), (h, h_error) = ([*one, 0.0][:2] for one in given)
+    (T, T_error), (h, h_error) = ([*x, 0.0][:2] for x in given)
     shift = _difference(args, args.files, args.minus, T, within=0.05)
     errors = {"temperature_error_K": T_error, "enthalpy_error_eV": h_error}
     return shifted_melting_point(T, h, shift, **errors)
 
 
 def _scanned(args: argparse.Namespace) -> MeltingPoint:
-    """The root over the temperatures in a file; files in it are beside it."""
+    """The melting point from the table of --scan, whose paths are relative to its folder."""
     if args.atoms is None or args.files or args.minus:
         raise QuorumError("--scan: expected --atoms with it, and no RUN but those in the file")
     folder = Path(args.scan).parent
@@ -139,93 +142,97 @@ def _scanned(args: argparse.Namespace) -> MeltingPoint:
     return melting_point(temperatures, delta_mu, errors, shifts)
 
 
-def _energies(found: FreeEnergies, args: argparse.Namespace) -> tuple[list[str], dict[str, Any]]:
+def _energies(energies: FreeEnergies, args: argparse.Namespace) -> tuple[list[str], dict[str, Any]]:
     unit = "eV" if args.atoms is None else "eV per atom"
-    what = "F(member) − F(driving)" if args.minus is None else "its difference between the runs"
-    lines = [f"# {what}, {unit}", "member  free energy   ± sampling"]
-    pairs = zip(found.members_eV, found.statistical_errors_eV, strict=True)
+    title = "F(member) − F(driving)" if args.minus is None else "its difference between the runs"
+    lines = [f"# {title}, {unit}", "member  free energy   ± sampling"]
+    pairs = zip(energies.members_eV, energies.statistical_errors_eV, strict=True)
     lines += [f"{k:6d} {value:12.6f} {error:12.6f}" for k, (value, error) in enumerate(pairs)]
-    if found.mean_eV:
-        lines.append(f"  mean {found.mean_eV:12.6f}")
-    samples = found.effective_samples
-    model = f"model error {found.model_error_eV:.6f}, noise of {found.noise_eV:.6f} taken out"
-    if not found.model_error_eV > 0:
-        bound = upper_bound(found.model_error_uncorrected_eV, found.noise_eV, len(samples))
+    if energies.mean_eV:
+        lines.append(f"  mean {energies.mean_eV:12.6f}")
+    samples = energies.effective_samples
+    model = f"model error {energies.model_error_eV:.6f}, noise of {energies.noise_eV:.6f} taken out"
+    if not energies.model_error_eV > 0:
+        bound = upper_bound(energies.model_error_uncorrected_eV, energies.noise_eV, len(samples))
         model = f"model error below {bound:.6f}, hidden by the sampling noise"
-    few, many = samples.min(), samples.max()
-    lines.append(f"{model}; effective samples {few:.0f} … {many:.0f}; {found.verdict}")
-    return lines, for_json(found) | {"per_atom": args.atoms is not None}
+    fewest, most = samples.min(), samples.max()
+    lines.append(f"{model}; effective samples {fewest:.0f} … {most:.0f}; {energies.verdict}")
+    return lines, for_json(energies) | {"per_atom": args.atoms is not None}
 
 
-def _melting(found: MeltingPoint) -> tuple[list[str], dict[str, Any]]:
-    members = found.members_K
-    entropy = f"entropy of fusion {found.slope_eV_K:.3g} eV/K per atom"
+def _melting(melting: MeltingPoint) -> tuple[list[str], dict[str, Any]]:
+    members = melting.members_K
+    entropy = f"entropy of fusion {melting.slope_eV_K:.3g} eV/K per atom"
     lines = [
-        f"melting point {both_errors(found)}, {found.verdict}",
+        f"melting point {both_errors(melting)}, {melting.verdict}",
         f"  members {members.min():.1f} … {members.max():.1f} K; {entropy}",
     ]
-    return lines, for_json(found)
+    return lines, for_json(melting)
 
 
 def run_transport(args: argparse.Namespace) -> None:
     """Measure all coefficients that the logs have; print or write them."""
     if not (args.logs or args.member):
         raise QuorumError("transport: got no log; expected one of LAMMPS, or several")
-    own, *members = (runs_at_constant_energy(logs) for logs in (args.logs, *args.member))
+    driving, *members = (runs_at_constant_energy(logs) for logs in (args.logs, *args.member))
     report: dict[str, dict[str, Any]] = {}
     notes: list[str] = []
     for name, unit in {CONDUCTIVITY: "W/(m K)", VISCOSITY: "mPa s"}.items():
-        mean, *each = (
+        mean, *by_member = (
             measure(runs, name, args.flux, args.timestep) if runs else Coefficient([], [])
-            for runs in (own, *members)
+            for runs in (driving, *members)
         )
-        notes += [note for one in (mean, *each) for note in one.notes]
-        known = [one.values for one in each if one.values]
+        notes += [note for coefficient in (mean, *by_member) for note in coefficient.notes]
+        known = [coefficient.values for coefficient in by_member if coefficient.values]
         if not (mean.values or known):
             continue
-        if len(known) < len(each):
+        if len(known) < len(by_member):
             notes.append(f"{name}: some members do not print what it needs; no model error")
             known = [] if mean.values else known
         labels = name, *(f"{name} along {axis}" for axis in "xyz")
         for k, label in enumerate(labels[: len(mean.values or known[0])]):
-            values, errors = np.reshape([one[k] for one in known], (-1, 2)).T
+            values, errors = np.reshape([coefficient[k] for coefficient in known], (-1, 2)).T
             if mean.values:
                 value, error = mean.values[k]
             else:
                 value, error = float(values.mean()), float(np.sqrt((errors**2).sum()) / len(errors))
             # members with runs of their own: their mean shares a part of the noise
             centred = errors**2 * (1 - 1 / max(1, len(errors)))
-            apart, uncorrected, noise = map(float, spread(values, centred))
+            model_error, uncorrected, noise = map(float, spread(values, centred))
             bound = float(upper_bound(uncorrected, noise, len(values)))
             report[label] = {"value": value, "sampling_error": error, "unit": unit}
-            report[label] |= {"model_error": apart, "model_error_noise": noise, "members": values}
+            report[label] |= {
+                "model_error": model_error,
+                "model_error_noise": noise,
+                "members": values,
+            }
             report[label]["model_error_bound"] = bound
             report[label]["temperature_K"] = next(
-                x.temperature_K for x in (mean, *each) if x.values
+                x.temperature_K for x in (mean, *by_member) if x.values
             )
     if not report:
         needed = "prints neither a heat flux nor Pxy, Pxz, Pyz beside Temp and Volume; add them"
-        raise QuorumError(notes[0] if notes else f"{(own or members[0])[0].path}: {needed}")
+        raise QuorumError(notes[0] if notes else f"{(driving or members[0])[0].path}: {needed}")
     for note in dict.fromkeys(notes):
         warn(note)
     if args.plot is not None:
         save(_along_axes(report), args.plot)
     if write_report(args.json, report):
         return
-    for name, one in report.items():
-        numbers = (one[x] for x in ("value", "sampling_error", "model_error", "model_error_bound"))
+    for name, row in report.items():
+        numbers = (row[x] for x in ("value", "sampling_error", "model_error", "model_error_bound"))
         shown, sampling, model = rounded(*numbers)
-        text = f"± {sampling} (sampling)" + (f" ± {model} (model)" if len(one["members"]) else "")
-        print(f"{name + ':':30s}{shown} {text} {one['unit']}")
+        text = f"± {sampling} (sampling)" + (f" ± {model} (model)" if len(row["members"]) else "")
+        print(f"{name + ':':30s}{shown} {text} {row['unit']}")
 
 
 def _along_axes(report: dict[str, dict[str, Any]]) -> Figure:
-    """Thermal conductivity along x, y and z, and its mean."""
-    values = [one for name, one in report.items() if name.startswith(CONDUCTIVITY)]
+    """Figure of the thermal conductivity along x, y and z, and of its mean."""
+    values = [entry for name, entry in report.items() if name.startswith(CONDUCTIVITY)]
     if not values:
         raise QuorumError("--plot: there is no thermal conductivity to draw")
     mean, sampling, model, bound, members = (
-        np.array([[one[name] for one in values]])
+        np.array([[entry[name] for entry in values]])
         for name in ("value", "sampling_error", "model_error", "model_error_bound", "members")
     )
     bounds = ~(model > 0) & (members.size > 0)
@@ -249,7 +256,7 @@ def _along_axes(report: dict[str, dict[str, Any]]) -> Figure:
 
 
 def run_curie(args: argparse.Namespace) -> None:
-    """Sample spins under their couplings; print, draw and write what they do."""
+    """Sample spins with the given couplings; report the Curie temperature and the curves."""
     if args.spins < 64 or args.measurements < 100:
         raise QuorumError("--spins, --measurements: expected at least 64 spins, 100 measurements")
     low, high = args.range or (1, 2)
@@ -334,7 +341,7 @@ def run_curie(args: argparse.Namespace) -> None:
 
 
 def _in_words(anisotropy_eV: NDArray[np.float64]) -> str:
-    """Single-ion anisotropies (…, 3, 3) of all members and atoms."""
+    """Describe the single-ion anisotropies (…, 3, 3) of all members and atoms in words."""
     tensors = anisotropy_eV.reshape(-1, 3, 3)
     values, axes = np.linalg.eigh(tensors)
     size_meV = 1e3 * (values[:, 2] - values[:, 0]).max()

@@ -77,7 +77,7 @@ def _tell(text: str) -> None:
 
 
 def run_remd(args: argparse.Namespace) -> int:
-    """Plan, check, look at or run a ladder; a run that fails on one rank ends all."""
+    """Plan, check, inspect or run a ladder; a failure on one rank ends all ranks."""
     began = time.monotonic()
     from ..exchange.input import check_scripts, read_remd
     from ..exchange.records import by_replica
@@ -94,7 +94,7 @@ def run_remd(args: argparse.Namespace) -> int:
 
     def work(world: Any) -> int:
         file = check_scripts(read_remd(path))
-        with contextlib.chdir(file.root):  # scripts have paths of their own
+        with contextlib.chdir(file.root):  # paths in scripts are relative to that folder
             return run(file, world, resume=args.resume, tell=_tell, began=began)
 
     if args.status:
@@ -121,21 +121,21 @@ def _plan(args: argparse.Namespace, files: list[str]) -> None:
     if (ladder is None) == (not args.range) or (ladder and len(files) > 1):
         raise QuorumError("--plan: give --range LOW HIGH in K, or one ladder.dat without it")
     if ladder is None:
-        found = []
+        capacities = []
         for path in files:
-            found += ladders.heat_capacities(path, args.temperature, args.pressure)
-        for kelvin, value, error in found:
+            capacities += ladders.heat_capacities(path, args.temperature, args.pressure)
+        for kelvin, value, error in capacities:
             print(f"# heat capacity {value:.1f} +- {error:.1f} k at {kelvin:.0f} K")
         low, high = args.range
         if not files:
             value = 1.5 * args.atoms if args.heat_capacity is None else args.heat_capacity
-            found = [(low, value, 0.0)]
-        ladder = ladders.ladder_of_heat_capacity(low, high, found)
+            capacities = [(low, value, 0.0)]
+        ladder = ladders.ladder_of_heat_capacity(low, high, capacities)
     print(ladders.report(ladder, args.replicas, args.acceptance), end="")
 
 
 def run_pin(args: argparse.Namespace) -> int:
-    """Look at a run, run it, or analyse it: then 1 where no melting point is left."""
+    """Inspect, run or analyse a pinning run. The analysis returns 1 if no melting point is left."""
     began, path = time.monotonic(), args.input
     from ..mpi import run_on_all
     from ..pinning import analyse, run
@@ -150,7 +150,7 @@ def run_pin(args: argparse.Namespace) -> int:
             draw(report, args.plot)
         if not write_report(args.json, numbers(report)):
             print("\n".join(lines(report)))
-        return 0 if any(one.melting is not None for one in report.branches) else 1
+        return 0 if any(branch.melting is not None for branch in report.branches) else 1
 
     def look(world: Any = None) -> int:
         file = read_pin(path)

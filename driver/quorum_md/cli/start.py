@@ -19,7 +19,7 @@ from ..lammps import plugin
 from ..native import find_compiler, installed_version
 from .options import KINDS
 
-# how a kind is run, by how the name of its first file begins
+# the command that runs a kind, by the start of the path of its first file
 _COMMANDS = {
     "lammps/in.conductivity": "mpiexec -n 4 lmp -partition 4x1 -in",
     "lammps/": "mpiexec -n 2 lmp -in",
@@ -53,8 +53,8 @@ def write_inputs(kind: str, folder: str) -> list[Path]:
     package = Path(__file__).resolve().parents[1]
     inputs = next(p for p in (package / "inputs", package.parents[1] / "inputs") if p.is_dir())
     files = {Path(folder, Path(name).name): inputs / name for name in KINDS[kind][1].split()}
-    if there := [str(file) for file in files if file.exists()]:
-        raise QuorumError(f"{', '.join(there)}: exists already; give another folder")
+    if existing := [str(file) for file in files if file.exists()]:
+        raise QuorumError(f"{', '.join(existing)}: exists already; give another folder")
     environment = f"export PATH={shlex.quote(f'{sys.prefix}/bin')}:$PATH"
     with writing(folder), ExitStack() as undo:
         Path(folder).mkdir(parents=True, exist_ok=True)
@@ -82,7 +82,7 @@ RANKS = "from mpi4py import MPI; print(MPI.COMM_WORLD.size)"
 
 
 def run_doctor(args: argparse.Namespace) -> int:
-    """Print what is found; ends with 1 if a part that is installed does not work."""
+    """Test the installation; returns 1 if an installed part does not work."""
     from ..order_parameters import find_kernel
 
     threads = os.environ.get("OMP_NUM_THREADS")
@@ -90,9 +90,9 @@ def run_doctor(args: argparse.Namespace) -> int:
     print(f"Python       {platform.python_version()}, quorum-md {__version__}")
     print(f"cores        {len(os.sched_getaffinity(0))}; {advice}")
     print(f"C++          {' '.join(find_compiler() or ['not found; install g++, or set CXX'])}")
-    print(f"PLUMED       {find_kernel() or 'not found; `quorum cv --help` says who needs it'}")
+    print(f"PLUMED       {find_kernel() or 'not found; `quorum cv --help` says when it is needed'}")
     failed = 0
-    # distribution, how to install it, and what it must do
+    # name, distribution, what to install, and its test
     for name, distribution, source, test in (
         ("torch", "torch", "quorum-md", _torch),
         ("i-PI", "ipi", "quorum-md[ipi]", _i_pi),
@@ -101,16 +101,18 @@ def run_doctor(args: argparse.Namespace) -> int:
     ):
         version = installed_version(distribution)
         try:
-            found = f"{version}, {test()}" if version else f"not installed; pip install '{source}'"
-        except Exception as error:  # noqa: BLE001 - whatever is wrong is what was asked
-            found, failed = f"FAILS: {' '.join(str(error).split()) or type(error).__name__}", 1
-        print(f"{name:13}{found}")
+            status = f"{version}, {test()}" if version else f"not installed; pip install '{source}'"
+        except Exception as error:  # noqa: BLE001 - any failure is a finding
+            status, failed = f"FAILS: {' '.join(str(error).split()) or type(error).__name__}", 1
+        print(f"{name:13}{status}")
     return failed
 
 
 def _search_path() -> str:
-    """PATH with the programs of this environment first, activated or not: mpiexec and the MPI
-    library belong together. Those of the system are on PATH, after what a cluster puts there."""
+    """PATH with this environment's programs first, so that mpiexec matches the MPI library.
+
+    For the system's Python, PATH is unchanged: a cluster's programs should come before /usr/bin.
+    """
     given = os.environ.get("PATH", os.defpath)
     return given if sys.prefix == "/usr" else f"{sys.prefix}/bin{os.pathsep}{given}"
 
@@ -118,12 +120,14 @@ def _search_path() -> str:
 def _run(command: list[str], folder: str, cure: str) -> str:
     """Output of a command; raises QuorumError with its last line if it fails."""
     env = {"OMP_NUM_THREADS": "1", **os.environ, "PATH": _search_path()}
-    done = subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True, timeout=120)
-    if done.returncode != 0:
-        lines = [line.strip() for line in (done.stdout + done.stderr).splitlines()]
-        said = [line for line in lines if any(map(str.isalpha, line))] or ["no message"]
-        raise QuorumError(f"{said[-1]}; {cure}")
-    return done.stdout
+    child = subprocess.run(
+        command, cwd=folder, env=env, capture_output=True, text=True, timeout=120
+    )
+    if child.returncode != 0:
+        lines = [line.strip() for line in (child.stdout + child.stderr).splitlines()]
+        messages = [line for line in lines if any(map(str.isalpha, line))] or ["no message"]
+        raise QuorumError(f"{messages[-1]}; {cure}")
+    return child.stdout
 
 
 def _torch() -> str:
@@ -152,8 +156,8 @@ def _i_pi() -> str:
 
 def _mpi() -> str:
     cure = "use the mpiexec of the MPI that mpi4py was built for"
-    said = _run(["mpiexec", "-n", "2", sys.executable, "-c", RANKS], ".", cure)
-    if "".join(said.split()) != "22":
+    output = _run(["mpiexec", "-n", "2", sys.executable, "-c", RANKS], ".", cure)
+    if "".join(output.split()) != "22":
         raise QuorumError(f"mpiexec starts single processes, not 2 ranks; {cure}")
     tested, typed = (shutil.which("mpiexec", path=path) for path in (_search_path(), None))
     other = typed and tested and not os.path.samefile(typed, tested)
@@ -170,7 +174,7 @@ def _lammps() -> str:
 
 
 def run_lammps(args: argparse.Namespace) -> int:
-    """Build the plugin, or say what is found: then 1 if the style cannot be used as things are."""
+    """Build the plugin, or print its folder or status; returns 1 if it is not built."""
     if args.action == "path":
         if not plugin.is_built():
             raise QuorumError("the LAMMPS plugin is not built; run `quorum lammps build`")

@@ -1,6 +1,6 @@
-"""How options take values as people type them.
+"""Converters that let options take values as people type them.
 
-A shell leaves ~ and $VARIABLE as they are in quotes and behind "=", as in ``--model=~/a.pt``.
+A shell does not expand ~ and $VARIABLE in single quotes, nor ~ in ``--model=~/a.pt``.
 """
 
 import argparse
@@ -16,7 +16,7 @@ from ..values import convert, meant, path
 
 
 class BadValue(Exception):
-    """A value that an option cannot have; argparse would hide the sentence of a ValueError."""
+    """An invalid value of an option. It is not a ValueError, whose message argparse would hide."""
 
 
 class Elements(argparse.Action):
@@ -44,7 +44,7 @@ class Rising(argparse.Action):
 
 
 def _by_element(text: str) -> str:
-    """Numbers by element, "nb=-9,1 W=2", as "Nb=-9.1,W=2.0"."""
+    """Normalise numbers by element: "nb=-9,1 W=2" becomes "Nb=-9.1,W=2.0"."""
     numbers: dict[str, float] = {}
     for part in re.split(r"\s*[,;]\s*(?=[A-Za-z])|\s+(?=[A-Za-z])", text.strip()):
         name, equals, value = part.partition("=")
@@ -55,7 +55,7 @@ def _by_element(text: str) -> str:
 
 
 def _observable(text: str) -> str:
-    """An observable from positions, "RDF:Nb-Mo", as it is called; columns as they are."""
+    """Correct the spelling of an observable such as "RDF:Nb-Mo"; leave names of columns alone."""
     name, colon, options = text.partition(":")
     if not colon or "." in name:
         return text
@@ -65,7 +65,7 @@ def _observable(text: str) -> str:
 
 
 def _discarded(text: str) -> str:
-    """Frames to drop, "0,1", as a number that Python reads."""
+    """Normalise the value of --discard: "0,1" becomes "0.1"."""
     return text.lower() if text.lower() == "auto" else f"{convert(float, text):.15g}"
 
 
@@ -73,7 +73,7 @@ def _seconds(text: str) -> float:
     return math.inf if text == "inf" else convert(float, text, "s")
 
 
-# units of numbers, and what texts stand for, by the metavar of an option
+# units of numbers, and converters of texts, by the metavar of an option
 _UNITS: dict[Any, str] = {"K": "K", "FS": "fs", "Å": "A", "GPA": "GPa", "EV": "eV"}
 _UNITS["LOW", "HIGH"] = "K"
 _KINDS: dict[Any, Callable[[str], Any]] = {"auto|N|FRACTION": _discarded, "S": _seconds}
@@ -98,8 +98,10 @@ def take_clear_values(parser: argparse.ArgumentParser) -> None:
 def _reader(
     first: Callable[[str], Any], kind: Callable[[Any], Any], name: str
 ) -> Callable[[str], Any]:
-    """For the `type` of the option `name`: the kind of a converted text, which its attribute `kind`
-    names. Raises `BadValue`."""
+    """The `type` of the option `name`: it returns ``kind(first(text))``, or raises `BadValue`.
+
+    The original type stays available as its attribute `kind`.
+    """
 
     def read(text: str) -> Any:
         try:
