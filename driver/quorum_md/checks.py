@@ -17,7 +17,7 @@ def at_least(name: str, value: int, least: int = 1) -> None:
 
 
 def expect(good: object, name: str, value: object, expected: str) -> None:
-    """Raise `QuorumError` about the value of a key unless it is good."""
+    """Raise `QuorumError` about the value of the key `name` unless `good` is true."""
     if not good:
         got = f"{value:g}" if isinstance(value, float) else json.dumps(value, ensure_ascii=False)
         raise QuorumError(f"{name}: got {got}, expected {expected}")
@@ -30,18 +30,21 @@ def one_of(name: str, value: str, known: Iterable[str]) -> None:
 
 
 def duration_s(name: str, text: str) -> float:
-    """Seconds of "23:50:00" or "1-12:00:00"; infinite for "". Raises QuorumError for others."""
+    """Seconds in a duration such as "23:50:00" or "1-12:00:00"; infinite for "".
+
+    Raises `QuorumError` for any other text.
+    """
     if not text:
         return math.inf
     match = _TIME.match(text)
     if match is None:
         raise QuorumError(f'{name}: got "{text}", expected "HH:MM:SS" or "D-HH:MM:SS"')
-    days, hours, minutes, seconds = (int(one or 0) for one in match.groups())
+    days, hours, minutes, seconds = (int(part or 0) for part in match.groups())
     return float(((24 * days + hours) * 60 + minutes) * 60 + seconds)
 
 
 def nearest(word: str, known: Iterable[str]) -> str:
-    """'did you mean "x"?', or all known words."""
+    """Advice for a misspelt word: 'did you mean "x"?', or the list of known words."""
     names = {name.lower(): name for name in known}
     close = difflib.get_close_matches(word.lower(), names, 1, 0.6)
     if close:

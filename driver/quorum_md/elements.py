@@ -1,4 +1,4 @@
-"""Chemical elements as people and programs write them."""
+"""Symbols, formulas and masses of chemical elements, in any common spelling."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -7,14 +7,14 @@ from functools import cache
 
 from .errors import QuorumError
 
-ISOTOPES_DA = {"D": 2.014101778, "T": 3.016049281}  # hydrogen with symbols of its own
-_LONGEST = 20  # formula whose capitals can be guessed
-# Nb5+, Mo_a, Fe2, H*: charges, sites and numbers behind a symbol; Nb-Mo is none
+ISOTOPES_DA = {"D": 2.014101778, "T": 3.016049281}  # isotopes of hydrogen
+_LONGEST = 20  # characters of the longest formula whose capitals are guessed
+# a symbol with a charge, site or number: Nb5+, Mo_a, Fe2, H*, but not Nb-Mo
 _MARKED = re.compile(r"([A-Za-z]{1,2})(?:(?:[\d+*'._]|-(?![A-Za-z])).*)?$")
 
 
 def atomic_number(name: str) -> int:
-    """The number of an element, or of an isotope of hydrogen, by its symbol; 0 for other names."""
+    """Atomic number of a symbol, D and T included; 0 for other names."""
     from ase.data import atomic_numbers  # averages alone start without ASE
 
     return 1 if name in ISOTOPES_DA else atomic_numbers.get(name, 0)
@@ -22,8 +22,10 @@ def atomic_number(name: str) -> int:
 
 @cache
 def symbol(text: str) -> str:
-    """The symbol of an element in any letter case, of an atomic number, or of a label that begins
-    with a symbol ("Nb5+", "Mo_a"); raises QuorumError for anything else."""
+    """The element symbol that a text stands for; raises `QuorumError` if there is none.
+
+    The text may be a symbol in any letter case, an atomic number, or a label such as "Nb5+".
+    """
     from ase.data import chemical_symbols
 
     word = text.strip()
@@ -38,8 +40,7 @@ def symbol(text: str) -> str:
 
 @cache
 def spelled(name: str) -> str:
-    """The symbol of an element for its name in any letter case, and for an atomic number; names of
-    other particles stay as they are."""
+    """A symbol in any letter case or an atomic number as a symbol; other names are unchanged."""
     if name.isdecimal() or (name.isalpha() and len(name) <= 2):
         with suppress(QuorumError):
             return symbol(name)
@@ -47,7 +48,7 @@ def spelled(name: str) -> str:
 
 
 def symbols(name: str, texts: Sequence[str]) -> tuple[str, ...]:
-    """`symbol` of each; errors begin with `name`, the option or key that has them."""
+    """Apply `symbol` to each text. Errors begin with `name`, the option or key of the texts."""
     try:
         return tuple(symbol(text) for text in texts)
     except QuorumError as error:
@@ -57,8 +58,8 @@ def symbols(name: str, texts: Sequence[str]) -> tuple[str, ...]:
 def formula(text: str, single: bool = False) -> str:
     """A chemical formula in any letter case: "GaAs" for "gaas".
 
-    One with its capitals stays, unless it is of a `single` element. Others have the fewest elements
-    that they can have: "si" is silicon. Raises QuorumError if there are none.
+    A formula with valid capitals is kept, unless `single` asks for one element. Otherwise the
+    reading with the fewest elements wins: "si" is silicon. Raises `QuorumError` if there is none.
     """
     from ase.data import atomic_numbers
 
@@ -80,10 +81,10 @@ def formula(text: str, single: bool = False) -> str:
         beyond_uranium = [x for x in names if atomic_numbers[x.rstrip("0123456789")] > 92]
         return len(names), len(beyond_uranium)
 
-    found = sorted(readings(text[:_LONGEST]), key=unlikely)
-    if not found or len(text) > _LONGEST:
+    candidates = sorted(readings(text[:_LONGEST]), key=unlikely)
+    if not candidates or len(text) > _LONGEST:
         raise QuorumError(f"{text!r:.40} is not a chemical formula; expected one such as GaAs")
-    return "".join(found[0])
+    return "".join(candidates[0])
 
 
 @cache
@@ -96,8 +97,10 @@ def mass_Da(element: str) -> float:
 
 
 def element_of_mass(mass_Da: float) -> str | None:
-    """The only element, or isotope of hydrogen, whose atomic weight is within 0.1 Da; or None, also
-    for exactly 1, the mass of most model systems."""
+    """The element or hydrogen isotope whose atomic weight is within 0.1 Da of a mass.
+
+    Returns None unless exactly one fits, and for a mass of exactly 1, as in most model systems.
+    """
     from ase.data import atomic_masses, chemical_symbols
 
     weights = dict(zip(chemical_symbols[1:], atomic_masses[1:].tolist(), strict=True)) | ISOTOPES_DA

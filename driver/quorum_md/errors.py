@@ -18,11 +18,11 @@ class QuorumError(ValueError):
 
 
 class QuorumWarning(UserWarning):
-    """Something that the user must know of; the message is one sentence."""
+    """A warning for the user; the message is one sentence."""
 
 
 def as_sentence(error: BaseException) -> QuorumError | None:
-    """A lack of memory, disk space or torch as a `QuorumError`; None for any other exception."""
+    """Turn a lack of memory, disk space or torch into a `QuorumError`; None for other errors."""
     if isinstance(error, QuorumError):
         return error
     if isinstance(error, MemoryError):
@@ -36,7 +36,7 @@ def as_sentence(error: BaseException) -> QuorumError | None:
     return None
 
 
-_LINE_S = 60.0  # between two lines of progress in a log
+_LINE_S = 60.0  # seconds between two progress lines in a log
 
 
 class _Log:
@@ -54,18 +54,20 @@ def progress(total: float | None, what: str, unit: str, done: int = 0, hidden: b
     """A `tqdm`: a bar on a terminal, a line a minute in the log of a batch job."""
     from tqdm import tqdm
 
-    how: dict[str, Any] = {"total": total, "desc": what, "unit": unit, "initial": done}
-    how |= {"disable": hidden, "leave": False, "unit_scale": True}
+    kwargs: dict[str, Any] = {"total": total, "desc": what, "unit": unit, "initial": done}
+    kwargs |= {"disable": hidden, "leave": False, "unit_scale": True}
     if sys.stderr is not None and sys.stderr.isatty():
-        return tqdm(**how, delay=1)
+        return tqdm(**kwargs, delay=1)
     form = "{desc}: {n} of {total} {unit} after {elapsed}, {remaining} left{postfix}"
     if not total:
         form = "{desc}: {n} {unit} after {elapsed}{postfix}"
-    return tqdm(**how, file=_Log(), delay=_LINE_S, mininterval=_LINE_S, miniters=1, bar_format=form)
+    return tqdm(
+        **kwargs, file=_Log(), delay=_LINE_S, mininterval=_LINE_S, miniters=1, bar_format=form
+    )
 
 
 def few(names: Iterable[str]) -> str:
-    """The first three of many names for a message, each once, and how many more there are."""
+    """The first three distinct names, and how many more there are, for a message."""
     first = list(dict.fromkeys(names))
     return ", ".join(first[:3]) + f" and {len(first) - 3} more" * (len(first) > 3)
 

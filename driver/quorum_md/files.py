@@ -20,10 +20,11 @@ from typing import Any, BinaryIO
 
 from .errors import QuorumError
 
-# what stands at both ends of our JSON, so that no single damage makes it a file without checksum
+# The first and the last key of our JSON files. With two keys, damage in one place cannot make a
+# file look as if it never had a checksum.
 _HAS_CHECKSUM, _CHECKSUM = "has_checksum", "checksum"
 _WITH_DIGEST = re.compile(r" \(SHA-256 ([0-9a-f]{64})\)(?:, )?")
-_SEAL = b"\nquorum-md sha256 "  # and 64 digits and a line feed, behind the end of a file
+_SEAL = b"\nquorum-md sha256 "  # appended to a file, with 64 digits and a line feed
 
 STOPPED = 3  # exit code of a run that left a checkpoint before its end
 CONTINUE = "make space or write permission, then continue the run"
@@ -36,7 +37,7 @@ def writing(
     advice: str = "make space, or give a path that you may write to",
     done: str = "written",
 ) -> Iterator[None]:
-    """Raise what the system refuses as a `QuorumError` about `path`."""
+    """Turn an `OSError` within the block into a `QuorumError` about `path`."""
     try:
         yield
     except OSError as error:
@@ -47,13 +48,13 @@ reading = partial(writing, done="read")
 
 
 def is_stream(path: str | os.PathLike[str]) -> bool:
-    """Whether a path is a pipe or a device, such as /dev/null, which no file can replace."""
+    """Return whether a path is a pipe or a device (/dev/null), which no file can replace."""
     return os.path.exists(path) and not os.path.isfile(path) and not os.path.isdir(path)
 
 
 @contextlib.contextmanager
 def replacing(path: str | os.PathLike[str]) -> Iterator[BinaryIO]:
-    """A new file, which takes the place of `path` at the end of the block unless that fails.
+    """Open a new file, which replaces `path` if the block ends without an error.
 
     Symbolic links are followed, and an existing file keeps its permissions. The new file gets a
     name only when it is complete, so that a killed process leaves nothing. File systems without
@@ -92,25 +93,25 @@ def _new_file(part: Path) -> BinaryIO:
 
 
 def write_atomically(path: str | os.PathLike[str], content: str | bytes) -> None:
-    """Write `content` (text as UTF-8), or leave what was there; as `replacing`."""
+    """Replace a file with `content` (text as UTF-8), whole or not at all; see `replacing`."""
     data = content.encode() if isinstance(content, str) else content
     with replacing(path) as stream:
         stream.write(data)
 
 
 def write_json(path: str | os.PathLike[str], content: Mapping[str, Any]) -> None:
-    """`write_atomically` a table as JSON with a checksum of its content."""
+    """Write a mapping atomically as JSON, with a checksum of its content."""
     write_atomically(path, to_json(content, indent=1) + "\n")
 
 
 def to_json(content: Mapping[str, Any], **how: Any) -> str:
-    """The text that `write_json` writes; options as of `json.dumps`."""
-    plain = json.loads(json.dumps(content, **how))  # keys are texts, as they will be
+    """The text that `write_json` writes; `how` holds options of `json.dumps`."""
+    plain = json.loads(json.dumps(content, **how))  # keys become strings, as they are when read
     return json.dumps({_HAS_CHECKSUM: True, **plain, _CHECKSUM: _checksum(plain)}, **how)
 
 
 def read_json(path: str | os.PathLike[str], advice: str) -> dict[str, Any]:
-    """A file of `write_json`, or other JSON; raises QuorumError, with advice, if it is damaged."""
+    """Read a JSON file and verify its checksum, if any; raises `QuorumError` if it is damaged."""
     with reading(path, advice):
         try:
             return from_json(Path(path).read_text(encoding="utf-8"))
@@ -119,18 +120,18 @@ def read_json(path: str | os.PathLike[str], advice: str) -> dict[str, Any]:
 
 
 def from_json(text: str) -> dict[str, Any]:
-    """As `read_json`, from a text; raises ValueError."""
+    """Parse a JSON text and verify its checksum, if any; raises ValueError if it is damaged."""
     try:
         content = json.loads(text)
     except RecursionError:
         raise ValueError("brackets are nested too deeply") from None
     if not isinstance(content, dict):
         raise ValueError("expected a table")
-    # one damage may change both names; no other file begins with a truth
+    # Damage may hit both key names. Only our files have `true` as their first value.
     first = next(iter(content.values()), None)
     if first is True or _HAS_CHECKSUM in content or _CHECKSUM in content:
-        known = content.pop(_CHECKSUM, None)
-        if content.pop(_HAS_CHECKSUM, None) is not True or known != _checksum(content):
+        checksum = content.pop(_CHECKSUM, None)
+        if content.pop(_HAS_CHECKSUM, None) is not True or checksum != _checksum(content):
             raise ValueError("it fails its checksum")
     return content
 
@@ -157,7 +158,7 @@ def add_seal(stream: io.BytesIO | io.BufferedRandom) -> None:
 
 
 def check_seal(path: str | os.PathLike[str]) -> bool:
-    """Whether the file has a checksum of `seal`; raises ValueError if it has changed since."""
+    """Return whether `seal` was applied to a file; raises ValueError if it has changed since."""
     with open(path, "rb") as stream, mmap(stream.fileno(), 0, access=ACCESS_READ) as content:
         end = content[-len(_SEAL) - 65 :]
         if not end.startswith(_SEAL):
@@ -172,17 +173,17 @@ def check_seal(path: str | os.PathLike[str]) -> bool:
 def sha256_of(path: str | os.PathLike[str]) -> str:
     """SHA-256 of a file, 64 hexadecimal digits; raises QuorumError if it cannot be read."""
     with reading(path, "give another"):
-        found = os.stat(path)
-        return _digest(os.path.realpath(path), found.st_ino, found.st_size, found.st_mtime_ns)
+        status = os.stat(path)
+        return _digest(os.path.realpath(path), status.st_ino, status.st_size, status.st_mtime_ns)
 
 
 def with_digests(names: Mapping[str, str]) -> str:
-    """Names of files by their SHA-256, as a text for the output of other programs."""
+    """List files as "name (SHA-256 digest)" for a log. `names` maps digests to file names."""
     return ", ".join(f"{name} (SHA-256 {digest})" for digest, name in names.items())
 
 
 def read_digests(text: str) -> dict[str, str]:
-    """Names by SHA-256 in a text of `with_digests`; words behind it do not matter."""
+    """File names by SHA-256, read from a text of `with_digests`. Words after it are ignored."""
     names = _WITH_DIGEST.split(text)
     return dict(zip(names[1::2], names[:-1:2], strict=True))
 
@@ -194,7 +195,7 @@ def _digest(path: str, *_: int) -> str:
 
 
 def sync_and_hash(*paths: Path) -> str:
-    """SHA-256 of files one after the other, once they are on the disk."""
+    """Flush files to the disk, and return the SHA-256 of their joined contents."""
     digest = hashlib.sha256()
     for path in paths:
         with open(path, "rb") as stream:
@@ -204,7 +205,10 @@ def sync_and_hash(*paths: Path) -> str:
 
 
 def lock(path: Path) -> Any:
-    """Lock a file until it is closed, if the file system can; QuorumError if another run has it."""
+    """Open and lock a file; raises `QuorumError` if another run holds the lock.
+
+    The lock lasts until the file is closed. On a file system without locks it is only opened.
+    """
     with writing(path):
         file = open(path, "a")
     try:
@@ -228,13 +232,13 @@ class GrowingFile:
         self._file: BinaryIO | None = None
         with writing(path, CONTINUE):
             path.parent.mkdir(parents=True, exist_ok=True)
-            now = path.stat().st_size if path.exists() else 0
-            if now < size:
+            actual_size = path.stat().st_size if path.exists() else 0
+            if actual_size < size:
                 raise QuorumError(
-                    f"{path}: has {now} bytes, but {size} at the checkpoint; put the file back, or "
-                    "start anew in another folder"
+                    f"{path}: has {actual_size} bytes, but {size} at the checkpoint; put the file "
+                    "back, or start anew in another folder"
                 )
-            if now > size:
+            if actual_size > size:
                 os.truncate(path, size)
 
     def append(self, data: str | bytes) -> None:
@@ -247,7 +251,7 @@ class GrowingFile:
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     def sync(self) -> int:
-        """Length in bytes, once all of them are on the disk; closes the file until `append`."""
+        """Flush the file to the disk, close it until the next `append`, and return its bytes."""
         self.close()
         with writing(self.path, CONTINUE), open(self.path, "ab") as stream:
             os.fsync(stream.fileno())
@@ -264,7 +268,7 @@ class Stop:
     """Tells a run to write a checkpoint and end: by SIGTERM, SIGUSR1, Ctrl-C or its time limit.
 
     Signals are caught within ``with stop:``; a second Ctrl-C interrupts at once. The time limit
-    counts from when the job began, by time.monotonic (default: now).
+    counts from `began`, the start of the job by `time.monotonic` (default: now).
     """
 
     def __init__(self, time_limit_s: float, began: float | None = None) -> None:
@@ -272,18 +276,18 @@ class Stop:
         self._signal = 0
 
     def __enter__(self) -> None:
-        self._before = {number: signal.signal(number, self._hear) for number in _SIGNALS}
+        self._before = {number: signal.signal(number, self._catch) for number in _SIGNALS}
 
     def __exit__(self, *_: object) -> None:
         for number, handler in self._before.items():
             signal.signal(number, handler)
 
-    def _hear(self, number: int, _: object) -> None:
+    def _catch(self, number: int, _: object) -> None:
         if self._signal == number == signal.SIGINT:
             raise KeyboardInterrupt
         self._signal = number
 
     def due(self, comm: Any, needed_s: float) -> bool:
-        """Whether any rank got a signal, or less than `needed_s` is left; the same on all ranks."""
-        here = bool(self._signal) or time.monotonic() + needed_s > self._end
-        return bool(comm.allreduce(int(here)))
+        """True on all ranks if any of them got a signal or has less than `needed_s` left."""
+        due_here = bool(self._signal) or time.monotonic() + needed_s > self._end
+        return bool(comm.allreduce(int(due_here)))

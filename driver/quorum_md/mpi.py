@@ -50,11 +50,11 @@ def run_on_all(command: str, debug: bool, work: Callable[[Any], int]) -> int:
         advice = "run `pip install 'quorum-md[lammps,mpi]'`"
         raise QuorumError(f"{command}: {error}; {advice}") from error
     world = MPI.COMM_WORLD
-    started = max(int(os.environ.get(name, "1")) for name in _LAUNCHED)
+    n_started = max(int(os.environ.get(name, "1")) for name in _LAUNCHED)
     # a shell from `srun --pty bash` is the first of several tasks, but runs this as one process
-    if world.size == 1 and started > 1 and "SLURM_PTY_PORT" not in os.environ:
+    if world.size == 1 and n_started > 1 and "SLURM_PTY_PORT" not in os.environ:
         text = "processes were started, but each sees itself alone: use the mpiexec of mpi4py"
-        raise QuorumError(f"{command}: {started} {text}")
+        raise QuorumError(f"{command}: {n_started} {text}")
     try:
         machine = world.Split_type(MPI.COMM_TYPE_SHARED)  # ranks of this machine
         if not local_ranks:
@@ -96,7 +96,7 @@ def choose_gpu(rank: int) -> None:
 
 
 def same_files(world: Any, files: Mapping[str, str]) -> None:
-    """Raise `QuorumError` on all ranks if these do not read the same files.
+    """Raise `QuorumError` on all ranks unless they read identical files.
 
     Machines with their own disks may have different copies of a model.
 

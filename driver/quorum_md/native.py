@@ -1,7 +1,8 @@
 """Compile and cache C++ libraries.
 
-They are kept in ``$XDG_CACHE_HOME/quorum-md`` (default ~/.cache), under names with a hash of all
-they depend on. Standard library only: LAMMPS asks for its plugin at every start.
+Libraries are kept in ``$XDG_CACHE_HOME/quorum-md`` (default ~/.cache). Their names hold a hash of
+all that they depend on. This module imports the standard library only, because LAMMPS asks for its
+plugin at every start.
 """
 
 from __future__ import annotations
@@ -29,13 +30,13 @@ if TYPE_CHECKING:
 from .errors import QuorumError
 from .files import check_seal, seal, writing
 
-# of order parameters: compiled into wheels as well, for machines without a compiler
+# The library of order parameters. Wheels include it, for machines without a compiler.
 ORDER_SOURCES, ORDER_OPTIONS = ("order.cpp",), ("-O3",)
-_NOBODY = 65534  # for Linux, whoever is not known in a container
+_NOBODY = 65534  # the user ID that Linux shows for users who are unknown in a container
 
 
 def source_folder() -> Path:
-    """Where the C++ sources are: in the package (wheel) or beside it (source tree)."""
+    """Folder of the C++ sources: in the package (wheel) or beside it (source tree)."""
     package = Path(__file__).resolve().parent
     for folder in (package / "lammps/plugin_src", package.parents[1] / "lammps_plugin/src"):
         if (folder / "plugin.cpp").is_file():
@@ -44,11 +45,11 @@ def source_folder() -> Path:
 
 
 def cache_folder() -> Path:
-    """Where libraries are kept; raises QuorumError if others could put theirs there."""
+    """Folder of compiled libraries; raises `QuorumError` if other users could write to it."""
     home = os.environ.get("HOME") or tempfile.gettempdir()
     given = os.environ.get("XDG_CACHE_HOME", "")
-    parent = given if os.path.isabs(given) else f"{home}/.cache"  # the standard ignores others
-    folder = Path(parent, "quorum-md").resolve()  # what is checked is what is opened
+    parent = given if os.path.isabs(given) else f"{home}/.cache"  # XDG ignores relative paths
+    folder = Path(parent, "quorum-md").resolve()  # check the same path that is opened later
     _check_folder(folder)
     return folder
 
@@ -56,43 +57,47 @@ def cache_folder() -> Path:
 def _check_folder(folder: Path) -> None:
     """Raise `QuorumError` if anybody may write to the folder, or replace it by one of their own."""
     cure = "set XDG_CACHE_HOME to a folder of your own for compiled code"
-    for one in (*reversed(folder.parents), folder):
-        if not os.path.exists(one):
+    for path in (*reversed(folder.parents), folder):
+        if not os.path.exists(path):
             return  # made later, by this user
-        found = one.stat()
-        safe = one != folder and found.st_mode & stat.S_ISVTX  # as /tmp
-        if found.st_mode & 0o002 and not safe:
-            raise QuorumError(f"{one}: others may write to it; {cure}")
-    if not _is_trusted(found, folder):
-        raise QuorumError(f"{folder}: belongs to somebody else (user {found.st_uid}); {cure}")
+        status = path.stat()
+        sticky = path != folder and status.st_mode & stat.S_ISVTX  # as /tmp
+        if status.st_mode & 0o002 and not sticky:
+            raise QuorumError(f"{path}: others may write to it; {cure}")
+    if not _is_trusted(status, folder):
+        raise QuorumError(f"{folder}: belongs to somebody else (user {status.st_uid}); {cure}")
 
 
-def _is_trusted(found: os.stat_result, path: Path) -> bool:
-    """Whether a file is of this user or of root, who makes images of containers."""
-    if found.st_uid in (os.geteuid(), 0):
+def _is_trusted(status: os.stat_result, path: Path) -> bool:
+    """Return whether a file belongs to this user or to root, who builds container images."""
+    if status.st_uid in (os.geteuid(), 0):
         return True
-    # in a container without other users root is nobody, and what it made is read-only
-    return found.st_uid == _NOBODY and bool(os.statvfs(path).f_flag & os.ST_RDONLY)
+    # in a single-user container, root's files belong to "nobody" and are read-only
+    return status.st_uid == _NOBODY and bool(os.statvfs(path).f_flag & os.ST_RDONLY)
 
 
 def is_sound(path: Path) -> bool:
-    """Whether a library is there as it was compiled, and only its user or root could write it."""
+    """Return whether a library is unchanged since its build, and writable by no other user."""
     try:
-        found = path.lstat()
-        own = stat.S_ISREG(found.st_mode) and not found.st_mode & 0o022 and _is_trusted(found, path)
-        return own and check_seal(path)
+        status = path.lstat()
+        safe = (
+            stat.S_ISREG(status.st_mode)
+            and not status.st_mode & 0o022
+            and _is_trusted(status, path)
+        )
+        return safe and check_seal(path)
     except (OSError, ValueError):
         return False
 
 
 def make_folder(folder: Path) -> None:
-    """Make a folder, and those above it, that only this user can write to, whatever the umask."""
-    for one in (*reversed(folder.parents), folder):
-        one.mkdir(mode=0o700, exist_ok=True)
+    """Make a folder and its parents, writable by this user only, whatever the umask."""
+    for path in (*reversed(folder.parents), folder):
+        path.mkdir(mode=0o700, exist_ok=True)
 
 
 def is_first_rank() -> bool:
-    """Whether this process is rank 0, or no part of an MPI job, as its launcher says."""
+    """Return whether this process is MPI rank 0, or runs without an MPI launcher."""
     names = ("PMI_RANK", "PMIX_RANK", "OMPI_COMM_WORLD_RANK", "SLURM_PROCID")
     return all(os.environ.get(name, "0") == "0" for name in names)
 
@@ -106,7 +111,7 @@ def installed_version(distribution: str) -> str | None:
 
 
 def n_threads() -> int:
-    """How many threads compiled code may use: as many as torch, where that is loaded."""
+    """Number of threads for compiled code: torch's if it is loaded, else OpenMP's default."""
     if "torch" in sys.modules:
         return int(sys.modules["torch"].get_num_threads())
     given = os.environ.get("OMP_NUM_THREADS", "").split(",")[0]
@@ -116,12 +121,12 @@ def n_threads() -> int:
 def find_compiler() -> list[str] | None:
     """``$CXX``, which may have arguments (ccache g++), or g++; None if there is none."""
     program, *arguments = shlex.split(os.environ.get("CXX", "")) or ["g++"]
-    found = shutil.which(program)
-    return None if found is None else [found, *arguments]
+    executable = shutil.which(program)
+    return None if executable is None else [executable, *arguments]
 
 
 def need_compiler(what: str) -> list[str]:
-    """`find_compiler`; raises QuorumError without one."""
+    """The command of the C++ compiler; raises `QuorumError` about `what` if there is none."""
     if compiler := find_compiler():
         return compiler
     given = os.environ.get("CXX") or "g++"
@@ -135,11 +140,11 @@ def compile_once(
     commands: Callable[[Path], list[list[str]]],
     force: bool = False,
 ) -> None:
-    """Fill the folder ``target`` unless it `is_built`, or always by ``force``.
+    """Compile libraries into the folder `target`, unless `is_built()` and not `force`.
 
-    `commands` are compiler calls that put the libraries into a folder. Of several processes one
-    compiles and the others wait; without locks of files each of them compiles. Raises QuorumError
-    if the folder cannot be written, or the compiler fails.
+    `commands(folder)` gives the compiler calls that put the libraries into a folder. One process
+    compiles while the others wait; on a file system without locks each compiles. Raises
+    `QuorumError` if the folder cannot be written, or the compiler fails.
     """
     if is_built() and not force:
         return
@@ -160,14 +165,14 @@ def compile_once(
                 for path in Path(scratch).iterdir():
                     seal(path)
                     path.chmod(0o755)
-                    path.replace(target / path.name)  # who reads finds the old one or the new one
+                    path.replace(target / path.name)  # atomic: readers get the old or the new file
 
 
 def _compile(what: str, command: list[str], cache: Path) -> None:
-    done = subprocess.run(command, cwd=source_folder(), capture_output=True, text=True)
-    if done.returncode != 0:
+    process = subprocess.run(command, cwd=source_folder(), capture_output=True, text=True)
+    if process.returncode != 0:
         log = cache / f"{what.lower().replace(' ', '-')}-build.log"
-        log.write_text(" ".join(command) + "\n" + done.stderr)
+        log.write_text(" ".join(command) + "\n" + process.stderr)
         raise QuorumError(f"{what}: g++ (9 or later) failed; its messages are in {log}")
 
 
@@ -194,17 +199,17 @@ def open_library(
 
 
 def open_order_library(compiled: Path | None = None) -> ctypes.CDLL:
-    """The C++ code for PLUMED inputs, or what was `compiled` of it."""
+    """Open the C++ library for PLUMED inputs. `compiled` is an object file to link it from."""
     made_of = ("order.cpp", "order/*", "common/*")
     sources = ORDER_SOURCES if compiled is None else (str(compiled),)
     return open_library("PLUMED inputs", "order", sources, made_of, ORDER_OPTIONS)
 
 
 def kept_folder(name: str, made_of: Sequence[str], *versions: str) -> Path:
-    """Where a library is kept that is compiled from these files (patterns) for this machine."""
+    """Cache folder of a library, by this platform, `versions` and the sources (glob `made_of`)."""
     tied_to = sysconfig.get_platform(), *platform.libc_ver(), *versions
     digest = hashlib.sha256(" ".join(tied_to).encode())
-    for source in sorted(path for one in made_of for path in source_folder().glob(one)):
+    for source in sorted(path for pattern in made_of for path in source_folder().glob(pattern)):
         digest.update(source.name.encode() + b"\0" + source.read_bytes())
     return cache_folder() / f"{name}-{digest.hexdigest()[:24]}"
 
@@ -214,9 +219,9 @@ def compile_command(
 ) -> list[str]:
     """The compiler call for a library, to be run in the folder of the sources."""
     call = [*compiler, "-std=c++17", "-fPIC", "-shared", "-I.", *options, *sources]
-    asked = [*compiler, "-print-file-name=libstdc++.a"]
-    found = subprocess.run(asked, capture_output=True, text=True).stdout.strip()
-    if os.path.isabs(found):  # else the library needs the environment module of the compiler
-        # names of the C++ runtime are not to meet those of other libraries in the process
+    query = [*compiler, "-print-file-name=libstdc++.a"]
+    runtime = subprocess.run(query, capture_output=True, text=True).stdout.strip()
+    if os.path.isabs(runtime):  # else the library needs the environment module of the compiler
+        # hide the C++ runtime's symbols, which would clash with those of other libraries
         call += ["-static-libstdc++", "-static-libgcc", "-Wl,--exclude-libs,ALL"]
     return [*call, "-o", str(target)]

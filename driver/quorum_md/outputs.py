@@ -1,7 +1,7 @@
-"""Files that commands write for their user. None of them takes the place of other data.
+"""Output files of commands, which never overwrite other data.
 
-An option that names such a file has a class of this module as its type. `check_outputs` looks at
-all outputs before a command begins, and `OutputFile.write` looks again before it writes.
+An option that names such a file has a class of this module as its type. `check_outputs` checks all
+outputs before a command begins, and `OutputFile.write` checks again before it writes.
 """
 
 import glob
@@ -26,13 +26,13 @@ class OutputFile(str):
     Each subclass recognises the results of its kind.
     """
 
-    holds: ClassVar[str]  # for messages
-    pattern: ClassVar[bytes]  # regular expression that a result fits from its start on
+    holds: ClassVar[str]  # description of the content, for messages
+    pattern: ClassVar[bytes]  # regular expression that matches the start of a result
 
     def is_result(self, file: BinaryIO) -> bool:
-        """Whether an existing file, which is not empty, is a result of this kind.
+        """Return whether an existing, non-empty file is a result of this kind.
 
-        Errors of reading mean that it is not.
+        The caller takes a read error for "no".
         """
         with mmap(file.fileno(), 0, access=ACCESS_READ) as content:
             return re.match(self.pattern, content) is not None
@@ -68,7 +68,7 @@ class OutputFile(str):
                 return False
 
     def write(self, content: str | bytes) -> None:
-        """Write the whole file, or leave what was there; raises `QuorumError` as `check`."""
+        """Write the file whole or not at all; raises `QuorumError` as `check` does."""
         self.check()
         write_atomically(self, content)
 
@@ -77,7 +77,7 @@ class FigureFile(OutputFile):
     """A figure in PNG, PDF or SVG."""
 
     holds = "a figure that quorum drew"
-    pattern = rb"(?s)(\x89PNG|%PDF|<\?xml|%!PS).*atplotlib"  # which names itself in every figure
+    pattern = rb"(?s)(\x89PNG|%PDF|<\?xml|%!PS).*atplotlib"  # Matplotlib signs every figure
 
 
 class ReportFile(OutputFile):
@@ -96,16 +96,16 @@ class TableFile(OutputFile):
 
 
 class ArchiveFile(OutputFile):
-    """A zip archive; the pattern is that of the names in it, one a line."""
+    """A zip archive. `pattern` is matched against the names of its entries, one a line."""
 
     def is_result(self, file: BinaryIO) -> bool:
-        """Compare the names."""
+        """Return whether the names of the entries match `pattern`."""
         names = "\n".join(zipfile.ZipFile(file).namelist())
         return re.match(self.pattern, names.encode()) is not None
 
 
 class ModelFile(ArchiveFile):
-    """A metatomic model. Those of other programs hold debugging records."""
+    """A metatomic model that quorum wrote. Other programs' models hold debugging records."""
 
     holds = "a model that quorum wrote"
     pattern = rb"(?sm)(?!.*\.debug_pkl$).*/extra/model-metadata$"
@@ -117,7 +117,7 @@ class DerivedModelFile(ModelFile):
     holds = "a model that quorum made from others"
 
     def is_result(self, file: BinaryIO) -> bool:
-        """A fit takes hours, and names no sources."""
+        """Return whether the file is a derived model. A fit, which takes hours, has no sources."""
         if not super().is_result(file):
             return False
         archive = zipfile.ZipFile(file)
@@ -139,7 +139,7 @@ class RecordFile(OutputFile):
     holds = "frames of `quorum reweight --record`"
 
     def is_result(self, file: BinaryIO) -> bool:
-        """Records of replica exchange are data of their run."""
+        """Return whether the file is a record of `quorum reweight`, not of replica exchange."""
         if file.read(8) != b"\x89HDF\r\n\x1a\n":
             return False
         import h5py
@@ -149,8 +149,7 @@ class RecordFile(OutputFile):
 
 
 class SelectionFile(OutputFile):
-    """Structures whose energies are to be computed; energies, forces or notes that somebody has
-    added are data."""
+    """Structures to be labelled. Added energies, forces or notes protect the file."""
 
     holds = "structures of `quorum select` without labels"
     pattern = (
@@ -162,7 +161,7 @@ class SelectionFile(OutputFile):
 class ScoredFile(OutputFile):
     """Frames with the energies of all members, which an interrupted command may have cut short.
 
-    The first frame tells; `quorum score` itself looks at all of them.
+    Only the first frame is checked here; `quorum score` checks all of them.
     """
 
     holds = "frames of `quorum score`"
@@ -170,7 +169,7 @@ class ScoredFile(OutputFile):
 
 
 class PageFile(OutputFile):
-    """A web page that shows structures, and begins with the places of its parts."""
+    """A web page of `quorum view`, recognised by the layout at its start."""
 
     holds = "a page of `quorum view`"
     pattern = rb'(?s)<!doctype html>.{,4096}<div id="structure"></div>'

@@ -19,7 +19,7 @@ from .errors import QuorumError, few
 from .text import PathLike, open_text
 from .units import ENERGY_EV, ipi_unit
 
-_ROUNDED = 12  # different values at most that are one number, rounded to six digits
+_ROUNDED = 12  # up to this many distinct values count as one number, rounded to six digits
 _PREFIXES = {"milli": 1e-3, "kilo": 1e3, "m": 1e-3, "k": 1e3}
 
 
@@ -33,8 +33,10 @@ class Column:
 
     @property
     def committee(self) -> str | None:
-        """Whose members the second axis runs over, as `reweight` calls it, by the end of the name:
-        "dipole_ensemble" has members of its own, "dipole_members" those of the potential."""
+        """The `committee` argument of `reweight` for this column, by the end of its name.
+
+        "dipole_ensemble" has members of its own, and "dipole_members" has those of the potential.
+        """
         ending = self.name.rpartition("_")[2] if self.values.ndim > 1 else ""
         return {"ensemble": "independent", "members": "paired"}.get(ending)
 
@@ -45,23 +47,23 @@ class Table:
 
     files: tuple[str, ...]
     columns: list[Column]  # in the order of the file
-    how_to_add: str = ""  # what to do where a column is missing, "add {} to …"
+    how_to_add: str = ""  # advice for a missing column: "add {} to …"
     aliases: Mapping[str, str] = field(default_factory=dict)  # other names of columns
-    models: dict[str, str] = field(default_factory=dict)  # files by SHA-256 that energies are from
+    models: dict[str, str] = field(default_factory=dict)  # names of the model files, by SHA-256
 
     @property
     def path(self) -> str:
-        """For messages."""
+        """Names of the files, for messages."""
         return few(self.files)
 
     def column(self, name: str) -> Column:
-        """The column called `name`, with or without its unit; raises `QuorumError` without one.
+        """The column called `name`, with or without its unit; else raises `QuorumError`.
 
         Arguments may be left out where that is unambiguous: "atom_x" finds "atom_x(0)".
         """
         for ending in ("", "_ensemble", "_members"):  # see `Column.committee`
-            if (found := self.get(name + ending)) is not None:
-                return found
+            if (exact := self.get(name + ending)) is not None:
+                return exact
         similar = [column for column in self.columns if column.name.split("(")[0] == name]
         if len(similar) == 1:
             return similar[0]
@@ -70,24 +72,24 @@ class Table:
         raise QuorumError(f"{self.path}: has no column {name!r}; it has {known}; {add}")
 
     def energy_eV(self, name: str) -> Array:
-        """(n,) a column in eV; raises `QuorumError` if it is no energy."""
+        """A column in eV, shape (n,); raises `QuorumError` if it is not an energy."""
         column = self.column(name)
         factor = energy_unit_eV(column.unit)
         if factor is None or column.values.ndim != 1:
-            found = f"column {name} is in {column.unit or 'no unit'}"
-            raise QuorumError(f"{self.path}: {found}, expected one energy per frame")
+            problem = f"column {name} is in {column.unit or 'no unit'}"
+            raise QuorumError(f"{self.path}: {problem}, expected one energy per frame")
         return column.values * factor
 
     def take(self, rows: slice | NDArray[np.integer]) -> "Table":
-        """Only these rows, in this order."""
+        """A table of the given rows, in the given order."""
         return replace(self, columns=[replace(c, values=c.values[rows]) for c in self.columns])
 
     def has(self, name: str) -> bool:
-        """Whether there is a column called `name`."""
+        """Return whether there is a column called `name`."""
         return self.get(name) is not None
 
     def get(self, name: str) -> Column | None:
-        """As `column`, by its exact name; None if there is none."""
+        """The column with exactly this name or alias; None if there is none."""
         wanted = {name, self.aliases.get(name, name)}
         for column in self.columns:
             if not wanted.isdisjoint((column.name, f"{column.name}{{{column.unit}}}")):
@@ -96,16 +98,16 @@ class Table:
 
 
 def fluctuates(column: Column) -> bool:
-    """Whether values of a column differ by more than the digits they were printed with, or are NaN.
+    """Return whether a column varies by more than the rounding of its digits, or holds NaN.
 
-    One part in 10⁵ is rounding to six digits where there are few different values. Energies, whose
-    zero may be far away, fluctuate by less.
+    A range below 10⁻⁵ of the values counts as rounding if there are few distinct values. Energies
+    are exempt: their zero may be so far away that real fluctuations are smaller than that.
     """
-    apart, most = np.ptp(column.values, axis=0).max(), float(np.abs(column.values).max())
-    if 1e-12 * most < apart <= 1e-5 * most:
+    spread, largest = np.ptp(column.values, axis=0).max(), float(np.abs(column.values).max())
+    if 1e-12 * largest < spread <= 1e-5 * largest:
         energy = column.unit not in ("atomic_unit", "kelvin") and energy_unit_eV(column.unit)
         return bool(energy) or len(np.unique(column.values)) > _ROUNDED * column.values[0].size
-    return not apart <= 1e-12 * most
+    return not spread <= 1e-12 * largest
 
 
 def energy_unit_eV(unit: str) -> float | None:
@@ -120,15 +122,15 @@ def energy_unit_eV(unit: str) -> float | None:
 
 
 def current_branch(clock: NDArray[np.generic], path: PathLike = "") -> NDArray[np.bool_]:
-    """Rows that a later restart did not repeat: strictly below every later clock reading.
+    """Mask of the rows that no restart repeated: their clock is below every later reading.
 
-    Raises `QuorumError` for a file that holds another run from its start on, if `path` is given.
+    If `path` is given, raises `QuorumError` for a file in which a second run begins from the start.
     """
     values = np.asarray(clock, dtype=float)
-    again = np.flatnonzero(values <= values[:1]).max(initial=0) if path else 0
-    if again > 1 and values[0] <= abs(values[1] - values[0]):
+    start = np.flatnonzero(values <= values[:1]).max(initial=0) if path else 0
+    if start > 1 and values[0] <= abs(values[1] - values[0]):
         raise QuorumError(
-            f"{path}: begins anew at frame {again} (from 0), with step {values[again]:g}; split it "
+            f"{path}: begins anew at frame {start} (from 0), with step {values[start]:g}; split it "
             "there, and average the runs one by one"
         )
     least_later = np.minimum.accumulate(values[::-1])[::-1]
@@ -152,10 +154,10 @@ def check_finite(
     path: PathLike, steps: Integers, values: Array, what: str = "a member energy"
 ) -> None:
     """Raise `QuorumError` with the first step at which a value is NaN or infinite."""
-    lost = ~np.isfinite(values.reshape(len(steps), -1)).all(axis=1)
-    if lost.any():
+    not_finite = ~np.isfinite(values.reshape(len(steps), -1)).all(axis=1)
+    if not_finite.any():
         raise QuorumError(
-            f"{path}: step {steps[lost][0]} holds {what} that is not finite; cut it there"
+            f"{path}: step {steps[not_finite][0]} holds {what} that is not finite; cut it there"
         )
 
 
@@ -166,7 +168,7 @@ def taken(values: Array, rows: NDArray[np.bool_] | NDArray[np.integer]) -> Array
 
 
 def match_steps(*series: tuple[str, Integers], least: int = 2) -> list[NDArray[np.intp]]:
-    """(m,) rows of each series at the steps that all of them share, in the order of the steps.
+    """Row indices (m,) of each series at the m steps that all share, in the order of the steps.
 
     A series is a name, for messages, and its steps (n,), in any order. Raises `QuorumError` if they
     share fewer than `least`.
@@ -175,7 +177,7 @@ def match_steps(*series: tuple[str, Integers], least: int = 2) -> list[NDArray[n
     shared = reduce(np.intersect1d, [steps for steps, _ in known])
     if len(shared) < least:
         firsts = [", ".join([*map(str, steps[:3]), "…"][: len(steps)]) for _, steps in series]
-        ranges = [f"{one[0]} (steps {k or 'none'})" for one, k in zip(series, firsts, strict=True)]
+        ranges = [f"{x[0]} (steps {k or 'none'})" for x, k in zip(series, firsts, strict=True)]
         raise QuorumError(
             f"{' and '.join(ranges)} have {len(shared)} step(s) in common, expected at least "
             f"{least}; give files of one run, with strides that share steps"
@@ -185,11 +187,11 @@ def match_steps(*series: tuple[str, Integers], least: int = 2) -> list[NDArray[n
 
 # --- Rows of text files ---------------------------------------------------------------------------
 
-_CHUNK_CHARACTERS = 1 << 18  # larger arrays are in new memory every time, which is slow
+_CHUNK_CHARACTERS = 1 << 18  # larger chunks need fresh memory every time, which is slow
 
 
 def number(text: str) -> float:
-    """A number as programs write it; ValueError for what only Python takes, such as 1_000."""
+    """Parse a number; raises ValueError also for forms that only Python reads, such as 1_000."""
     if "_" not in text and text.isascii():
         with suppress(ValueError):
             return float(text)
@@ -197,16 +199,16 @@ def number(text: str) -> float:
 
 
 def whole_numbers(path: PathLike, name: str, values: Array) -> Integers:
-    """Steps and the like, also as 1e+06; raises `QuorumError` for others, or some beyond 2⁵³."""
+    """A column as integers; raises `QuorumError` for fractions and for values beyond 2⁵³."""
     whole = (np.abs(values) < 2.0**53) & (np.abs(values - np.rint(values)) < 1e-6)
     if not whole.all():
-        found = f"{values[~whole].flat[0]:g}"
-        raise QuorumError(f"{path}: column {name} holds {found}, expected whole numbers")
+        got = f"{values[~whole].flat[0]:g}"
+        raise QuorumError(f"{path}: column {name} holds {got}, expected whole numbers")
     return np.rint(values).astype(np.int64)
 
 
 def text_blocks(path: PathLike, writer: str) -> Iterator[tuple[int, str]]:
-    """Whole lines of a file, many at a time, with the number of the first of them.
+    """Yield blocks of whole lines of a file, each with the number of its first line.
 
     A last line without its end is left out, as it may be cut within a number and then look
     complete. `writer` is the program that should have written the file, for messages. Raises
@@ -231,7 +233,7 @@ def text_lines(path: PathLike, writer: str) -> Iterator[str]:
 class NumberRows:
     """Rows of equally many numbers, given as text and kept as numbers.
 
-    `meaning` is that of the length of the first row, "columns as in its header", for messages.
+    `meaning` explains the expected length of a row in messages: "columns as in its header".
     """
 
     def __init__(self, path: PathLike, meaning: str, width: int = 0) -> None:
@@ -242,20 +244,20 @@ class NumberRows:
         return len(self._values) // (self._width or 1)
 
     def add(self, rows: Mapping[int, str]) -> None:
-        """Rows by the numbers of their lines; raises `QuorumError` for one that is none."""
+        """Add rows, given by line number; raises `QuorumError` for an invalid row."""
         if len(rows) > 1 and self.add_lines("\n".join(rows.values()) + "\n"):
             return
         for line, row in rows.items():
             if not self.add_row(row):
                 n_words = len(row.split())
-                what = f"{row:.40s}" if n_words == self._width else f"{n_words} numbers"
+                got = f"{row:.40s}" if n_words == self._width else f"{n_words} numbers"
                 raise QuorumError(
-                    f"{self._path}, line {line}: got {what}, expected {self._width} numbers, "
+                    f"{self._path}, line {line}: got {got}, expected {self._width} numbers, "
                     f"{self._meaning}; repair or cut the file there"
                 )
 
     def add_row(self, row: str) -> bool:
-        """One row; returns False, and does not keep it, if it is none."""
+        """Add one row if it is valid, and return whether it was."""
         words = row.split()
         self._width = self._width or len(words)
         if len(words) != self._width or "_" in row or not row.isascii():
@@ -267,7 +269,7 @@ class NumberRows:
         return True
 
     def add_lines(self, text: str) -> bool:
-        """Whole lines; returns False, and keeps none of them, unless each of them is a row."""
+        """Add whole lines if all of them are valid rows, and return whether they were."""
         self._width = self._width or len(text[: text.find("\n")].split())
         with suppress(ValueError):
             if self._width and len(block := _numbers(text, self._width)):
@@ -276,19 +278,18 @@ class NumberRows:
         return False
 
     def finish(self) -> Array:
-        """(n, width) all rows; raises `QuorumError` if there are none."""
+        """All rows, shape (n, width); raises `QuorumError` if there are none."""
         if not self._values:
             raise QuorumError(f"{self._path}: holds no rows of numbers")
         return np.frombuffer(self._values).reshape(-1, self._width)
 
 
-# is put at the end of every line, so that rows of another length are noticed
+# a marker that is appended to every line, so that rows of another length are noticed
 _END = 987654321987654
 
 
 def _numbers(text: str, width: int) -> Array:
-    """(n, width) numbers of a text with a row in every line; raises ValueError, or returns no rows,
-    if it is anything else."""
+    """Parse one row a line into shape (n, width). Bad text raises ValueError or gives no rows."""
     n_rows = text.count("\n")
     words = text.encode().replace(b"\n", b" %d\n" % _END).replace(b" ", b"\n")
     # for a short text the import takes longer
@@ -303,8 +304,10 @@ def _numbers(text: str, width: int) -> Array:
 
 
 def _are_plain(words: bytes) -> bool:
-    """Whether all words, one a line, are numbers such as -1.5. `mmread` reads 1.5 also of 1.5-2.5,
-    of 1.5.2 and of 1.5x."""
+    """Return whether all words, one a line, are plain numbers such as -1.5.
+
+    `mmread` would silently read 1.5 from "1.5-2.5", "1.5.2" and "1.5x".
+    """
     rest = words.translate(None, b"0123456789")
     letters = np.frombuffer(words, np.uint8)
     signs_within = (letters[1:] == ord("-")) & (letters[:-1] != ord("\n"))
@@ -312,8 +315,10 @@ def _are_plain(words: bytes) -> bool:
 
 
 def read_rows(path: PathLike, writer: str) -> tuple[list[str], Array]:
-    """Lines that begin with # and, (n, m), the others as numbers; raises `QuorumError` for rows
-    that are none, or differ in length."""
+    """The comment lines (#) of a file, and its other lines as numbers of shape (n, m).
+
+    Raises `QuorumError` for rows that are not numbers, or differ in length.
+    """
     comments, rows = list[str](), NumberRows(path, "as in its first row")
     for first, block in text_blocks(path, writer):
         lines = enumerate(map(str.strip, block.split("\n")), first)

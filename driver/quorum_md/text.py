@@ -1,8 +1,8 @@
-"""Text files as people, editors and other countries save them, and text for any terminal.
+"""Read text files in any common encoding or compression, and print text on any terminal.
 
-Every reader opens its file here. A file may be packed (gzip, xz, bzip2), begin with a byte-order
-mark, be in UTF-16, and end its lines as any system does. Bytes that are not UTF-8 are taken for
-Latin-1: they stand in comments and names, and every other text comes out as it is.
+Every reader opens its file here. A file may be compressed (gzip, xz, bzip2), begin with a
+byte-order mark, be in UTF-16, and have the line ends of any system. Bytes that are not valid UTF-8
+are read as Latin-1: they occur only in comments and names.
 """
 
 import bz2
@@ -35,7 +35,7 @@ _MARKS = {  # the longer ones first: that of UTF-32 begins with that of UTF-16
     codecs.BOM_UTF16_LE: "utf-16",
     codecs.BOM_UTF16_BE: "utf-16",
 }
-# what a terminal without these letters shows in their place; "?" for all others
+# ASCII stand-ins for terminals that lack these characters; all others become "?"
 _PLAIN = {"±": "+-", "Å": "A", "…": "...", "−": "-", "–": "-", "³": "3", "×": "x", "µ": "u"}
 _PLAIN |= {"α": "alpha", "κ": "kappa", "Δ": "d", "μ": "mu", "σ": "sigma", "⁻": "-", "¹": "1"}
 
@@ -45,8 +45,8 @@ def _as_latin1(error: Any) -> tuple[str, int]:
 
 
 def _as_plain(error: Any) -> tuple[str, int]:
-    lost = error.object[error.start : error.end]
-    return "".join(_PLAIN.get(letter, "?") for letter in lost), error.end
+    unencodable = error.object[error.start : error.end]
+    return "".join(_PLAIN.get(letter, "?") for letter in unencodable), error.end
 
 
 LATIN1, PLAIN = "quorum-latin1", "quorum-plain"  # `errors=` of open and str.encode
@@ -75,7 +75,7 @@ def encoding_of(head: bytes) -> str | None:
 
 
 class _Unpacked(io.RawIOBase):
-    """A packed file; where its end is missing, as after a killed run, it ends there."""
+    """The stream of a compressed file. A truncated file, as after a killed run, just ends."""
 
     def __init__(self, packed: Any, path: PathLike) -> None:
         self._packed, self._path = packed, path
@@ -89,9 +89,9 @@ class _Unpacked(io.RawIOBase):
         except EOFError:
             return 0
         except (OSError, lzma.LZMAError, zlib.error) as error:
-            what = f"cannot be unpacked ({error})"
+            problem = f"cannot be unpacked ({error})"
             raise QuorumError(
-                f"{self._path}: {what}; the file is damaged, pack it again"
+                f"{self._path}: {problem}; the file is damaged, pack it again"
             ) from error
         buffer[: len(data)] = data
         return len(data)
@@ -99,19 +99,21 @@ class _Unpacked(io.RawIOBase):
 
 @lru_cache(maxsize=8)
 def _from_pipe(path: str, _: int) -> bytes:
-    """What comes out of a pipe, `<(zcat log.gz)` of a shell, which can be read once only."""
+    """The content of a pipe such as `<(zcat log.gz)`, cached because it can be read only once."""
     with open(path, "rb") as pipe:
         return pipe.read()
 
 
 @contextmanager
 def open_bytes(path: PathLike, expected: str) -> Iterator[io.BufferedReader]:
-    """The bytes of a file, unpacked; raises QuorumError. `expected` says for messages what it
-    should be: "a file written by LAMMPS"."""
+    """Open a file as decompressed bytes; raises `QuorumError` if it cannot be read.
+
+    `expected` describes the file for messages: "a file written by LAMMPS".
+    """
     try:
-        about = os.stat(path)
-        if stat.S_ISFIFO(about.st_mode):
-            raw: Any = io.BufferedReader(io.BytesIO(_from_pipe(os.fspath(path), about.st_ino)))
+        status = os.stat(path)
+        if stat.S_ISFIFO(status.st_mode):
+            raw: Any = io.BufferedReader(io.BytesIO(_from_pipe(os.fspath(path), status.st_ino)))
         else:
             raw = open(path, "rb")
     except OSError as error:
@@ -131,8 +133,7 @@ def open_bytes(path: PathLike, expected: str) -> Iterator[io.BufferedReader]:
 
 @contextmanager
 def open_text(path: PathLike, expected: str) -> Iterator[io.TextIOWrapper]:
-    r"""A text file whose lines end with \n; raises QuorumError as `open_bytes`, and if it is not a
-    text."""
+    r"""Open a file as text with \n line ends; raises `QuorumError` if it is not readable text."""
     with open_bytes(path, expected) as stream:
         encoding = encoding_of(stream.peek(_HEAD_BYTES)[:_HEAD_BYTES])
         if encoding is None:
@@ -159,10 +160,10 @@ def lines_of(path: PathLike, expected: str) -> Iterator[str]:
 
 @contextmanager
 def plain_file(path: PathLike, recode: bool = False) -> Iterator[str]:
-    """The path of a file with this content for readers of other packages: unpacked, and its text in
-    ASCII, as other letters stand in comments alone.
+    """Yield the path of a decompressed ASCII copy of a file, for the readers of other packages.
 
-    It is the file itself where its start is plain text, unless `recode` says that the rest is not.
+    Other characters occur only in comments, and are replaced. A file that begins as plain text is
+    not copied, unless `recode` is set.
     """
     with open_bytes(path, "a file of structures") as stream:
         head, packed = stream.peek(_HEAD_BYTES)[:_HEAD_BYTES], isinstance(stream.raw, _Unpacked)

@@ -21,7 +21,7 @@ _PLAIN = str.maketrans("“”„‘’\u00a0", '"""\'\' ')
 
 @dataclasses.dataclass(frozen=True)
 class InputFile(typing.Generic[T]):
-    """An input, its tables, and its folder, which its paths are relative to."""
+    """A parsed input file: its path, its tables, and the folder that its paths are relative to."""
 
     path: str
     settings: T
@@ -33,7 +33,7 @@ class InputFile(typing.Generic[T]):
         return self.place(typing.cast(Any, self.settings).output.folder)
 
     def place(self, name: str) -> Path:
-        """A path that the input names."""
+        """Resolve a path that the input names."""
         return self.root / name
 
     def error(self, table: str, text: str) -> QuorumError:
@@ -53,7 +53,7 @@ def _parsed(text: str) -> dict[str, Any]:
 
 
 def read_file(path: str, kind: type[T]) -> InputFile[T]:
-    """A TOML file, whose tables are the fields of the dataclass `kind`; raises QuorumError."""
+    """Read a TOML file into the dataclass `kind`, a field for each table; raises `QuorumError`."""
     text = read_text(path, "a TOML file")
     try:
         content = _parsed(text)
@@ -64,38 +64,38 @@ def read_file(path: str, kind: type[T]) -> InputFile[T]:
 
 
 def from_table(where: str, kind: type[T], content: Mapping[str, Any]) -> T:
-    """The dataclass `kind` from a table of TOML or JSON, which is `where` for errors.
+    """Build the dataclass `kind` from a table of TOML or JSON. Errors begin with `where`.
 
     Raises QuorumError for unknown or missing keys, and values of another type.
     """
     fields = {f.name: f for f in dataclasses.fields(typing.cast(Any, kind))}
     hints = typing.get_type_hints(kind, include_extras=True)
-    found: dict[str, Any] = {}
+    arguments: dict[str, Any] = {}
     for written, value in content.items():
         key = meant(written, fields)
         if key is None:
             raise QuorumError(
                 f"{where}: {written}: there is no such key; {nearest(written, fields)}"
             )
-        if key in found:
+        if key in arguments:
             raise QuorumError(f"{where}: {written}: {key} is there twice; remove one")
         if dataclasses.is_dataclass(hints[key]):
             if not isinstance(value, dict):
                 raise QuorumError(f"{where}: {key}: got {value!r}, expected a table [{key}]")
-            found[key] = from_table(f"{where}: [{key}]", typing.cast(type, hints[key]), value)
+            arguments[key] = from_table(f"{where}: [{key}]", typing.cast(type, hints[key]), value)
         elif isinstance(fields[key].default, float) and str(value) == str(fields[key].default):
-            found[key] = fields[key].default  # which may be infinite
+            arguments[key] = fields[key].default  # which may be infinite
         else:
             try:
-                found[key] = convert(hints[key], value, unit_of(key))
+                arguments[key] = convert(hints[key], value, unit_of(key))
             except QuorumError as error:
                 raise QuorumError(f"{where}: {key}: {error}") from None
     for name, field in fields.items():
         needed = field.default is field.default_factory is dataclasses.MISSING
-        if needed and name not in found:
-            what = "table" if dataclasses.is_dataclass(hints[name]) else "key"
-            raise QuorumError(f"{where}: {name}: this {what} is missing; add it")
+        if needed and name not in arguments:
+            entry = "table" if dataclasses.is_dataclass(hints[name]) else "key"
+            raise QuorumError(f"{where}: {name}: this {entry} is missing; add it")
     try:
-        return kind(**found)
+        return kind(**arguments)
     except QuorumError as error:  # from __post_init__, begins with the key
         raise QuorumError(f"{where}: {error}") from error

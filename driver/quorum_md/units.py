@@ -37,7 +37,7 @@ ENERGY_EV = {
 
 @dataclass(frozen=True)
 class LammpsUnits:
-    """Units of a LAMMPS `units` command: names as of i-PI, and factors."""
+    """Units of a LAMMPS `units` style: their names in i-PI's spelling, and conversion factors."""
 
     energy: str
     pressure: str
@@ -69,7 +69,7 @@ IPI_UNITS = {
         "cal/mol": 1.5946679e-6 * HARTREE_EV,  # i-PI's number, 7e-4 more than the calorie
         "kelvin": BOLTZMANN_EV_K,
     },
-    # of i-PI: a RESTART then has the kelvin of the input again
+    # i-PI's own factor, so that a RESTART file gives back the kelvin of the input
     "temperature": {"kelvin": 1.0, "ase": 1.0, ATOMIC_UNIT: 1 / 3.1668152e-06},
     "time": {
         ATOMIC_UNIT: ATOMIC_TIME_FS,
@@ -94,9 +94,10 @@ _IPI_PREFIXES |= {name: float(f"1e-{3 * k}") for k, name in enumerate(_SMALL, 1)
 
 
 def ipi_unit(kind: str, unit: str) -> float | None:
-    """Size of a unit of i-PI in eV, K, fs, Å, Å³ or bar, which is atomic if it is not named.
+    """Size of an i-PI unit in eV, K, fs, Å, Å³ or bar. An empty name means atomic units.
 
-    None if it is no unit of the kind: energy, temperature, time, length, volume or pressure.
+    `kind` is energy, temperature, time, length, volume or pressure. Returns None for a name that is
+    not a unit of that kind.
     """
     name, factor = unit.strip(), 1.0
     for prefix, size in _IPI_PREFIXES.items():
@@ -104,8 +105,8 @@ def ipi_unit(kind: str, unit: str) -> float | None:
             name, factor = name[len(prefix) :], size
             break
     name = name.lower()
-    known = IPI_UNITS[kind].get(ATOMIC_UNIT if name in ("", "automatic") else name)
-    return None if known is None else factor * known
+    base = IPI_UNITS[kind].get(ATOMIC_UNIT if name in ("", "automatic") else name)
+    return None if base is None else factor * base
 
 
 def thermal_energy_eV(temperature_K: float) -> float:

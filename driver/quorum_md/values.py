@@ -1,8 +1,8 @@
-"""Values as people type them, for the type that an annotation names.
+"""Convert values, as people type them, to the type that an annotation names.
 
 A number may have its unit, a decimal comma or marks between thousands; a list may be a text, and
-"yes" is true. A text with two readings is refused. `Element` and `FilePath` annotate texts that
-stand for more than their letters.
+"yes" is true. An ambiguous text is refused. The annotations `Element` and `FilePath` turn a text
+into an element symbol and an expanded path.
 """
 
 import math
@@ -24,7 +24,7 @@ from .units import ATMOSPHERE_BAR, BOHR_A, EV_A3_BAR, EV_A3_GPA
 
 
 def path(text: str) -> str:
-    """A path, or several between blanks, with what ~, $VARIABLE and ${VARIABLE} stand for.
+    """Expand ~, $VARIABLE and ${VARIABLE} in a path, or in several paths between blanks.
 
     Raises `QuorumError` for a variable that is not set, and for an unknown user. The name of a file
     that exists stays as it is.
@@ -49,14 +49,13 @@ def path(text: str) -> str:
 
 
 def meant(word: str, known: Iterable[str]) -> str | None:
-    """The one of some names that differs from a word in letter case, hyphens and underscores alone;
-    None if there is none."""
+    """The known name that equals `word` but for case, hyphens and underscores; else None."""
     names = {re.sub(r"[-_\s]", "", name).lower(): name for name in known}
     return word if word in names.values() else names.get(re.sub(r"[-_\s]", "", word).lower())
 
 
 def either(known: Iterable[str]) -> Callable[[str], str]:
-    """For the annotation of a text that is one of some words: finds the one that is `meant`."""
+    """A converter for `Annotated` that corrects the spelling of a known word; see `meant`."""
     return lambda word: meant(word, known) or word
 
 
@@ -70,12 +69,12 @@ _EXACT = 2.0**53  # beyond it, a float stands for several whole numbers
 
 
 def convert(hint: Any, value: Any, unit: str = "") -> Any:
-    """A value as the type that an annotation names, where it is clear what is meant.
+    """Convert a value to the type `hint`, if its meaning is clear.
 
-    Numbers are in `unit`, which `unit_of` knows. Raises `QuorumError`, whose message goes behind
-    the name of the value.
+    Numbers are returned in `unit`, as given by `unit_of`. Raises `QuorumError`, with a message to
+    which the caller prefixes the name of the value.
     """
-    value = value.tolist() if hasattr(value, "tolist") else value  # of numpy
+    value = value.tolist() if hasattr(value, "tolist") else value  # numpy arrays and scalars
     try:
         return _as(hint, value, unit)
     except TypeError:
@@ -91,7 +90,7 @@ def describe(hint: Any, unit: str = "") -> str:
     if origin is Annotated:
         return describe(arguments[0], unit)
     if origin in (types.UnionType, typing.Union):
-        return " or ".join(describe(one, unit) for one in arguments if one is not type(None))
+        return " or ".join(describe(arg, unit) for arg in arguments if arg is not type(None))
     if origin in _LISTS:
         number = f"{length} values" if (length := _length(hint)) else "a list"
         return f"{number}, each {describe(arguments[0], unit)}"
@@ -102,7 +101,7 @@ def describe(hint: Any, unit: str = "") -> str:
 
 
 def _as(hint: Any, value: Any, unit: str) -> Any:
-    """As `convert`; raises TypeError where the type is wrong, QuorumError where the value is."""
+    """Convert a value; raises TypeError for a wrong type and `QuorumError` for a wrong value."""
     origin, arguments = typing.get_origin(hint), typing.get_args(hint)
     if origin is Annotated:
         value = _as(arguments[0], value, unit)
@@ -114,7 +113,7 @@ def _as(hint: Any, value: Any, unit: str) -> Any:
     if origin is Literal:
         return _as_word(arguments, value)
     if origin in _LISTS:
-        return tuple(_as(arguments[0], one, unit) for one in _parts(hint, value))
+        return tuple(_as(arguments[0], part, unit) for part in _parts(hint, value))
     if origin is dict and isinstance(value, Mapping):
         table = {_as(arguments[0], k, ""): _as(arguments[1], x, unit) for k, x in value.items()}
         if len(table) < len(value):
@@ -132,20 +131,19 @@ def _as(hint: Any, value: Any, unit: str) -> Any:
 
 
 def _as_first(hints: Sequence[Any], value: Any, unit: str) -> Any:
-    """The value as the first of some types that fits."""
+    """Convert a value to the first type among `hints` that fits."""
     if value is None and type(None) in hints or isinstance(value, str) and str in hints:
         return value
-    # a single number is a list only if it cannot be a number; but 4,6 is rather a list than 4.6
-    # where a whole number is expected
+    # List types are tried last. But where a whole number is allowed, "4,6" is a list and not 4.6.
     listed = isinstance(value, str) and "," in value and int in hints
-    for hint in sorted(hints, key=lambda one: (typing.get_origin(one) in _LISTS) != listed):
+    for hint in sorted(hints, key=lambda option: (typing.get_origin(option) in _LISTS) != listed):
         with suppress(TypeError):
             return _as(hint, value, unit)
     raise TypeError
 
 
 def _as_word(words: Sequence[str], value: Any) -> str:
-    """One of some words, in any letter case."""
+    """The one among `words` that equals the value in any letter case; raises TypeError if none."""
     for word in words:
         if str(value).strip().lower() == word.lower():
             return word
@@ -183,7 +181,7 @@ def _is_list(value: Any) -> bool:
 
 
 def _parts(hint: Any, value: Any) -> Sequence[Any]:
-    """Values of a list, which may be a text, or a single value in place of a list."""
+    """The items of a list, which may be given as a text or as a single value."""
     item, length = typing.get_args(hint)[0], _length(hint)
     if isinstance(value, str):
         text = value.strip().strip("()[]")
@@ -197,8 +195,10 @@ def _parts(hint: Any, value: Any) -> Sequence[Any]:
         split = (re.split(mark, text) for mark in marks)
         value = next((parts for parts in split if len(parts) > 1), [text])
         if item is float and not length and re.fullmatch(r"[0-9]+,[0-9]+", text):
-            several, one = text.replace(",", " "), text.replace(",", ".")
-            raise QuorumError(f'got "{text}", which may be {several} or {one}; write what is meant')
+            items, number = text.replace(",", " "), text.replace(",", ".")
+            raise QuorumError(
+                f'got "{text}", which may be {items} or {number}; write what is meant'
+            )
     elif not _is_list(value):
         value = [value]
     nested = typing.get_origin(item) in _LISTS
@@ -211,7 +211,7 @@ def _parts(hint: Any, value: Any) -> Sequence[Any]:
 
 _BAR_GPA = EV_A3_GPA / EV_A3_BAR
 _TIMES_FS = {"fs": 1.0, "ps": 1e3, "ns": 1e6, "s": 1e15, "femtosecond": 1.0, "picosecond": 1e3}
-# units by the end of a name ("cutoff_A"): how people write them, and their size
+# For each unit that may end a name ("cutoff_A"): the units that people may write, and their sizes.
 _UNITS: dict[str, dict[str, float]] = {
     "K": {"K": 1.0, "kelvin": 1.0},
     "A": {"Å": 1.0, "A": 1.0, "angstrom": 1.0, "nm": 10.0, "pm": 0.01, "bohr": BOHR_A},
@@ -240,8 +240,10 @@ def unit_of(name: str) -> str:
 
 
 def _read_number(text: str, unit: str) -> float:
-    """A number such as "5.5", "5,5 Å", "300K", "1e3" or "1.000,5" in a unit. Raises TypeError for
-    other texts, and QuorumError for "1,000", which has two readings."""
+    """Parse a number such as "5.5", "5,5 Å", "300K", "1e3" or "1.000,5", and convert it to `unit`.
+
+    Raises `QuorumError` for the ambiguous "1,000", and TypeError for a text that is not a number.
+    """
     match = _NUMBER.fullmatch(unicodedata.normalize("NFC", text).translate(_PLAIN).strip())
     if match is None:
         raise TypeError
@@ -264,7 +266,7 @@ def _size(written: str, unit: str) -> float:
 
 
 def _with_point(digits: str) -> str:
-    """Digits with a decimal point and no other mark; raises as `_read_number`."""
+    """Rewrite digits with a decimal point and no other mark; raises as `_read_number` does."""
     digits = digits.replace("_", "")  # as in Python and TOML
     if re.fullmatch(r"\d{1,3}([ ']\d{3})+([.,]\d+)?", digits):
         digits = re.sub("[ ']", "", digits)

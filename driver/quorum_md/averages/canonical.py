@@ -106,7 +106,7 @@ def growth_ratio(cold: Array, hot: Array, kT_cold: float, kT_hot: float) -> tupl
             return 1.0, np.inf
         step = np.linalg.solve(curvature, terms @ (is_hot - chance))
         fit += step
-    pulls = np.linalg.solve(curvature, (is_hot - chance) * terms)[1]  # of each frame, on the slope
+    pulls = np.linalg.solve(curvature, (is_hot - chance) * terms)[1]  # frames' pulls on the slope
     expected = scale * (1 / kT_cold - 1 / kT_hot)
     ratio = float(fit[1]) / expected
     parts = np.split(pulls, [len(cold)])

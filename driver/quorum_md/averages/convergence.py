@@ -43,7 +43,7 @@ class RunningAverage:
         self.reference: str | int | Array = reference
         self.order, self.paired = order, paired
         self.n_frames = 0  # so far
-        self._shape: tuple[int, ...] = ()  # of the observable
+        self._shape: tuple[int, ...] = ()  # the observable's shape
         # subtracted from V − V_ref and from the observable: their size in the first frames
         self._offset, self._origin = np.empty(0), np.empty(0)
         self._agree, self._top = True, 0.0

@@ -78,7 +78,7 @@ def _autoregressive(runs: Sequence[Array]) -> tuple[float, float]:
         total += np.fft.irfft(power.sum(axis=1))[: most + 1]
         pairs += (len(x) - np.arange(most + 1)) * x.shape[1]
     c = total / pairs  # autocovariances
-    models = [(count * np.log(c[0]), np.log(c[0]), 2 / count)]  # of order 0, 1, …
+    models = [(count * np.log(c[0]), np.log(c[0]), 2 / count)]  # fits of order 0, 1, …
     for p in range(1, most + 1):
         a, sums = solve_toeplitz(c[:p], np.column_stack([c[1 : p + 1], np.ones(p)])).T
         if not abs(a[-1]) < 1:  # noise: no process has such autocovariances

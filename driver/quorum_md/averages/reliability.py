@@ -22,7 +22,7 @@ _SAME = 0.01
 _LEAST_LEFT = 5  # degrees of freedom that must remain after offsets were fitted
 _LEAST_OFFSET_EV = 1e-3  # per atom; smaller offsets are not reported
 _FAR = 3.0  # standard deviations beyond which an offset is not explained by errors of the committee
-_TAILS = ((1 - 0.95) / 2, 1 - (1 - 0.95) / 2)  # of a 95 % interval
+_TAILS = ((1 - 0.95) / 2, 1 - (1 - 0.95) / 2)  # quantiles of a 95 % interval
 
 
 # --- Calibration of the spread --------------------------------------------------------------------
@@ -164,7 +164,7 @@ class Offsets:
     """
 
     offsets_eV: Array  # (S,) reference minus mean of the members, for each element
-    differ: bool  # whether the offsets are larger than errors of this committee
+    differ: bool  # True if the offsets are larger than errors of this committee
     reference_eV: Array  # (m,) reference energies of the kept structures, without offsets
     member_energies_eV: Array  # (m, K) energies of the members, without offsets
     # (n,) structures that show errors; a structure that alone has some element only fits its offset

@@ -20,7 +20,7 @@ MAX_BLOCKS = 4096  # most points in a spectrum; longer series are first averaged
 _FEWEST = 6  # least number of ordinates in the first stretch of a spectrum, which includes zero
 _SLOW = 0.015  # prior probability of a relaxation in an octave of relaxation times
 _STEP = 0.05  # prior probability of a step of the spectrum between two bands of frequencies
-_RATIO = 1.5  # of the frequencies at which neighbouring bands end
+_RATIO = 1.5  # ratio of the frequencies at which neighbouring bands end
 # A band counts for this many ordinates at most. No spectrum is exactly a Lorentzian, and the many
 # high frequencies must not decide about frequency zero.
 _MOST = 8

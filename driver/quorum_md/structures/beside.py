@@ -27,7 +27,7 @@ class DumpFacts(NamedTuple):
     """Facts about a dump from its log or script."""
 
     units: str | None
-    elements: tuple[str, ...]  # of types 1, 2, …; empty if they are not known
+    elements: tuple[str, ...]  # elements of types 1, 2, …; empty if they are not known
     source: str
     group: bool = False  # the dump has only some of the atoms
 
@@ -75,7 +75,7 @@ def _commands(text: str) -> Iterator[list[str]]:
 
 
 def _writes(words: list[str], name: str) -> bool:
-    """Whether a command writes the dump of this name."""
+    """Return whether a command writes the dump of this name."""
     place = {"dump": 5, "write_dump": 3}.get(words[0], len(words))
     file = Path("".join(words[place : place + 1]).strip("\"'")).name
     pattern = re.sub(r"\$\{.*?\}|\$\(.*?\)|\$\w", "*", file)

@@ -211,7 +211,7 @@ def better_unit(energies: Array, others_eV: Array, composition: Array) -> str:
 
 
 def _is_sound(atoms: Atoms) -> bool:
-    """Whether neighbours can be found: the positions are finite, and the cell is not flat."""
+    """Return whether neighbours can be found: positions are finite, and the cell is not flat."""
     if not np.isfinite(atoms.positions).all() or not np.isfinite(atoms.cell.array).all():
         return False
     if not atoms.pbc.any():

@@ -157,7 +157,7 @@ class XyzFormat:
     """Format of i-PI's xyz, of extended XYZ, and of plain xyz."""
 
     def starts_frame(self, line: str) -> bool:
-        """Whether a line has only a number, which is that of the atoms."""
+        """Return whether a line holds only a number: the number of atoms."""
         return line.strip().isdecimal()
 
     def header_lines(self, first: str, lines: Iterator[str]) -> list[str]:
@@ -256,7 +256,7 @@ def _extxyz_columns(properties: str) -> Columns:
         widths = [int(word) for word in words[2::3]]
         fields = _named(zip(words[::3], words[1::3], widths, strict=True), _XYZ_NAMES, str.lower)
     except ValueError:
-        raise BadHeader(f"Properties={shown(properties, 60)} are no name:type:count") from None
+        raise BadHeader(f"Properties={shown(properties, 60)} is not name:type:count") from None
     if sum(widths) > _MOST_COLUMNS:
         raise BadHeader(f"Properties declares more than {_MOST_COLUMNS} columns")
     known = {name: width for name, _, width in fields}
@@ -313,7 +313,7 @@ def lost_cell(header: FrameHeader, positions_A: Array, stated: Sequence[float] |
 
 
 def _fills_a_box(positions_A: Array) -> bool:
-    """Whether the corners of the bounding box have nearly as many atoms as the rest of it."""
+    """Return whether the corners of the bounding box are nearly as full as the rest of it."""
     sides = np.ptp(positions_A, axis=0)
     if len(positions_A) < _FEWEST_ATOMS or not sides.all():
         return False
@@ -350,7 +350,7 @@ class LammpsFormat:
         self._units = self._stated = None if callable(units) else units
 
     def starts_frame(self, line: str) -> bool:
-        """Whether a line is the first item of a frame: UNITS and TIME may precede the step."""
+        """Return whether a line begins a frame: UNITS and TIME may precede the step."""
         return line.startswith(("ITEM: TIMESTEP", "ITEM: UNITS", "ITEM: TIME"))
 
     def header_lines(self, first: str, lines: Iterator[str]) -> list[str]:

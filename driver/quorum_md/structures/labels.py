@@ -239,7 +239,7 @@ def digest_of(atoms: Atoms) -> str:
 
 
 def is_free_atom(atoms: Atoms) -> bool:
-    """Whether a structure is a single atom, more than 8 Å from its images.
+    """Return whether a structure is a single atom, more than 8 Å from its images.
 
     Its energy is only a reference. A model that was not fitted to it may be wrong by electron
     volts, which shows nothing about its errors for molecules and solids.

@@ -310,7 +310,7 @@ class FrameReader:
 
     @cached_property
     def _is_group(self) -> bool:
-        """Whether the file lacks atoms: ids exceed their number, or it is the dump of a group."""
+        """Return whether the file lacks atoms: ids exceed their number, or it dumps a group."""
         numbers = self._identities
         more = numbers is not None and int(numbers[-1]) > len(numbers)
         return more or facts_beside(self.path).group
