@@ -1,4 +1,4 @@
-"""Files that are whole or not there, or cut back to a checkpoint, and what makes a run stop."""
+"""Atomic writes, files that are cut back to a checkpoint, and the stopping of runs."""
 
 import math
 import os
@@ -15,7 +15,7 @@ from quorum_md.files import GrowingFile, Stop, replacing, write_atomically
 
 
 def test_progress_in_a_log(capsys, monkeypatch):
-    """A line now and then, no bar that is drawn over itself; short work says nothing."""
+    """A log gets occasional lines instead of a bar, and nothing for short work."""
     monkeypatch.setattr(errors, "_LINE_S", 0.0)
     with progress(4, "fit", "epochs", done=1) as bar:
         bar.update(1)
@@ -49,7 +49,7 @@ def test_a_killed_process_leaves_nothing(tmp_path):
 
 
 def test_file_systems_without_nameless_files(tmp_path, monkeypatch):
-    """A file with a name stands in for them, and is removed after a failure."""
+    """A named temporary file is used instead, and is removed after a failure."""
     monkeypatch.setattr(os, "O_TMPFILE", os.O_DIRECTORY)  # which cannot be written
     path = tmp_path / "old"
     path.write_text("old")
@@ -62,7 +62,7 @@ def test_file_systems_without_nameless_files(tmp_path, monkeypatch):
 
 
 def test_pipes_and_devices_are_not_replaced(tmp_path):
-    """As `/dev/null` would be by a rename, for root."""
+    """A pipe is written into. A rename would replace it, or `/dev/null` for root."""
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
     reader = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)

@@ -40,7 +40,7 @@ def test_a_library_that_cannot_be_loaded_is_compiled_again(sources):
 
 
 def test_a_folder_that_lost_its_library_is_filled_again(sources):
-    """As those who clean up old files leave it."""
+    """A cleaner of old files may leave the folder without its library."""
     folder = native.kept_folder("three", ["three*"])
     folder.mkdir(parents=True)
     (folder / "what-is-left").write_text("")
@@ -48,7 +48,7 @@ def test_a_folder_that_lost_its_library_is_filled_again(sources):
 
 
 def test_libraries_bring_the_runtime_of_their_compiler(sources):
-    """So that they load where its module is not; a compiler may have arguments."""
+    """The C++ runtime is linked statically, so a library loads without the compiler's module."""
     assert three() == 3
     (library,) = native.cache_folder().glob("three-*/*.so")
     needed = subprocess.run(["ldd", library], capture_output=True, text=True, check=True).stdout
@@ -74,7 +74,7 @@ def test_without_a_home(monkeypatch, tmp_path):
 
 
 def test_a_cache_that_others_can_write(sources, monkeypatch):
-    """What lies there would run as oneself: refused, with the cure, before anything is opened."""
+    """An unsafe cache is refused, with the cure, before any library in it is opened."""
     assert three() == 3
     (library,) = native.cache_folder().glob("three-*/*.so")
     folder, cure = sources / "cache", "set XDG_CACHE_HOME to a folder of your own"
@@ -108,7 +108,7 @@ def test_a_generous_umask_opens_no_folder(sources):
 
 @pytest.mark.parametrize("damage", ["cut", "flip"])
 def test_a_damaged_library_is_compiled_again(sources, damage):
-    """The loader would take it, and the process end in it."""
+    """A damaged library is detected; loading it would crash the process."""
     assert three() == 3
     (library,) = native.cache_folder().glob("three-*/*.so")
     content = bytearray(library.read_bytes())
@@ -124,7 +124,7 @@ def test_a_damaged_library_is_compiled_again(sources, damage):
 
 
 def test_a_relative_cache_is_ignored(monkeypatch, tmp_path):
-    """It would follow the working folder, where libraries may be of others."""
+    """A relative cache would follow the working folder, which may hold others' libraries."""
     monkeypatch.setenv("XDG_CACHE_HOME", "cache")
     monkeypatch.setenv("HOME", str(tmp_path))
     assert native.cache_folder() == tmp_path / ".cache" / "quorum-md"
@@ -152,7 +152,7 @@ print(native.open_library("a library", "three", ["three.cpp"], ["three*"], []).t
     ],
 )
 def test_jobs_that_start_at_once(sources, locks, processes, monkeypatch):
-    """On an empty cache; the first builder is killed while it compiles, and blocks nobody."""
+    """All jobs get the library, even if the first builder is killed while it compiles."""
     compiler, calls = sources / "slow-g++", sources / "calls"
     compiler.write_text(f'#!/bin/sh\necho >> "{calls}"\nsleep 0.5\nexec g++ "$@"\n')
     compiler.chmod(0o755)
@@ -167,6 +167,6 @@ def test_jobs_that_start_at_once(sources, locks, processes, monkeypatch):
     ]
     os.killpg(killed.pid, signal.SIGKILL)
     killed.wait()
-    assert [one.communicate(timeout=500)[0] for one in several] == ["3\n"] * processes
+    assert [job.communicate(timeout=500)[0] for job in several] == ["3\n"] * processes
     if locks == "locks":  # each build calls it twice: for its runtime, and to compile
         assert len(calls.read_text()) <= 4

@@ -50,7 +50,7 @@ def test_numbers(text, unit, value):
         *[(text, "", "expected a number") for text in ("nan", "inf", "1e999", "0x10", "1.2.3")],
     ],
 )
-def test_texts_that_are_no_clear_numbers(text, unit, words):
+def test_texts_that_are_not_clear_numbers(text, unit, words):
     with pytest.raises(QuorumError) as error:
         convert(float, text, unit)
     assert words in str(error.value) and "\n" not in str(error.value)
@@ -58,8 +58,8 @@ def test_texts_that_are_no_clear_numbers(text, unit, words):
 
 def test_whole_numbers():
     for value in (2, 2.0, "2", "2.0", "2,0", np.int64(2), np.float64(2.0)):
-        found = convert(int, value)
-        assert found == 2 and type(found) is int
+        number = convert(int, value)
+        assert number == 2 and type(number) is int
     assert convert(int, 2**70) == 2**70 == convert(int, str(2**70))
     for value in (2.5, "2.5", True, "two", None, [2], float("nan"), 1e30):
         with pytest.raises(QuorumError, match="expected a whole number"):

@@ -16,8 +16,8 @@ from quorum_md.averages.canonical import (
 def oscillators(rng, n, shape, *, memory, kT=KT, angles=1.0, berendsen=0.0):
     """(n, *shape) positions and momenta of oscillators of mass and force constant 1.
 
-    Between frames each turns by its angle; then a part `memory` of its momentum stays, and noise
-    replaces the rest. Or all momenta are scaled towards the kinetic temperature kT.
+    Between frames each oscillator turns by its angle. Then the fraction `memory` of its momentum
+    stays, and noise replaces the rest. With `berendsen`, momenta are scaled towards kT instead.
     """
     x, p = rng.normal(size=(2, *shape)) * np.sqrt(kT)
     frames = np.empty((2, n, *shape))
@@ -43,9 +43,9 @@ def heat(kinetic, potential):
 
 
 def work(rng, n, runs, *, loud, factor=1.0, **options):
-    """Ratios of runs (runs,) whose volume is an oscillator, and the pressure its force and noise.
+    """Covariance ratios of runs whose volume is an oscillator; the pressure is force plus noise.
 
-    `factor` is var V over the right one.
+    `factor` is the variance of the volume over the correct one.
     """
     volumes = oscillators(rng, n, (runs,), kT=KT * factor, **options)[0].T
     pressures = -volumes + loud * np.sqrt(KT) * rng.normal(size=volumes.shape)
@@ -53,16 +53,16 @@ def work(rng, n, runs, *, loud, factor=1.0, **options):
 
 
 def test_the_relations_are_exact():
-    """Values and errors as z-scores, in runs long enough for both to be Gaussian."""
+    """The ratios are 1 and their z-scores unit normal, in runs long enough to be Gaussian."""
     rng = np.random.default_rng(1)
     kinetic, potential = energies(rng, 3000, 60, 20, memory=0.5)
     hot = energies(rng, 3000, 60, 20, memory=0.5, kT=1.3 * KT)[1]
-    found = {
+    relations = {
         "heat": [heat(k, u) for k, u in zip(kinetic, potential, strict=True)],
         "work": work(rng, 3000, 60, loud=2.0, memory=0.5),
         "growth": [growth_ratio(*both, KT, 1.3 * KT) for both in zip(potential, hot, strict=True)],
     }
-    for name, ratios in found.items():
+    for name, ratios in relations.items():
         ratio, error = np.transpose(ratios)
         assert ratio.mean() == pytest.approx(1, abs=0.02), name
         assert abs(((ratio - 1) / error).mean()) < 0.4, name
@@ -70,7 +70,7 @@ def test_the_relations_are_exact():
 
 
 def test_right_runs_are_not_doubted():
-    """Less than 1 in 100, over lengths, memories and sizes; few frames tell nothing."""
+    """Fewer than 1 in 100 correct runs are doubted, for any length, memory and size."""
     rng = np.random.default_rng(2)
     doubts = {"barostat": [], "thermostat": [], "energies": []}
     for n, memory in ((20, 0.5), (50, 0.5), (100, 0.9), (400, 0.9), (600, 0.97)):
@@ -91,14 +91,14 @@ def test_right_runs_are_not_doubted():
 
 @pytest.mark.parametrize("factor", [1.85, 0.01])
 def test_a_wrong_barostat_is_named(factor):
-    """Its volume fluctuates too much or too little."""
+    """A barostat whose volume fluctuates too much or too little is reported."""
     ratios = work(np.random.default_rng(3), 2000, 40, loud=1.0, factor=factor, memory=0.7)
     assert np.mean([ratio for ratio, _ in ratios]) == pytest.approx(factor, abs=0.1)
     assert all("the barostat samples another" in barostat_doubt(*ratio) for ratio in ratios)
 
 
 def test_berendsen_is_named():
-    """By one run, and by the energies at two temperatures."""
+    """Berendsen's thermostat is detected from one run, and from energies at two temperatures."""
     rng = np.random.default_rng(4)
     kinetic, potential = energies(rng, 2000, 20, 30, memory=1.0, berendsen=0.1)
     hot = energies(rng, 2000, 20, 30, memory=1.0, berendsen=0.1, kT=1.2 * KT)[1]

@@ -12,7 +12,7 @@ from quorum_md.runs.lammps import load_run
 
 
 def test_transient_keeps_half_and_finds_a_drift():
-    """Also of series that ring, whose tails seem free of correlation; the errors stay right."""
+    """A drift is cut, but never more than half, even of ringing series; errors stay right."""
     series = ar1(np.random.default_rng(3), 3, (3000, 1))[:, 0]
     drifting = series.copy()
     drifting[:300] += np.linspace(20, 0, 300)
@@ -22,23 +22,22 @@ def test_transient_keeps_half_and_finds_a_drift():
     z, cuts = [], []
     rng = np.random.default_rng(0)
     decay = np.exp(-1 / 40) * np.exp(2j * np.pi / 25)  # a barostat that rings
-    for one in ar1(np.random.default_rng(1), 5, (600, 200)).T:
+    for calm in ar1(np.random.default_rng(1), 5, (600, 200)).T:
         ringing = lfilter([1.0], [1, -2 * decay.real, abs(decay) ** 2], rng.normal(size=800))[200:]
-        cuts += [transient(one), transient(ringing)]
-        left = one[cuts[-2] :]
-        z.append(left.mean() / np.sqrt(variance_of_mean(left)))
+        cuts += [transient(calm), transient(ringing)]
+        kept = calm[cuts[-2] :]
+        z.append(kept.mean() / np.sqrt(variance_of_mean(kept)))
     assert max(cuts) <= 300 and np.median(cuts) < 100
     assert 0.9 < np.std(z) < 1.2
 
 
 def test_a_run_in_equilibrium_is_kept_whole():
-    """Where the least variance lies by chance nothing is cut, or errors would be too small; the
-    start of a crystal that warms up is."""
+    """Nothing is cut by chance, which would make errors too small; a warming crystal is cut."""
     series = ar1(np.random.default_rng(5), 50, (1000, 200)).T
-    assert np.mean([transient(one) > 0 for one in series]) < 0.05
+    assert np.mean([transient(x) > 0 for x in series]) < 0.05
     assert transient(np.tile([0.0, 1.0, 2.0, 3.0, 4.0], 12)) == 0
     warming = 30 * np.exp(-np.arange(1000) / 20)  # standard deviations
-    cuts = [transient(one + warming) for one in ar1(np.random.default_rng(6), 10, (1000, 50)).T]
+    cuts = [transient(x + warming) for x in ar1(np.random.default_rng(6), 10, (1000, 50)).T]
     assert max(warming[cuts]) < 4 and np.median(cuts) < 200
 
 
@@ -56,7 +55,7 @@ def test_discard():
 
 @pytest.mark.parametrize("start", [[9.0], [9.0, 3.0], [0.0, -12.0], [6.0] * 5])
 def test_the_first_frames_of_a_short_run(start):
-    """A run of 100 frames from a perfect crystal: few frames are off, and by much."""
+    """A few first frames that are far off, as from a perfect crystal, are cut from 100 frames."""
     cuts = []
     for seed in range(40):
         series = np.random.default_rng(seed).normal(size=100)
@@ -68,7 +67,7 @@ def test_the_first_frames_of_a_short_run(start):
 
 
 def test_first_frames_in_which_members_differ(tmp_path):
-    """Their weights, and with them the model error, follow from few such frames."""
+    """First frames with very different member energies are cut: they would dominate the weights."""
     rng = np.random.default_rng(1)
     energy = rng.normal(size=200)
     members = energy[:, None] + 0.02 * rng.normal(size=(200, 6))

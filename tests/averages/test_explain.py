@@ -1,4 +1,4 @@
-"""The texts of --explain say the numbers of the average, and what they advise comes true."""
+"""The texts of --explain state the numbers of the average, and their advice holds."""
 
 import re
 
@@ -27,9 +27,9 @@ def flat(text):
 
 
 def number(pattern, text):
-    found = re.search(pattern, text)
-    assert found, (pattern, text)
-    return float(found[1])
+    match = re.search(pattern, text)
+    assert match, (pattern, text)
+    return float(match[1])
 
 
 def test_a_dominant_model_error():
@@ -90,8 +90,8 @@ def test_weights_and_pools():
     weights = bias_weights(0.2 * x**2, kT_eV=KT, lengths=(1000, 1000))
     text = flat(explain(reweight(x, energies, kT_eV=KT, weights=weights), "x", weights=weights))
     w = weights.values / weights.values.sum()
-    left = 1 / (w @ w)
-    assert number(r"the weights leave ([\d.]+) of 2000", text) == pytest.approx(left, rel=0.05)
+    effective = 1 / (w @ w)
+    assert number(r"the weights leave ([\d.]+) of 2000", text) == pytest.approx(effective, rel=0.05)
     even = known_weights(np.ones(2000))
     assert "Frames are weighted" not in explain(
         reweight(x, energies, kT_eV=KT, weights=even), "x", weights=even

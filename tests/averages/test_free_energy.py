@@ -25,7 +25,7 @@ def linear(seed, n=2000, tau=3, slopes=SLOPES, stiffness=1.0):
 
 @pytest.mark.parametrize(("method", "order"), [("cumulant", 2), ("direct", 1)])
 def test_linear_members(method, order):
-    """Row 14, value and claimed error; exact to second order, since ΔV is Gaussian."""
+    """Free energies and their errors are right; the second order is exact, as ΔV is Gaussian."""
     z = []
     for seed in range(200):
         _, energies = linear(seed)
@@ -76,7 +76,7 @@ def test_stiffness_at_another_temperature_and_with_a_bias():
 
 
 def test_differences_are_formed_member_by_member():
-    """What members say of both phases alike cancels; errors of the two runs add."""
+    """Offsets that a member has in both phases cancel; the errors of the two runs add."""
     _, solid = linear(1, n=4000)
     x, liquid = linear(2, n=4000)
     offset = np.array([5.0, -3.0, 1.0, -3.0])
@@ -124,7 +124,7 @@ def test_a_short_run_is_not_ok():
 
 
 def test_verdicts_know_what_the_run_has_not_seen():
-    """Two states ± ε: F = −kT ln cosh ε has no third order; and a temperature too far away."""
+    """Two states ± ε, whose F = −kT ln cosh ε has no third order, and a distant temperature."""
     rng = np.random.default_rng(1)
     tilts = np.array([-3.0, -0.5, 0.5, 3.0])
     energies = KT * np.outer(rng.choice([-1.0, 1.0], size=3000), tilts)
@@ -140,10 +140,10 @@ def test_verdicts_know_what_the_run_has_not_seen():
         weights = temperature_weights(V, kT_eV=KT, target_kT_eV=target)
         members = V[:, None] * (1 + np.array([-0.05, 0.01, 0.04]))
         for method in ("cumulant", "direct"):
-            found = free_energies(
+            result = free_energies(
                 members, kT_eV=target, weights=weights, reference=V, method=method
             )
-            assert found.verdict in verdicts
+            assert result.verdict in verdicts
 
 
 def shift_of(offsets, seed=0, n=2000):
@@ -157,7 +157,7 @@ def shift_of(offsets, seed=0, n=2000):
 
 
 def test_members_with_known_melting_points():
-    """Row 15: a member whose solid is higher by δμ melts Tm δμ/Δh lower."""
+    """A member whose solid is higher by δμ melts Tm δμ/Δh lower."""
     offsets = np.array([0.004, -0.004, 0.001, -0.001])
     result = shifted_melting_point(1000.0, 0.1, shift_of(offsets), temperature_error_K=3.0)
     np.testing.assert_allclose(result.members_K, 1000 - offsets * 1e4, atol=0.02)
@@ -194,7 +194,7 @@ def test_root_of_a_scan_with_its_errors():
 
 
 def test_errors_that_are_too_small_are_found_by_the_scatter():
-    """Points that scatter by eight times what they claim, as those of short runs may."""
+    """Points that scatter by eight times their claimed errors, as of short runs, are noticed."""
     T, entropy, T_m = np.linspace(900.0, 1100.0, 8), 1e-4, 1000.0
     rng = np.random.default_rng(1)
     z = []

@@ -2,8 +2,8 @@
 
 import numpy as np
 import pytest
-from scipy.signal import lfilter
 
+from exact_series import ar1
 from quorum_md.averages import (
     function_of_average,
     heat_capacity,
@@ -16,21 +16,11 @@ T = 400.0
 KT = BOLTZMANN_EV_K * T
 
 
-def normal_modes(rng, n, dof, tau=None):
-    """(n, dof) unit normals, correlated in time on request."""
-    noise = rng.normal(size=(n, dof))
-    if tau is None:
-        return noise
-    phi = (2 * tau - 1) / (2 * tau + 1)
-    noise[0] /= np.sqrt(1 - phi**2)
-    return lfilter([np.sqrt(1 - phi**2)], [1, -phi], noise, axis=0)
-
-
 def test_heat_capacity_and_its_sampling_error():
     """½ k_B per degree of freedom, whatever the zero of energy; z-scores are unit normal."""
     dof, z = 8, []
     for seed in range(250):
-        q = normal_modes(np.random.default_rng(seed), 1500, dof, tau=3)
+        q = ar1(np.random.default_rng(seed), 3, (1500, dof))
         V = KT / 2 * (q**2).sum(axis=1) - 1e5
         energies = V[:, None] + 1e-3 * np.array([-1, 1]) * q[:, :1]
         result = heat_capacity(energies, temperature_K=T)
@@ -85,7 +75,7 @@ def test_member_heat_capacities_of_an_anharmonic_committee():
     assert np.all(np.abs(direct.members - exact) < 4 * direct.members_statistical_error)
     assert direct.members_statistical_error.max() < 0.01
     assert direct.verdict == "ok"
-    # no first-order change is left for the expansion to be large against: it must say so
+    # the first-order change vanishes here, so only the mean of the expansion is checked
     linear = heat_capacity(energies, temperature_K=T)
     assert linear.mean == pytest.approx(exact_heat_capacity(0.0), abs=4 * linear.statistical_error)
 
@@ -163,7 +153,7 @@ def test_function_of_one_average_with_both_committees():
     pulls, factors = 0.1 * np.array([-1.5, -0.5, 0.5, 1.5]), np.array([0.9, 1.0, 1.1])
     z, ratios = [], []
     for seed in range(60):
-        x = normal_modes(np.random.default_rng(seed), 2000, 1, tau=2)
+        x = ar1(np.random.default_rng(seed), 2, (2000, 1))
         energies = KT * (x**2 / 2 - x * pulls)
         a = np.exp(x) * factors
         result, values = function_of_average(

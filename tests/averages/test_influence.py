@@ -1,4 +1,4 @@
-"""What single frames contribute to the model error, against `reweight`."""
+"""Contributions of single frames to the model error, against `reweight`."""
 
 import numpy as np
 import pytest
@@ -21,7 +21,7 @@ def series(n, seed=0, K=5):
 @pytest.mark.parametrize("paired", [False, True])
 @pytest.mark.parametrize("weighted", [False, True])
 def test_influences_sum_to_the_shifts(method, order, paired, weighted):
-    """Exactly: their sums are the members' averages against each other."""
+    """The contributions of all frames add up exactly to each member's shift from the mean."""
     x, energies, rng = series(700, seed=2)
     energies = energies + 0.3 * rng.normal(size=energies.shape[1])  # constants of the members
     weights = rng.uniform(0.2, 1, size=700) if weighted else None
@@ -31,20 +31,20 @@ def test_influences_sum_to_the_shifts(method, order, paired, weighted):
         order=order, weights=weights, committee="paired" if paired else None,
     )  # fmt: skip
     source = with_mean(energies) if paired else x[:, :2]
-    _, found = frame_influence(source, run, method=method, order=order)
+    _, shifts = frame_influence(source, run, method=method, order=order)
     members = whole.members.reshape(5, -1)
-    np.testing.assert_allclose(found, members - members.mean(axis=0), atol=1e-12)
+    np.testing.assert_allclose(shifts, members - members.mean(axis=0), atol=1e-12)
 
 
 def test_second_order_of_single_frames():
-    """The formula of the module, frame by frame: sums alone do not see what adds up to nothing."""
+    """Each frame follows the formula. Sums alone would miss terms that add up to zero."""
     x, energies, _ = series(60, seed=6)
     h = (energies - energies.mean(axis=1, keepdims=True)) / KT
     da, dh = x[:, :1] - x[:, 0].mean(), h - h.mean(axis=0)
     c = da * (-dh + 0.5 * (dh**2 - (dh**2).mean(axis=0))) / 59
     run = ensemble(energies, KT, "mean", None)
-    found, _ = frame_influence(x[:, :1], run, method="cumulant", order=2)
-    np.testing.assert_allclose(found, c.std(axis=1, ddof=1), rtol=1e-9)
+    influence, _ = frame_influence(x[:, :1], run, method="cumulant", order=2)
+    np.testing.assert_allclose(influence, c.std(axis=1, ddof=1), rtol=1e-9)
 
 
 def test_one_frame_that_makes_the_model_error_is_seen():

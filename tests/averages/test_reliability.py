@@ -1,4 +1,4 @@
-"""Committees whose truth is known: calibrated exactly, half, twofold; of few and many members."""
+"""Reliability of committees whose spread is right, or off by a known factor."""
 
 import numpy as np
 import pytest
@@ -21,7 +21,7 @@ def test_over_and_underconfident_by_two(K, ratio):
         assert whole.rms_z == pytest.approx(ratio, rel=0.03)
     # the interval of 99 %: those of 95 % are tested below
     middle, wider = np.sqrt(whole.low * whole.high), stats.norm.ppf(0.995) / stats.norm.ppf(0.975)
-    low, high = (middle * (one / middle) ** wider for one in (whole.low, whole.high))
+    low, high = (middle * (end / middle) ** wider for end in (whole.low, whole.high))
     assert low < ratio < high and not low < 1 < high
     assert whole.outside == pytest.approx(2 * law.sf(law.ppf(0.975) / stretch), rel=0.1)
     text = group_table(result)
@@ -32,11 +32,11 @@ def test_over_and_underconfident_by_two(K, ratio):
 @pytest.mark.parametrize("K, ratio", [(4, 1.0), (4, 2.0), (7, 1.0)])
 def test_intervals_of_groups_cover(K, ratio):
     """200 sets of a group of 40: the 95 % intervals hold the truth as often as they say."""
-    wide = []
+    covered = []
     for seed in range(200):
-        (one,) = reliability(*committee(40, K, ratio, seed=1000 * K + seed), K).groups
-        wide.append(one.low <= ratio <= one.high)
-    assert abs(np.mean(wide) - 0.95) < 3.5 * np.sqrt(0.95 * 0.05 / 200)
+        (group,) = reliability(*committee(40, K, ratio, seed=1000 * K + seed), K).groups
+        covered.append(group.low <= ratio <= group.high)
+    assert abs(np.mean(covered) - 0.95) < 3.5 * np.sqrt(0.95 * 0.05 / 200)
 
 
 def test_ratio_is_that_of_calibration():
@@ -47,7 +47,7 @@ def test_ratio_is_that_of_calibration():
     assert before.rms_z == pytest.approx(alpha, rel=1e-12)
     after = reliability(y, mean, alpha * s, 8, alpha=alpha)
     assert after.groups[0].rms_z == pytest.approx(1, rel=1e-12)
-    # a scaled spread says as many of the errors as it should
+    # after scaling, 5 % of the errors lie outside the 95 % interval
     y, mean, s = committee(20_000, 5, 2.0, seed=1)
     assert reliability(y, mean, 2 * s, 5, alpha=2.0).groups[0].outside == pytest.approx(
         0.05, abs=0.006
@@ -56,11 +56,11 @@ def test_ratio_is_that_of_calibration():
 
 def test_intervals_become_those_of_chi_squared():
     for n in (5, 50):
-        found = np.quantile(_mean_squares(n, 100_000), (0.025, 0.16, 0.84, 0.975))
+        quantiles = np.quantile(_mean_squares(n, 100_000), (0.025, 0.16, 0.84, 0.975))
         exact = stats.chi2.ppf((0.025, 0.16, 0.84, 0.975), n) / n
-        np.testing.assert_allclose(found, exact, rtol=0.05)
-    one = np.quantile(_mean_squares(1, 5), (0.16, 0.5, 0.84))
-    np.testing.assert_allclose(one, stats.f(1, 5).ppf((0.16, 0.5, 0.84)), rtol=0.1)
+        np.testing.assert_allclose(quantiles, exact, rtol=0.05)
+    single = np.quantile(_mean_squares(1, 5), (0.16, 0.5, 0.84))
+    np.testing.assert_allclose(single, stats.f(1, 5).ppf((0.16, 0.5, 0.84)), rtol=0.1)
 
 
 def test_a_group_that_is_wrong_shows():

@@ -9,19 +9,10 @@ import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from scipy.signal import lfilter
 
+from exact_series import KT, ar1
 from quorum_md.averages import free_energies, reweight
 from quorum_md.errors import QuorumError
-
-KT = 0.03
-
-
-def ar1(rng, tau, shape):
-    phi = (2 * tau - 1) / (2 * tau + 1)
-    noise = rng.normal(size=shape)
-    noise[0] /= np.sqrt(1 - phi**2)
-    return lfilter([np.sqrt(1 - phi**2)], [1, -phi], noise, axis=0)
 
 
 def linear_committee(n, slopes, seed=0, stiffness=1.0, tau=None):
@@ -94,7 +85,7 @@ def test_second_order_of_a_stiffness():
 @pytest.mark.parametrize("change", [0.05, 0.10, 0.20])
 @pytest.mark.parametrize("dof", [100, 1000])
 def test_second_to_first_order_is_the_change_of_the_observable(change, dof):
-    """Row 7: not the spread in kT, which differs threefold between 100 and 1000 dof."""
+    """The ratio equals the relative change, whatever the spread of h at 100 or 1000 dof."""
     V = np.random.default_rng(5).chisquare(dof, size=100_000) / 2 * KT
     energies = V[:, None] * (1 + change * np.array([-1, 1]))
     result = reweight(V, energies, kT_eV=KT, method="cumulant")
@@ -119,7 +110,7 @@ def test_verdicts_on_a_large_change():
 
 
 def test_model_error_above_the_noise_floor():
-    """Row 8, AR(1) with tau = 20 in 1000 frames: true spread 0.0061, uncorrected 0.0102."""
+    """The noise is removed: AR(1) with tau = 20, true spread 0.0061, uncorrected 0.0102."""
     truth, n_members, corrected, uncorrected = 0.0061, 24, [], []
     for seed in range(100):
         rng = np.random.default_rng(seed)
@@ -138,7 +129,7 @@ def test_model_error_above_the_noise_floor():
     ("reference", "method"), [("mean", "cumulant"), (0, "cumulant"), ("mean", "direct")]
 )
 def test_no_true_effect_is_no_model_error(reference, method):
-    """The noise of the members is correlated (it sums to nothing for the mean)."""
+    """Noise alone gives no model error, although it is correlated between the members."""
     excess = []
     for seed in range(100):
         rng = np.random.default_rng(seed)
@@ -150,7 +141,7 @@ def test_no_true_effect_is_no_model_error(reference, method):
 
 @pytest.mark.parametrize("method", ["cumulant", "direct"])
 def test_claimed_sampling_errors(method):
-    """Of the mean and of every member, for correlated frames: z-scores are unit normal."""
+    """The z-scores of the mean and of every member are unit normal, for correlated frames."""
     centred = SLOPES - SLOPES.mean()
     mean, members = [], []
     for seed in range(250):
@@ -215,7 +206,7 @@ def test_weights_undo_a_bias():
 
 
 def test_paired_energy():
-    """⟨V_i⟩_i of V + a_i x is 3kT/2 − a_i²/2k; the expansion misses the square by as much."""
+    """⟨V_i⟩_i of V + a_i x is kT/2 − a_i²/2k; the expansion misses the square by as much."""
     a = np.array([-0.02, 0.02, 0.01, -0.01])
     x, energies = linear_committee(200_000, a, seed=11)
     direct = reweight(energies, energies, kT_eV=KT, committee="paired", method="direct")
@@ -244,8 +235,11 @@ def test_a_change_that_cancels_is_doubted():
 
 
 def test_the_method_follows_from_the_data():
-    """Two states s = ±1 with ε_i s kT on top: ⟨s⟩_i = −tanh ε_i. The second order of the expansion
-    vanishes by symmetry, the third does not; of Gaussian variables all higher orders vanish."""
+    """Two states s = ±1 with energies ε_i s kT have ⟨s⟩_i = −tanh ε_i, and need reweighting.
+
+    The second order of the expansion vanishes by symmetry, but the third does not. For Gaussian
+    variables all higher orders vanish, and the expansion is chosen.
+    """
     rng = np.random.default_rng(1)
     s = rng.choice([-1.0, 1.0], size=4000)
     shape = np.linspace(-1.5, 1.5, 8)
@@ -260,7 +254,7 @@ def test_the_method_follows_from_the_data():
             expansion = reweight(s, energies, kT_eV=KT, method="cumulant", order=order)
             assert expansion.verdict == ("ok" if kT_apart < 1 else "invalid")
     assert "the third order is" in expansion.reasons[0]
-    # much else in which members differ leaves no frames, and hides the third order of all of h
+    # other large differences between members leave no effective samples, and hide the third order
     rest = rng.normal(size=(4000, 3)) @ (2 * KT * rng.normal(size=(3, 8)))
     hidden = reweight(s, KT * np.outer(s, 2 * shape) + rest, kT_eV=KT, reference=np.zeros(4000))
     assert hidden.verdict != "ok"
@@ -271,24 +265,24 @@ def test_the_method_follows_from_the_data():
 
 
 def test_members_that_hardly_differ_need_no_samples():
-    """40 frames, of which each member leaves 39: direct reweighting loses nothing."""
+    """With 39 effective samples of 40 frames, direct reweighting loses nothing and is ok."""
     x, energies = linear_committee(40, 0.1 * SLOPES, seed=3)
     result = reweight(x, energies, kT_eV=KT, method="direct")
     assert result.effective_samples.min() > 39 and result.verdict == "ok"
 
 
 def test_an_ok_model_error_is_right():
-    """Members that differ by 0.3 to 5 kT in what an observable follows, and in much else."""
-    rng, n, found = np.random.default_rng(7), 2000, []
+    """Model errors judged ok are right, for members that differ by 0.3 to 5 kT, and in more."""
+    rng, n, within = np.random.default_rng(7), 2000, []
     for n_members in (4, 24):
-        for apart in (0.3, 1.5, 5.0):
+        for spread_kT in (0.3, 1.5, 5.0):
             for others in (0.2, 1.5, 3.0):
                 tilts = rng.normal(size=n_members)
-                tilts *= apart / tilts.std(ddof=1)
+                tilts *= spread_kT / tilts.std(ddof=1)
                 tilts -= tilts.mean()
                 x = rng.normal(size=n)
                 rest = others * rng.normal(size=(n, 1)) * rng.normal(size=n_members)
-                # 50 oscillators whose stiffness is another
+                # 50 oscillators with another stiffness
                 V, change = rng.gamma(25, size=n), np.clip(tilts / 5, -0.8, None)
                 for a, h, exact in (
                     (x, np.outer(x, tilts), tilts),
@@ -300,8 +294,8 @@ def test_an_ok_model_error_is_right():
                         true = exact.std(ddof=1)
                         noise = result.model_error_noise * (1 + result.model_error_noise / true)
                         allowed = 0.3 * true + 2 * noise / (n_members - 1) ** 0.5
-                        found.append(abs(result.model_error - true) < allowed)
-    assert len(found) > 24 and np.mean(found) >= 0.95
+                        within.append(abs(result.model_error - true) < allowed)
+    assert len(within) > 24 and np.mean(within) >= 0.95
 
 
 def test_independent_committees():
@@ -317,8 +311,8 @@ def test_independent_committees():
     assert result.members.shape == (30, 3)
     # observables that differ by less than the noise, of one potential
     noise = 0.1 * np.random.default_rng(2).normal(size=(500, 2))
-    one = reweight(x[:500, None] + noise, energies[:500, :1], kT_eV=KT, committee="independent")
-    assert one.model_error == 0 and "below the sampling noise" in one.notes[0]
+    single = reweight(x[:500, None] + noise, energies[:500, :1], kT_eV=KT, committee="independent")
+    assert single.model_error == 0 and "below the sampling noise" in single.notes[0]
 
 
 def test_observables_of_any_shape():
@@ -404,7 +398,7 @@ def wrong(match, observable=None, energies=None, **options):
 
 @pytest.mark.parametrize("method", ["cumulant", "direct"])
 def test_one_potential_has_no_model_error(method):
-    """Not 0: NaN. The mean and its sampling error are those under the mean of a committee."""
+    """The model error is NaN, not 0. Mean and sampling error equal those of a committee's mean."""
     x, energies = linear_committee(400, SLOPES)
     observable = np.column_stack([x, x**2])
     mean = energies.mean(axis=1)
@@ -416,11 +410,11 @@ def test_one_potential_has_no_model_error(method):
         assert np.isnan(getattr(alone, name)).all(), name
     assert alone.n_members == 1 and alone.verdict == "ok" and alone.notes == []
     assert alone.members.shape == (1, 2) and alone.effective_samples == pytest.approx([400])
-    # of a committee of observables the spread remains
-    own = x[:, None] * (1 + 0.1 * np.arange(5)) + 1
-    one = reweight(own, mean[:, None], kT_eV=KT, method=method, committee="independent")
-    exact = np.sqrt(np.var(own.mean(axis=0), ddof=1))
-    assert one.model_error_uncorrected == pytest.approx(exact)
+    # a committee of observables keeps its spread
+    observables = x[:, None] * (1 + 0.1 * np.arange(5)) + 1
+    result = reweight(observables, mean[:, None], kT_eV=KT, method=method, committee="independent")
+    exact = np.sqrt(np.var(observables.mean(axis=0), ddof=1))
+    assert result.model_error_uncorrected == pytest.approx(exact)
     with pytest.raises(QuorumError, match="one potential has no model error"):
         free_energies(mean[:, None], kT_eV=KT)
 
@@ -477,7 +471,7 @@ def i_pi_reweight(folder, energies, observable, *flags):
 
 @pytest.mark.parametrize("method", ["cumulant", "direct"])
 def test_side_by_side_with_i_pi(tmp_path, method):
-    """i-PI's script where it is right: single observables; it divides by n and by K."""
+    """Results equal those of i-PI's script for single observables; it divides by n and by K."""
     pytest.importorskip("ipi")
     x, energies = linear_committee(300, SLOPES, seed=21)
     observable = x + 3 * x**2
@@ -515,7 +509,7 @@ def test_import_is_light():
     assert not heavy & set(json.loads(done.stdout))
 
 
-def test_identical_members_are_no_committee():
+def test_identical_members_are_not_a_committee():
     """A spread scaled to nothing must not come out as a model error of zero, judged ok."""
     rng = np.random.default_rng(0)
     energies = np.repeat(rng.normal(size=(200, 1)), 8, axis=1)

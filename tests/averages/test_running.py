@@ -53,7 +53,7 @@ def test_equals_the_whole(seed, cuts, method, order, reference, weighted, paired
 
 
 def test_a_long_run_is_kept_short(monkeypatch):
-    """Blocks double; what they give stays within a few per cent of the series itself."""
+    """Blocks double in length; their errors stay close to those of the full series."""
     monkeypatch.setattr(convergence, "MAX_BLOCKS", 256)
     x, energies, _ = run(30_001, 5)
     growing = RunningAverage(kT_eV=KT)

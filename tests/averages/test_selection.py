@@ -25,12 +25,12 @@ def left_exactly(f, g):
 
 
 def test_what_labels_take_from_the_error(linear):
-    """Members keep the right distribution from label to label, and the best frame is taken."""
+    """The remaining variance is exact after each label, and the best frame is chosen."""
     f, g, energies, averages = linear
-    rows, left = frames_to_label(averages, energies, 5, error_eV=ERROR_EV)
+    rows, remaining = frames_to_label(averages, energies, 5, error_eV=ERROR_EV)
     exact = [left_exactly(f[rows[:n]], g) / (g @ g) for n in range(1, 6)]
-    # of a variance from K members
-    np.testing.assert_allclose(left[1:] ** 2, exact, rtol=5 * np.sqrt(2 / K), atol=1e-3)
+    # rtol: the noise of a variance from K members
+    np.testing.assert_allclose(remaining[1:] ** 2, exact, rtol=5 * np.sqrt(2 / K), atol=1e-3)
     for n in range(3):
         others = [left_exactly(f[[*rows[:n], t]], g) for t in range(40) if t not in rows[:n]]
         assert left_exactly(f[rows[: n + 1]], g) < 1.02 * min(others)
@@ -47,7 +47,7 @@ def test_frames_alike_are_not_taken_twice(linear):
 
 
 def test_every_stretch_of_a_run_has_its_turn(linear):
-    """A second frame with a label is taken once all labels had one; each is the best left."""
+    """A stretch gets a second frame only after every stretch has one."""
     f, g, energies, averages = linear
     alike = np.arange(40) // 8
     rows, _ = frames_to_label(averages, energies, 12, error_eV=ERROR_EV, alike=alike)
@@ -59,7 +59,7 @@ def test_every_stretch_of_a_run_has_its_turn(linear):
 
 
 def test_what_all_frames_share_does_not_matter():
-    """A member may have another zero of energy: no frame tells more about it than others."""
+    """Different zeros of energy of the members do not change the choice."""
     rng = np.random.default_rng(2)
     energies = rng.standard_normal((50, 40))
     shifted = energies + 1e3 * rng.standard_normal(40)

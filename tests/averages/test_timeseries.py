@@ -4,24 +4,17 @@ import numpy as np
 import pytest
 from scipy.signal import lfilter
 
-from quorum_md.averages.timeseries import (
-    block_means,
-    variance_of_mean,
-    variance_of_sum,
-)
+import exact_series
+from quorum_md.averages.timeseries import block_means, variance_of_mean, variance_of_sum
 from quorum_md.errors import QuorumError
 
 
 def ar1(tau, n, columns, seed):
-    """Stationary AR(1), unit variance, integrated autocorrelation time tau."""
-    phi = (2 * tau - 1) / (2 * tau + 1)
-    noise = np.random.default_rng(seed).normal(size=(n, columns))
-    noise[0] /= np.sqrt(1 - phi**2)
-    return lfilter([np.sqrt(1 - phi**2)], [1, -phi], noise, axis=0)
+    return exact_series.ar1(np.random.default_rng(seed), tau, (n, columns))
 
 
-# the last is longer than the number of points kept, so it is averaged over blocks first; the price
-# is what slow memory that cannot be excluded adds to the squared error on average
+# The last series is long enough to be averaged over blocks first. `price` is the mean factor by
+# which the squared error grows because slow memory cannot be excluded.
 @pytest.mark.parametrize(
     ("tau", "n", "price"), [(0.5, 500, 1.16), (5, 1000, 1.12), (20, 2000, 1.03), (30, 20000, 1.08)]
 )
@@ -49,7 +42,7 @@ def test_integrated_time_of_ar1():
 def test_a_slow_part_under_noise(n, share, tau):
     """Chemical order in a noisy energy: 2 % of the variance and most of the error of the mean.
 
-    Lag by lag it is noise; a window that closes there gives z-scores of width 2.
+    At each single lag it looks like noise. A window that closes there gives z-scores of width 2.
     """
     series = np.sqrt(share) * ar1(tau, n, 300, seed=1) + np.sqrt(1 - share) * ar1(1, n, 300, seed=2)
     exact = (share * 2 * tau * (1 - tau / n) + (1 - share) * 2) / n
@@ -58,7 +51,7 @@ def test_a_slow_part_under_noise(n, share, tau):
 
 
 def test_how_well_errors_are_known():
-    """Independent stretches of the slow part, n/2τ, and no doubt where there is none."""
+    """A slow part has n/2τ independent stretches; none is reported for a fast series."""
     slow = variance_of_sum(ar1(20, 4000, 200, seed=1)[:, None])
     assert (slow.slow > 0.5 * slow.value).mean() > 0.95
     assert np.median(slow.slow**2 / slow.doubt) == pytest.approx(100, rel=0.3)
@@ -68,13 +61,13 @@ def test_how_well_errors_are_known():
 
 @pytest.mark.parametrize("tau", [1, 30, 300])
 def test_replicas_that_remember(tau):
-    """The sum of alike series: their means tell of memory that is as long as the run."""
+    """In a sum of similar series, their means reveal memory that is as long as the run."""
     n, R = 1500, 6
     series = ar1(tau, n, R * 150, seed=tau).reshape(n, R, 150)
     phi = (2 * tau - 1) / (2 * tau + 1)
     exact = R * (2 * tau - 2 * phi * (1 - phi**n) / (n * (1 - phi) ** 2)) / n
     assert 0.85 < np.sqrt((exact / variance_of_sum(series).value).mean()) < 1.2
-    # what cancels in the sum is none of its error
+    # cancellation between the series does not make the error smaller than that of their sum
     opposite = np.stack([series[:, 0], -series[:, 0] + 0.1 * series[:, 1]], axis=1)
     assert (variance_of_sum(opposite).value >= variance_of_mean(opposite.sum(axis=1))).all()
 
@@ -107,7 +100,7 @@ def test_claimed_errors_of_ringing_series(period, decay):
 def test_constant_and_tiny_series():
     assert variance_of_mean(np.ones((50, 2))).tolist() == [0, 0]
     assert variance_of_mean(np.array([1.0, 2.0])) == pytest.approx(0.25)
-    for n in (6, 7, 8, 12, 20):  # of few frames, too
+    for n in (6, 7, 8, 12, 20):  # also for few frames
         noise = np.random.default_rng(n).normal(size=(n, 4000))
         assert 0.85 < np.sqrt((1 / n / variance_of_mean(noise)).mean()) < 1.1
     with pytest.raises(QuorumError, match="at least 2"):
@@ -118,6 +111,6 @@ def test_block_means_leave_out_the_rest():
     assert block_means(np.arange(7.0), 3).tolist() == [1, 4]
 
 
-def test_what_is_not_known_stays_so():
-    found = variance_of_mean(np.column_stack([np.full(60, np.nan), np.arange(60.0)]))
-    assert np.isnan(found[0]) and found[1] > 0
+def test_nan_stays_in_its_column():
+    variance = variance_of_mean(np.column_stack([np.full(60, np.nan), np.arange(60.0)]))
+    assert np.isnan(variance[0]) and variance[1] > 0

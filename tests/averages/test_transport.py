@@ -36,13 +36,13 @@ def current(rng, n):
 
 @pytest.mark.parametrize(("runs", "length"), [(1, 20_000), (20, 1000)])
 def test_errors_of_the_power_at_zero(runs, length):
-    """Of one long run, and of many short ones, which do not make it smaller."""
+    """Errors are right for one long run, and many short runs do not bias the power downwards."""
     rng, z = np.random.default_rng(1), []
     for _ in range(40):
         parts = [current(rng, length) for _ in range(runs)]
-        found, error, times = zero_frequency([values for values, _ in parts])
+        level, error, times = zero_frequency([values for values, _ in parts])
         assert error < 0.4 and times > 50
-        z.append(np.log(found / parts[0][1]) / error)
+        z.append(np.log(level / parts[0][1]) / error)
     assert abs(np.mean(z)) < 0.8 and 0.6 < np.sqrt(np.mean(np.square(z))) < 1.5
 
 
@@ -69,7 +69,7 @@ CURRENTS = {
 
 @pytest.mark.parametrize("times, weights", CURRENTS.values(), ids=CURRENTS)
 def test_slow_parts_of_a_current(times, weights):
-    """Fast parts have most of the mean square, and errors far too small for the slow ones."""
+    """Slow parts count in value and error, although fast parts hold most of the mean square."""
     z, ratios = [], []
     for seed in range(30):
         current, power = relaxing(np.random.default_rng(seed), times, weights, 50_000)
@@ -83,14 +83,14 @@ def test_slow_parts_of_a_current(times, weights):
 def test_a_longer_run_knows_more():
     errors = []
     for n in (5000, 50_000, 500_000):
-        found = [zero_frequency([relaxing(np.random.default_rng(k), [5], [1], n)[0]])
+        estimates = [zero_frequency([relaxing(np.random.default_rng(k), [5], [1], n)[0]])
                  for k in range(5)]  # fmt: skip
-        errors.append(np.median([error for _, error, _ in found]))
+        errors.append(np.median([error for _, error, _ in estimates]))
     assert errors[0] < 0.2 and errors[1] < 0.6 * errors[0] and errors[2] < 0.6 * errors[1]
 
 
 def table(columns, *, path="log", script=None, n_atoms=None, step=10):
-    """A run at constant energy; `columns` by their names, of 300 K and 1000 Å³ if not given."""
+    """A run at constant energy with these `columns`; by default at 300 K and 1000 Å³."""
     n = len(next(iter(columns.values())))
     columns = {"Temp": np.full(n, 300.0), "Volume": np.full(n, 1000.0)} | columns
     script = script or Script(units="metal", timestep=0.002)
@@ -107,7 +107,7 @@ KAPPA = 0.02 / 2 / (1000 * BOLTZMANN_EV_K * 300**2) * 1602.18
 
 
 def test_the_mean_over_the_axes():
-    """Of a crystal that is not cubic, with currents along x and y that are related."""
+    """Mean and error are right for a non-cubic crystal with correlated currents along x and y."""
     z = []
     for seed in range(60):
         current, power = relaxing(np.random.default_rng(seed), [10], [1], 8000)
@@ -127,11 +127,11 @@ def test_fluxes_over_the_volume():
     current, _ = relaxing(np.random.default_rng(1), [10], [1], 2000)
     (exact, _), *_ = measure([table(axes(current))], CONDUCTIVITY, None, None).values
     metal = Script(units="metal", timestep=0.002)
-    for formula, over in (("", 1000), ("c_f[1]/vol", 1000), ("c_f[1]/500", 500), ("c_f[1]", 1),
+    for formula, divisor in (("", 1000), ("c_f[1]/vol", 1000), ("c_f[1]/500", 500), ("c_f[1]", 1),
                           ("c_f[1]/v_V", 1000)):  # fmt: skip
         variables = {"v_Jx": formula, "v_V": "vol"} if formula else {}
         script = replace(metal, variables=variables)
-        columns = dict(zip(("v_Jx", "v_Jy", "v_Jz"), current.T / over, strict=True))
+        columns = dict(zip(("v_Jx", "v_Jy", "v_Jz"), current.T / divisor, strict=True))
         for flux in (None, "v_J"):
             (value, _), *_ = measure(
                 [table(columns, script=script)], CONDUCTIVITY, flux, None
@@ -147,9 +147,9 @@ def test_runs_of_one_state():
     """Mean temperatures scatter by T √(k/C) at constant energy; other states are refused."""
     rng = np.random.default_rng(2)
 
-    def run(kelvin, path, **how):
+    def run(kelvin, path, **options):
         current, _ = relaxing(rng, [5], [1], 500)
-        return table({"Temp": np.full(500, kelvin), **axes(current)}, path=path, **how)
+        return table({"Temp": np.full(500, kelvin), **axes(current)}, path=path, **options)
 
     kelvins = 70 * (1 + rng.standard_normal(8) / np.sqrt(3 * 108))
     assert np.ptp(kelvins) > 0.1 * 70
@@ -158,7 +158,7 @@ def test_runs_of_one_state():
     for other in (run(100.0, "log.x", n_atoms=108), run(70.0, "log.x", n_atoms=108, step=20)):
         with pytest.raises(QuorumError, match="give those of one state"):
             measure([*runs, other], CONDUCTIVITY, None, None)
-        # before the last run of its log it is left out
+        # a run of another state is left out if it is not the last of its log
         earlier = replace(other, path="log.0", line=0)
         measured = measure([earlier, *runs], CONDUCTIVITY, None, None)
         assert "run 0 (log.0, line 0): left out" in measured.notes[0]
@@ -176,7 +176,7 @@ def liquid_mixture(rng, n, zero):
 
 
 def test_diffusion_in_a_mixture():
-    """It is taken off, whatever the zeros of energy are; without velocities there is no number."""
+    """Diffusion is subtracted for any zeros of energy; without velocities there is no result."""
     pair = (("eam/alloy",), ("*", "*", "AlCu.eam.alloy", "Al", "Cu"))
     formulas = {f"v_u{x}": f"vcmcopper,{x}" for x in "xyz"}
     script = Script(units="metal", timestep=0.002, pair=pair, variables=formulas)
@@ -194,14 +194,14 @@ def test_diffusion_in_a_mixture():
 
 
 def test_members_with_runs_of_their_own():
-    """Their spread does not hold the noise of their runs."""
-    rng, found = np.random.default_rng(2), []
+    """The noise of the members' own runs is removed from their spread."""
+    rng, variances = np.random.default_rng(2), []
     for _ in range(300):
         true = 10 + 2 * rng.standard_normal(8)
-        apart, _, noise = spread(true + rng.standard_normal(8), np.full(8, 7 / 8))
-        found.append(apart**2)
+        model_error, _, noise = spread(true + rng.standard_normal(8), np.full(8, 7 / 8))
+        variances.append(model_error**2)
         assert noise == pytest.approx(1.0)
-    assert np.mean(found) == pytest.approx(4, rel=0.1)  # and 5 with the noise
+    assert np.mean(variances) == pytest.approx(4, rel=0.1)  # and 5 with the noise
     assert np.isnan(spread(np.empty(0), np.empty(0))).all()
 
 
@@ -240,7 +240,7 @@ def test_command(tmp_path, capsys):
         zero_frequency([values[:50]])
 
 
-# of κ for argon, k_B/σ² √(ε/m) in W/(m K)
+# unit of κ for argon, k_B/σ² √(ε/m) in W/(m K)
 REDUCED = 1.380649e-23 / 3.405e-10**2 * (0.0103234 * 1.602177e-19 / (39.948 * 1.660539e-27)) ** 0.5
 ARGON = """
 units metal

@@ -17,7 +17,7 @@ def average(x):
 
 
 def test_the_error_of_a_drift():
-    """A change of known size, found with its error; and none in runs that only remember."""
+    """A drift of known size is found with its error; mere correlation is not taken for one."""
     z, calm = [], []
     t = (np.arange(2000) + 0.5) / 2000
     for seed in range(150):
@@ -31,7 +31,7 @@ def test_the_error_of_a_drift():
 
 
 def test_changes_of_several_runs_add():
-    """Alike they are seen, where none is alone; opposite ones leave the average as it is."""
+    """Equal drifts show together, though not in any single run; opposite drifts cancel."""
     rng = np.random.default_rng(3)
     t = np.linspace(0, 1, 500)[:, None]
     runs = [ar1(rng, 2, (500, 1)) + 0.35 * np.exp(-3 * t) for _ in range(16)]
@@ -43,18 +43,18 @@ def test_changes_of_several_runs_add():
 
 @pytest.mark.parametrize("size, time", [(1, 0.4), (3, 0.4), (3, 0.2), (10, 0.2)])
 def test_runs_that_still_relax(size, time):
-    lies, reasons = 0, set()
+    wrongly_ok, reasons = 0, set()
     for seed in range(40):
         x = ar1(np.random.default_rng(seed), 5, (2000, 1))[:, 0]
         x += size * np.exp(-np.arange(2000) / 2000 / time)
         result = average(x[transient(x) :])
-        lies += result.verdict == "ok" and abs(result.mean) > 3 * result.statistical_error
+        wrongly_ok += result.verdict == "ok" and abs(result.mean) > 3 * result.statistical_error
         reasons |= {reason.split(":")[0] for reason in result.reasons}
-    assert lies <= 10 and "it still drifts" in reasons
+    assert wrongly_ok <= 10 and "it still drifts" in reasons
 
 
 def test_a_heat_capacity_needs_independent_energies():
-    """Its squares forget twice as fast as the energies of a harmonic solid."""
+    """Independent frames are counted by the energy, whose squares decorrelate twice as fast."""
     shape, numbers = 96, []
     for seed in range(40):
         g = ar1(np.random.default_rng(seed), 40, (1000, 1))[:, 0]
@@ -67,25 +67,25 @@ def test_a_heat_capacity_needs_independent_energies():
 
 
 def test_one_frame_that_makes_an_error():
-    """It is named, with a cure: at the start another than later."""
+    """A frame that dominates an error is reported; the advice differs for the start of a run."""
     rng = np.random.default_rng(5)
     x = rng.normal(size=200)
     energies = KT * (0.3 * rng.normal(size=(200, 8)) + 0.1 * np.outer(x, rng.normal(size=8)))
     options = {"kT_eV": KT, "reference": np.zeros(200), "method": "cumulant"}
     assert reweight(x, energies, **options).verdict == "ok"
     for place, advice in ((0, "discard more of the start"), (120, "see if its structure is right")):
-        off, apart = x.copy(), energies.copy()
-        off[place] = 9.0
-        apart[place] += KT * 5 * rng.normal(size=8)
-        result = reweight(off, apart, **options)
+        outlier, spoiled = x.copy(), energies.copy()
+        outlier[place] = 9.0
+        spoiled[place] += KT * 5 * rng.normal(size=8)
+        result = reweight(outlier, spoiled, **options)
         (reason,) = result.reasons
         assert result.verdict != "ok" and "of what members differ by" in reason and advice in reason
-        off[place] = 40.0
-        assert "of the sampling error" in average(off).reasons[0]
+        outlier[place] = 40.0
+        assert "of the sampling error" in average(outlier).reasons[0]
 
 
 def test_runs_that_froze_in_differently():
-    """Their scatter multiplies the error, which is three times too small without."""
+    """The scatter between runs enlarges the error, which would be three times too small."""
     z = []
     for seed in range(60):
         rng = np.random.default_rng(seed)
@@ -96,7 +96,7 @@ def test_runs_that_froze_in_differently():
     assert 0.8 < np.std(z) < 1.5
 
 
-def test_a_model_error_is_no_chance():
+def test_a_model_error_is_not_chance():
     """Members that differ by noise alone rarely show a number; a hidden one is below its bound."""
     rng = np.random.default_rng(6)
     for n_members in (4, 8, 32):

@@ -27,7 +27,7 @@ CHANGES = np.array([-0.04, 0.01, 0.03])
 
 @pytest.mark.parametrize("method", ["cumulant", "direct"])
 def test_a_biased_run_gives_the_unbiased_answer(method):
-    """Row 11: V = ½x², bias ½ ¼ (x − 0.1)²; members V + a_i x have ⟨x⟩_i = −a_i."""
+    """With V = ½x² and the bias ⅛ (x − 0.1)², members V + a_i x have ⟨x⟩_i = −a_i."""
     z = []
     centred = SLOPES - SLOPES.mean()
     for seed in range(200):
@@ -43,7 +43,7 @@ def test_a_biased_run_gives_the_unbiased_answer(method):
 
 @pytest.mark.parametrize("method", ["cumulant", "direct"])
 def test_another_temperature(method):
-    """Row 12: at kT', ⟨V⟩_i = ½ d kT'/(1 + e_i), to first order in e for the expansion."""
+    """At kT', ⟨V⟩_i = ½ d kT'/(1 + e_i); the expansion gives this to first order in e."""
     dof, target, z = 20, 0.032, []
     for seed in range(200):
         x = ar1(np.random.default_rng(seed), 3, (1500, dof)) * np.sqrt(KT)
@@ -64,8 +64,7 @@ def temperature_series(seed, kTs, dof, n, tau):
 
 
 def test_pooled_temperatures_and_the_noise_of_their_weights():
-    """The errors know that MBAR's weights come from the same frames; without that they are far
-    too small."""
+    """Errors allow for MBAR weights from the same frames; without that they are too small."""
     kTs, dof, n, target = np.array([0.024, 0.03, 0.038]), 20, 1000, 0.028
     z, ignorant = [], []
     for seed in range(120):
@@ -85,7 +84,7 @@ def test_pooled_temperatures_and_the_noise_of_their_weights():
 
 
 def test_a_temperature_series_recombines_to_the_heat_capacity():
-    """Row 11: ½ d k_B for harmonic oscillators at any temperature, sampled or not."""
+    """Harmonic oscillators have ½ d k_B at any temperature, sampled or not."""
     T = np.array([280.0, 350.0, 430.0])
     kTs, dof, n, target = BOLTZMANN_EV_K * T, 12, 2000, 385.0
     z = []
@@ -105,11 +104,11 @@ def test_mbar_of_one_state_is_no_reweighting():
     weights = mbar_weights(V[None] / KT, [500], V / KT)
     np.testing.assert_allclose(weights.values, 1.0)
     energies = V[:, None] * (1 + CHANGES)
-    one = reweight(V, energies, kT_eV=KT, weights=weights)
+    pooled = reweight(V, energies, kT_eV=KT, weights=weights)
     plain = reweight(V, energies, kT_eV=KT)
-    assert one.mean == pytest.approx(plain.mean, rel=1e-12)
-    np.testing.assert_allclose(one.members, plain.members, rtol=1e-10)
-    assert one.statistical_error == pytest.approx(plain.statistical_error, rel=1e-6)
+    assert pooled.mean == pytest.approx(plain.mean, rel=1e-12)
+    np.testing.assert_allclose(pooled.members, plain.members, rtol=1e-10)
+    assert pooled.statistical_error == pytest.approx(plain.statistical_error, rel=1e-6)
 
 
 def test_empty_states_and_the_order_of_frames_do_not_matter():
@@ -140,8 +139,10 @@ def test_two_runs_are_not_one():
 
 
 def test_short_runs_tell_of_each_other():
-    """Ten runs of five correlation times: what is slower than each shows in how they differ. Taken
-    one by one, their errors give z-scores of width 1.6."""
+    """The scatter of ten short runs shows what is slower than each of them.
+
+    They last five correlation times. Their separate errors give z-scores of width 1.6.
+    """
     z, lengths = [], [200, 190] * 5
     bias = np.zeros(sum(lengths))
     for seed in range(80):
@@ -161,10 +162,10 @@ def test_short_runs_agree():
     x = ar1(rng, 10.0, (n, n_runs * 100)).reshape(n, n_runs, 100).swapaxes(0, 1).reshape(-1, 100)
     weights = replace(known_weights(np.ones(n_runs * n), [n] * n_runs), one_state=True)
     run = ensemble(rng.normal(size=(len(x), 1)), 1.0, "mean", weights)
-    found = estimate(x, run, method="direct", order=1).disagreement
-    assert 0.7 < found.mean() < 1.3
+    disagreement = estimate(x, run, method="direct", order=1).disagreement
+    assert 0.7 < disagreement.mean() < 1.3
     limit = chi2.isf(DISAGREEMENT_CHANCE, n_runs - 1) / (n_runs - 1)
-    assert (found > limit).mean() <= 0.02
+    assert (disagreement > limit).mean() <= 0.02
 
 
 def test_bad_weights_are_a_sentence():
@@ -236,7 +237,7 @@ def freed(rng, stiffness, centre, tau):
     ],
 )  # fmt: skip
 def test_ok_is_within_three_errors(average, near, far):
-    """Where the run has been too little, its frames alone do not tell: they are even, and many."""
+    """States that the run hardly visited are never ok, even if the weights look even."""
     errors = []
     for place, cases in (("near", near), ("far", far)):
         verdicts = []

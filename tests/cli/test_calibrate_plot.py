@@ -12,8 +12,10 @@ from quorum_md.models import load_potential
 
 
 def test_energies_by_another_code(tmp_path, capsys, monkeypatch):
-    """Truth is a member of hea25; other energies of the free atoms leave α as it is, and are told.
-    Energies per atom or in another unit are refused."""
+    """Other energies of the free atoms are reported, and leave α unchanged.
+
+    The truth is a member of hea25. Energies per atom or in another unit are refused.
+    """
     monkeypatch.chdir(tmp_path)
     committee, rng, alphas = load_potential("hea25"), np.random.default_rng(0), {}
     frames, energies = [], []
@@ -51,7 +53,7 @@ def test_figure_and_table(lj_file, tmp_path, capsys, monkeypatch):
     rng = np.random.default_rng(5)
     committee, frames = load_potential(lj_file), []
     for i in range(60):
-        # of as many sizes: differences at one composition would count as well
+        # all sizes differ, since differences at one composition would count as well
         atoms = bulk("Ar", "fcc", rng.uniform(4.2, 4.8)) * (i + 2, 1, 1)
         atoms.rattle(0.1, rng=rng)
         p = committee.evaluate([atoms], forces=False)[0]

@@ -27,17 +27,17 @@ def test_what_is_written_is_accepted(kind, tmp_path, monkeypatch, capsys):
 
 
 @pytest.mark.parametrize(
-    "kind, said", [("i-pi-npt", "i-PI is .*ipi"), ("remd", "LAMMPS .*lammps,mpi")]
+    "kind, pattern", [("i-pi-npt", "i-PI is .*ipi"), ("remd", "LAMMPS .*lammps,mpi")]
 )
-def test_a_missing_engine_is_said_with_the_inputs(kind, said, tmp_path, monkeypatch, capsys):
+def test_a_missing_engine_is_reported_with_the_inputs(kind, pattern, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr("quorum_md.cli.start.installed_version", lambda distribution: None)
     monkeypatch.setenv("PATH", str(tmp_path))
     assert main(["new", kind, str(tmp_path / "run")]) == 0
-    assert re.search(rf"{said}\]'\n", capsys.readouterr().out)
+    assert re.search(rf"{pattern}\]'\n", capsys.readouterr().out)
 
 
 def test_doctor(capsys, monkeypatch, tmp_path):
-    """Also where PATH has the mpiexec of another MPI first; nothing is activated."""
+    """The doctor passes without activation, even if PATH has another MPI's mpiexec first."""
     plugin.build()
     other = tmp_path / "mpiexec"
     other.write_text("#!/bin/sh\nexit 1\n")
@@ -46,9 +46,10 @@ def test_doctor(capsys, monkeypatch, tmp_path):
     code = main(["doctor"])
     shown = capsys.readouterr().out
     assert code == 0, shown
-    for found in ("32 members", "mpiexec starts 2 ranks", "i-PI .* 10 steps", "LAMMPS .* 10 steps"):
-        assert re.search(found, shown), shown
+    for line in ("32 members", "mpiexec starts 2 ranks", "i-PI .* 10 steps", "LAMMPS .* 10 steps"):
+        assert re.search(line, shown), shown
     assert f"PATH has {other} first: use {sys.prefix}/bin/mpiexec" in shown
-    monkeypatch.setattr("quorum_md.cli.start.RANKS", "print(1)")  # as of another MPI
+    # as if mpiexec belonged to another MPI
+    monkeypatch.setattr("quorum_md.cli.start.RANKS", "print(1)")
     assert main(["doctor"]) == 1
     assert re.search("MPI .*FAILS: .*use the mpiexec", capsys.readouterr().out)

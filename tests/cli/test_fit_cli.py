@@ -42,7 +42,7 @@ def test_fit_writes_a_committee_and_prints_a_table(
     assert main(["fit", str(data), "-o", str(out), *QUICK]) == 0
     printed = capsys.readouterr()
     assert "rms z" in printed.out and "group0" in printed.out and "4 members" in printed.out
-    # no progress bar off a terminal; a word on how little the calibration rests on
+    # no progress bar without a terminal; only a warning that the calibration has few data
     assert all(line.startswith("warning: fit: α rests on") for line in printed.err.splitlines())
     assert [p.name for p in tmp_path.iterdir()] == ["model.pt"]
 
@@ -57,7 +57,7 @@ def test_fit_writes_a_committee_and_prints_a_table(
 def test_errors_are_drawn_and_the_data_known_again(
     data: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The figure of fit against reference; a calibration on what the model was fitted to."""
+    """--plot draws fit against reference, and a calibration on training data gets a warning."""
     out, figure = tmp_path / "model.pt", tmp_path / "fit.png"
     assert main(["fit", str(data), "-o", str(out), "--plot", str(figure), *QUICK]) == 0
     printed = capsys.readouterr().out

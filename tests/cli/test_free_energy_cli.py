@@ -39,14 +39,14 @@ def numbers(*arguments):
 @pytest.mark.parametrize("method", [[], ["--direct"]])
 def test_one_run_and_two(phases, capsys, method):
     solid, liquid = phases
-    one = numbers("solid/input.xml", *method)
-    z = (np.array(one["members_eV"]) - solid) / one["statistical_errors_eV"]
-    assert np.abs(z).max() < 3.5 and one["verdict"] == "ok" and one["mean_eV"] == 0
-    two = numbers("solid/input.xml", "--minus", "liquid/input.xml", "--atoms", ATOMS, 10, *method)
+    single = numbers("solid/input.xml", *method)
+    z = (np.array(single["members_eV"]) - solid) / single["statistical_errors_eV"]
+    assert np.abs(z).max() < 3.5 and single["verdict"] == "ok" and single["mean_eV"] == 0
+    both = numbers("solid/input.xml", "--minus", "liquid/input.xml", "--atoms", ATOMS, 10, *method)
     exact = solid / ATOMS - liquid / 10
-    z = (np.array(two["members_eV"]) - exact) / two["statistical_errors_eV"]
+    z = (np.array(both["members_eV"]) - exact) / both["statistical_errors_eV"]
     assert np.abs(z).max() < 3.5
-    assert two["model_error_eV"] == pytest.approx(exact.std(ddof=1), rel=0.02)
+    assert both["model_error_eV"] == pytest.approx(exact.std(ddof=1), rel=0.02)
     text = capsys.readouterr().out
     assert "F(member) − F(driving), eV" in text and "difference between the runs, eV per" in text
 
@@ -54,11 +54,11 @@ def test_one_run_and_two(phases, capsys, method):
 def test_melting_point_of_every_member(phases, capsys):
     solid, liquid = phases
     files = ["solid/input.xml", "--minus", "liquid/input.xml", "--atoms", ATOMS]
-    found = numbers(*files, "--melting-point", 300, 4, "--enthalpy", 0.1, 0.01)
+    report = numbers(*files, "--melting-point", 300, 4, "--enthalpy", 0.1, 0.01)
     exact = 300 * (1 - (solid - liquid) / ATOMS / 0.1)
-    assert np.abs(np.array(found["members_K"]) - exact).max() < 0.5
-    assert found["temperature_K"] == 300 and found["statistical_error_K"] == 4
-    assert found["model_error_K"] == pytest.approx(exact.std(ddof=1), rel=0.03)
+    assert np.abs(np.array(report["members_K"]) - exact).max() < 0.5
+    assert report["temperature_K"] == 300 and report["statistical_error_K"] == 4
+    assert report["model_error_K"] == pytest.approx(exact.std(ddof=1), rel=0.03)
     assert "melting point 300.0 ± 4.0 (sampling) ± " in capsys.readouterr().out
 
 
@@ -73,12 +73,12 @@ def test_scan_of_temperatures(phases, tmp_path, capsys):
         paths = " ".join(f"{name}/input.xml" for name in names)
         rows.append(f"{T} {slope * (T - 310):.9f} 1e-5 {paths}\n")
     Path("points.txt").write_text("".join(rows).rstrip("\n"))  # as written by hand
-    found = numbers("--scan", tmp_path / "points.txt", "--atoms", ATOMS, 2 * ATOMS)
+    report = numbers("--scan", tmp_path / "points.txt", "--atoms", ATOMS, 2 * ATOMS)
     T = np.array([250.0, 300.0, 350.0])
     fits = [np.polyfit(T, slope * (T - 310) + d, 1) for d in np.array(shifts).T]
-    np.testing.assert_allclose(found["members_K"], [-b / a for a, b in fits], atol=0.5)
-    assert found["temperature_K"] == pytest.approx(310, abs=1e-6)
-    assert found["slope_eV_K"] == pytest.approx(slope)
+    np.testing.assert_allclose(report["members_K"], [-b / a for a, b in fits], atol=0.5)
+    assert report["temperature_K"] == pytest.approx(310, abs=1e-6)
+    assert report["slope_eV_K"] == pytest.approx(slope)
 
 
 def test_runs_of_other_states(phases, tmp_path, capsys):

@@ -39,7 +39,7 @@ def test_clear_values(plain, typed):
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "message"),
     [
         ("reweight l --temperature 3k", 'got "3k", expected a number of K'),
         ("reweight l --temperature nan", 'got "nan", expected a number of K'),
@@ -53,22 +53,22 @@ def test_clear_values(plain, typed):
         ("baseline a b -o c --sigma 1 --offsets Nb=1,nb=2", "each element once"),
     ],
 )
-def test_other_values_are_one_sentence(words, said, capsys):
+def test_other_values_are_one_sentence(words, message, capsys):
     with pytest.raises(BadValue) as error:
         parsed(words)
-    assert said in str(error.value) and "\n" not in str(error.value)
+    assert message in str(error.value) and "\n" not in str(error.value)
     assert main(words.split()) == 2
     assert capsys.readouterr().err == f"error: {error.value}\n"
 
 
 def test_paths_that_a_shell_leaves_as_they_are(monkeypatch):
-    """Behind "=" and in quotes."""
+    """~ and $VARIABLE are expanded where a shell leaves them: after "=" and in quotes."""
     monkeypatch.setenv("HOME", "/home/ada")
     monkeypatch.setenv("SCRATCH", "/scratch")
-    found = parsed(["view", "$SCRATCH/a.xyz", "--model=~/a.pt", "-o", "${SCRATCH}/v.html"])
-    assert found["structures"] == "/scratch/a.xyz" and found["output"] == "/scratch/v.html"
-    assert found["model"] == "/home/ada/a.pt"
-    found = parsed(["score", "a", "--models", "~/a.pt ~/b.pt", "-o", "~/c"])
-    assert found["models"] == ["/home/ada/a.pt /home/ada/b.pt"] and found["output"] == "/home/ada/c"
-    # which may have formulas
+    args = parsed(["view", "$SCRATCH/a.xyz", "--model=~/a.pt", "-o", "${SCRATCH}/v.html"])
+    assert args["structures"] == "/scratch/a.xyz" and args["output"] == "/scratch/v.html"
+    assert args["model"] == "/home/ada/a.pt"
+    args = parsed(["score", "a", "--models", "~/a.pt ~/b.pt", "-o", "~/c"])
+    assert args["models"] == ["/home/ada/a.pt /home/ada/b.pt"] and args["output"] == "/home/ada/c"
+    # labels may hold formulas, and are left alone
     assert parsed(["plot", "a", "-o", "b", "--against", "$T$ / K"])["against"] == "$T$ / K"

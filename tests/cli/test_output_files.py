@@ -34,7 +34,7 @@ DATA = "what cost a week to compute\n"
 
 
 def parsers():
-    """Words that begin a command, and its options."""
+    """Yield the words that begin each command, with its options."""
     for command in COMMANDS:
         parser = parser_of(command, all_options=True)
         steps = [a for a in parser._actions if isinstance(a, argparse._SubParsersAction)]
@@ -74,8 +74,7 @@ CASES = [
 
 
 def test_no_output_is_forgotten():
-    """An option whose help speaks of a file to write has a type of `outputs`, and no command opens
-    such a file by itself."""
+    """Every option that writes a file has a type of `outputs`; no command writes by itself."""
     assert len(CASES) > 20
     for words, actions in parsers():
         for action in actions:
@@ -101,11 +100,13 @@ def folder(tmp_path, monkeypatch):
 def listing():
     """Every path below the working folder, and what changes when it is written."""
     stats = {path: path.lstat() for path in Path().rglob("*")}
-    return {path: (one.st_ino, one.st_size, one.st_mtime_ns) for path, one in stats.items()}
+    return {
+        path: (status.st_ino, status.st_size, status.st_mtime_ns) for path, status in stats.items()
+    }
 
 
 def refused(capsys, *words):
-    """The sentence of a command that changes nothing."""
+    """Assert that a command fails and changes nothing; return its error message."""
     before = listing()
     assert main([*map(str, words)]) == 2
     error = capsys.readouterr().err
@@ -116,7 +117,7 @@ def refused(capsys, *words):
 
 @pytest.mark.parametrize("words, action", CASES)
 def test_what_an_output_must_not_be(folder, capsys, words, action):
-    """An input by any name, other data, or a file that cannot be written; said before any work."""
+    """Inputs by any name, other data and unwritable paths are refused before any work."""
     option = action.option_strings[0]
     for name in ("data", "./runs/../data", folder / "data", "link.png"):
         assert "is also an input" in refused(capsys, *words, option, name)
@@ -133,7 +134,7 @@ def test_two_outputs_are_two_files(folder, capsys):
 
 
 def test_files_beside_an_output(folder, capsys):
-    """The columns of a figure, figures of several temperatures, and the state of a fit."""
+    """Side files are protected too: a figure's table, figures by temperature, a fit's state."""
     for name, *words in (
         ("a.png.dat", "plot", "data", "-o", "a.png"),
         ("a-310K.png", "reweight", "data", "--plot", "a.png", "--at-temperature", 300, 310),
@@ -147,7 +148,7 @@ def test_files_beside_an_output(folder, capsys):
 
 
 def test_names_within_other_words(folder, capsys):
-    """Models in quotes and patterns, functions in files, and models that come with the package."""
+    """Inputs are recognised in quotes, patterns and "file:function", and as shipped models."""
     os.rename("data", "a.pt")
     for inputs in (["score", "x", "--models", "a.pt b.pt"], ["score", "x", "--models", "*.pt"],
                    ["select", "x", "-n", "1", "--bias", "a.pt:bias"]):  # fmt: skip
@@ -187,7 +188,7 @@ def scored_frames():
     ],
 )
 def test_a_command_that_is_repeated(tmp_path, monkeypatch, argon_file, words, outputs):
-    """It replaces its own results, through a link as well, and writes nothing else."""
+    """A repeated command replaces its own results, also through a link, and writes nothing else."""
     monkeypatch.chdir(tmp_path)
     write_run(tmp_path, RUN, stride=1, committee_stride=1)
     Path("input.xml").write_text(INPUT.replace("<ensemble>", f"<ensemble>{PRESSURE}"))
@@ -232,7 +233,7 @@ def test_a_fit_is_not_replaced_by_what_takes_minutes(tmp_path, argon_file, capsy
 
 
 def test_functions_that_write_keep_data(tmp_path):
-    """From Python too; and what a command did not see before its work is seen after it."""
+    """Functions protect data too: they check again just before they write."""
     data = tmp_path / "data.extxyz"
     data.write_text(DATA)
     run = load_run(write_run(tmp_path, RUN)[0], input_path=tmp_path / "input.xml")
@@ -250,7 +251,7 @@ def test_functions_that_write_keep_data(tmp_path):
 
 @pytest.mark.parametrize("place, words", [("runs", "its folder is"), ("old", "it is write")])
 def test_places_without_permission(folder, capsys, monkeypatch, place, words):
-    """Root may write anywhere, so that the answer of the system is replaced."""
+    """Write-protected places are refused. `os.access` is faked, since root may write anywhere."""
     Path("runs/old").touch()
     monkeypatch.setattr(os, "access", lambda path, _: Path(path).name != place)
     assert words in refused(capsys, "reweight", "data", "--json", "runs/old")

@@ -1,4 +1,4 @@
-"""Figures of averages by what is in them: numbers of the artists, units, words."""
+"""Content of the figures of averages: plotted numbers, units and texts."""
 
 from dataclasses import replace
 
@@ -32,24 +32,24 @@ def title(ax):
 
 
 def line(ax, name):
-    (found,) = [one for one in ax.lines if one.get_label() == name]
-    return found
+    (match,) = [artist for artist in ax.lines if artist.get_label() == name]
+    return match
 
 
 def band(ax, name):
     """Lower and upper edge of a filled band at its points, by x."""
-    (found,) = [one for one in ax.collections if one.get_label() == name]
-    vertices = found.get_paths()[0].vertices
+    (match,) = [fill for fill in ax.collections if fill.get_label() == name]
+    vertices = match.get_paths()[0].vertices
     x = np.unique(vertices[:, 0])
-    low = np.array([vertices[vertices[:, 0] == one, 1].min() for one in x])
-    high = np.array([vertices[vertices[:, 0] == one, 1].max() for one in x])
+    low = np.array([vertices[vertices[:, 0] == at, 1].min() for at in x])
+    high = np.array([vertices[vertices[:, 0] == at, 1].max() for at in x])
     return x, low, high
 
 
 def test_a_scalar(run):
     # parts of frames are compared with those in the cumulant expansion
     observable, result = run.observable("volume"), run.reweight("volume", method="cumulant")
-    running, influence, left = figure([run], [(observable, result)]).axes
+    running, influence, samples = figure([run], [(observable, result)]).axes
     assert running.get_ylabel() == "$V$ / Å³" and "step" in running.get_xlabel()
     assert title(running).count("±") == 2 and title(running).endswith(f" Å³, {result.verdict}")
     mean = line(running, "mean")
@@ -66,7 +66,7 @@ def test_a_scalar(run):
         at = list(x).index(run.steps[199])
         assert (high - low)[at] / 2 == pytest.approx(getattr(half, error), rel=1e-6)
     members = running.lines[:6]
-    np.testing.assert_allclose([one.get_ydata()[-1] for one in members], result.members)
+    np.testing.assert_allclose([artist.get_ydata()[-1] for artist in members], result.members)
     low, high = running.get_ylim()
     assert low < result.members.min() and high > result.members.max()
 
@@ -78,13 +78,16 @@ def test_a_scalar(run):
     assert influence.get_ylabel() == "part of a frame / Å³"
 
     np.testing.assert_allclose(
-        [bar.get_height() for bar in left.patches], np.sort(result.effective_samples)[::-1]
+        [bar.get_height() for bar in samples.patches], np.sort(result.effective_samples)[::-1]
     )
-    assert left.get_yscale() == "log" and "all 400 frames" in left.get_legend_handles_labels()[1]
+    assert (
+        samples.get_yscale() == "log" and "all 400 frames" in samples.get_legend_handles_labels()[1]
+    )
     # in shades of grey, the model's band is light and the sampling's dark
     grey = {
-        one.get_label(): 1 - one.get_alpha() * (1 - one.get_facecolor()[0, :3] @ (0.3, 0.6, 0.1))
-        for one in running.collections
+        artist.get_label(): 1
+        - artist.get_alpha() * (1 - artist.get_facecolor()[0, :3] @ (0.3, 0.6, 0.1))
+        for artist in running.collections
     }
     assert grey["± model"] - grey["± sampling"] > 0.2
 

@@ -1,5 +1,4 @@
-"""What every figure must be for print: honest, whole, in the style of the user, with fonts that
-journals take."""
+"""Figures are fit for print: honest, not clipped, in the user's style, with TrueType fonts."""
 
 import json
 import re
@@ -16,15 +15,15 @@ from quorum_md.figures.series import Averages
 from quorum_md.observables import Axis
 
 
-def averages(x=(300.0,), n_members=4, **how):
+def averages(x=(300.0,), n_members=4, **options):
     x = np.array(x)
     members = x[:, None] + np.linspace(-2, 2, n_members)
     model = members.std(axis=1, ddof=1) if n_members else np.full(len(x), np.nan)
-    return Averages(x, x, np.full(len(x), 0.1), model, members, label="$V$ / Å³", **how)
+    return Averages(x, x, np.full(len(x), 0.1), model, members, label="$V$ / Å³", **options)
 
 
 def words(fig):
-    """Of the legends."""
+    """The texts of all legends."""
     legends = [*fig.legends, *(ax.get_legend() for ax in fig.axes if ax.get_legend())]
     return [text.get_text() for legend in legends for text in legend.get_texts()]
 
@@ -39,14 +38,14 @@ def assert_whole(fig):
         assert whole.x0 <= box.x0 and whole.y0 <= box.y0
         assert whole.x1 >= box.x1 and whole.y1 >= box.y1
     for legend in fig.legends:
-        own = legend.get_window_extent()
-        assert whole.x0 <= own.x0 and whole.x1 >= own.x1
-        assert not any(own.padded(-1).overlaps(box) for box in boxes)
+        extent = legend.get_window_extent()
+        assert whole.x0 <= extent.x0 and whole.x1 >= extent.x1
+        assert not any(extent.padded(-1).overlaps(box) for box in boxes)
 
 
 def test_one_temperature_shows_the_model_error():
-    one = averages()
-    fig = draw.figure({"volume": one})
+    series = averages()
+    fig = draw.figure({"volume": series})
     assert {"± model", "members", "mean ± sampling"} == {*words(fig)}
     lengths = [
         np.ptp(segment[:, 1])
@@ -54,24 +53,24 @@ def test_one_temperature_shows_the_model_error():
         if hasattr(bars, "get_segments")
         for segment in bars.get_segments()
     ]
-    np.testing.assert_allclose(sorted(lengths), [0.2, 2 * one.model[0]])
+    np.testing.assert_allclose(sorted(lengths), [0.2, 2 * series.model[0]])
     assert_whole(fig)
 
 
 def test_a_model_error_between_unknown_ones_is_seen():
-    one = averages((300.0, 400.0, 500.0))
-    one = replace(one, model=np.array([np.nan, 3.0, np.nan]))
-    (ax,) = draw.figure({"volume": one}).axes
+    series = averages((300.0, 400.0, 500.0))
+    series = replace(series, model=np.array([np.nan, 3.0, np.nan]))
+    (ax,) = draw.figure({"volume": series}).axes
     bars = [x for x in ax.collections if hasattr(x, "get_segments") and x.get_linewidth()[0] > 3]
     segments = [x for bar in bars for x in bar.get_segments() if len(x) and np.isfinite(x).all()]
     np.testing.assert_allclose(segments, [[[400, 397], [400, 403]]])
 
 
 def test_potentials_stand_side_by_side():
-    """At one temperature, with as many members as each has."""
-    one = averages((300.0, 300.0), labels=("EAM", r"a\$b"))
-    one.members[1, 2:] = np.nan
-    fig = draw.figure({"volume": one})
+    """Potentials at one temperature stand side by side, each with its own number of members."""
+    series = averages((300.0, 300.0), labels=("EAM", r"a\$b"))
+    series.members[1, 2:] = np.nan
+    fig = draw.figure({"volume": series})
     (ax,) = fig.axes
     assert [text.get_text() for text in ax.get_xticklabels()] == ["EAM", r"a\$b"]
     ticks = [line for line in ax.lines if line.get_color() == GREY and len(line.get_xdata())]
@@ -86,8 +85,8 @@ def test_without_a_committee_nothing_is_said_of_a_model():
 
 
 def test_verdicts_are_in_the_figure():
-    one = averages((300.0, 400.0, 500.0), verdicts=("ok", "doubtful", "invalid"))
-    fig = draw.figure({"volume": one})
+    series = averages((300.0, 400.0, 500.0), verdicts=("ok", "doubtful", "invalid"))
+    fig = draw.figure({"volume": series})
     assert {"doubtful", "invalid"} <= {*words(fig)}
     marked = {
         line.get_marker(): line.get_xdata().tolist()
@@ -105,9 +104,9 @@ def test_verdicts_are_in_the_figure():
 @pytest.mark.parametrize("n", [1, 2, 3, 4, 5, 7])
 @pytest.mark.parametrize("width", [83 / 25.4, 170 / 25.4])
 def test_nothing_is_cut_or_covered(n, width):
-    one = averages((300.0, 1200.0), verdicts=("invalid", "doubtful"))
+    series = averages((300.0, 1200.0), verdicts=("invalid", "doubtful"))
     labels = [f"a long quantity {k}" for k in range(n)]
-    assert_whole(draw.figure(dict.fromkeys(labels, one), width=width, labels=labels))
+    assert_whole(draw.figure(dict.fromkeys(labels, series), width=width, labels=labels))
     pairs = Axis("pair", "", tuple(f"Xy-Z{k}" for k in range(10)))
     shells = Axis("shell", "", tuple(map(str, range(1, n + 1))))
     mean = np.linspace(-1, 1, 2 * n * 10).reshape(2, n, 10)
@@ -125,7 +124,7 @@ axes.prop_cycle: cycler('color', ['ff0000', '00ff00'])
 
 
 def test_a_style_decides_everything(tmp_path, monkeypatch):
-    """By --style and by a `matplotlibrc`."""
+    """Both --style and a `matplotlibrc` override our size, colours and fonts."""
     volume = {"name": "volume", "unit": "angstrom3", "paired": False, "mean": 2.0, "members": None}
     volume |= {"sampling_error": 0.1, "model_error": None, "model_error_noise": None}
     report = {"inputs": {"temperature_K": 300}, "observables": [volume]}

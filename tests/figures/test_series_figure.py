@@ -1,4 +1,4 @@
-"""Averages against what differs between runs: figure, the file beside it, refusals."""
+"""Figures of a series of runs, the table beside them, and refusals."""
 
 import json
 from dataclasses import replace
@@ -14,7 +14,7 @@ from quorum_md.observables import Axis
 
 
 def report(kelvin, mean, members):
-    """As `quorum reweight --json` writes it."""
+    """A report as `quorum reweight --json` writes it."""
     volume = {"name": "volume", "unit": "angstrom3", "paired": False, "mean": mean}
     volume |= {"sampling_error": 0.1, "members": members, "axes": [], "names": []}
     volume["model_error"] = None if members is None else float(np.std(members, ddof=1))
@@ -25,19 +25,19 @@ def report(kelvin, mean, members):
 
 
 def order(kelvin, bounded=False):
-    """The same of two pairs in two shells, by three members."""
+    """A report of the short-range order of two pairs in two shells, by three members."""
     mean = np.array([[-0.3, 0.1], [0.05, 0.0]]) * 600 / kelvin
     members = mean + np.array([-0.01, 0.0, 0.01])[:, None, None]
     error = np.full((2, 2), 0.01).tolist()
-    one = {"name": "sro", "unit": "", "paired": False, "mean": mean.tolist()}
-    one |= {"members": members.tolist(), "sampling_error": error}
-    one |= {"model_error": error, "model_error_noise": error}
+    entry = {"name": "sro", "unit": "", "paired": False, "mean": mean.tolist()}
+    entry |= {"members": members.tolist(), "sampling_error": error}
+    entry |= {"model_error": error, "model_error_noise": error}
     if bounded:
-        one["model_error"] = [[None, None], [None, None]]
+        entry["model_error"] = [[None, None], [None, None]]
     axes = [{"name": "shell", "unit": "", "values": ["1", "2"]}]
-    one["axes"] = [*axes, {"name": "pair", "unit": "", "values": ["Mo-Nb", "Nb-W"]}]
-    one["names"] = ["Mo-Nb, shell 1", "Nb-W, shell 1", "Mo-Nb, shell 2", "Nb-W, shell 2"]
-    return {"inputs": {"temperature_K": kelvin}, "observables": [one]}
+    entry["axes"] = [*axes, {"name": "pair", "unit": "", "values": ["Mo-Nb", "Nb-W"]}]
+    entry["names"] = ["Mo-Nb, shell 1", "Nb-W, shell 1", "Mo-Nb, shell 2", "Nb-W, shell 2"]
+    return {"inputs": {"temperature_K": kelvin}, "observables": [entry]}
 
 
 @pytest.fixture
@@ -52,11 +52,11 @@ def files(tmp_path):
 def test_every_average_has_its_place(files):
     series = read_series(files[:2])
     assert list(series) == ["volume / Å³", "heat_capacity / k_B"]
-    one = series["volume / Å³"]
-    rows = np.column_stack([one.x, one.mean, one.sampling])
+    volume = series["volume / Å³"]
+    rows = np.column_stack([volume.x, volume.mean, volume.sampling])
     np.testing.assert_allclose(rows, [[300, 10, 0.1], [600, 12, 0.1], [900, 15, 0.1]])
-    np.testing.assert_allclose(one.model, 2**0.5)
-    (ax,) = figure({"volume / Å³": one}).axes
+    np.testing.assert_allclose(volume.model, 2**0.5)
+    (ax,) = figure({"volume / Å³": volume}).axes
     assert ax.get_ylabel() == "$V$ / Å³" and ax.get_xlabel() == "$T$ / K"
     np.testing.assert_allclose(ax.lines[0].get_ydata(), [9, 11, 14])  # the first member
     np.testing.assert_allclose(read_series(files[1:2], at=[0.3])["volume / Å³"].x, 0.3)
@@ -72,8 +72,8 @@ def test_programs_name_columns_otherwise(files):
     lammps["observables"] = [lammps["observables"][0] | {"name": "Volume"}]
     Path(files[1]).write_text(json.dumps(lammps))
     for name in ("volume", "Volume"):
-        (one,) = read_series(files[:2], [name]).values()
-        np.testing.assert_allclose(one.mean, [10, 12, 15])
+        (volume,) = read_series(files[:2], [name]).values()
+        np.testing.assert_allclose(volume.mean, [10, 12, 15])
 
 
 def test_per_atom_and_with_momenta(files):
@@ -119,8 +119,8 @@ def test_many_pairs_are_a_map():
     mean = np.zeros((2, 1, len(pairs)))
     mean[:, 0, pairs.index("Hf-Ni")] = -0.5, -0.1
     model = np.full(mean.shape, 0.2)
-    one = Averages(np.array([300, 900]), mean, 0 * mean, model, mean[:, None], axes, tuple(pairs))
-    cold, hot, _ = figure({"order": one}).axes
+    data = Averages(np.array([300, 900]), mean, 0 * mean, model, mean[:, None], axes, tuple(pairs))
+    cold, hot, _ = figure({"order": data}).axes
     assert cold.get_title() == "300 K, shell 1"
     order = [text.get_text() for text in cold.get_yticklabels()]
     assert order == ["La", "Ti", "Hf", "W", "Ni", "Cu", "Ag", "Au"]
@@ -128,7 +128,7 @@ def test_many_pairs_are_a_map():
     assert table[2, 4] == table[4, 2] == -0.5
     assert [len(ax.lines[0].get_xdata()) for ax in (cold, hot)] == [62, 64]
     ordered = Axis("pair", "", tuple(f"{a}-{b}" for a in elements for b in elements))
-    assert not elements_of(ordered)  # A about B is another number than B about A
+    assert not elements_of(ordered)  # "A-B" and "B-A" are different numbers here
 
 
 def test_from_logs_and_records(tmp_path, capsys, monkeypatch):
@@ -177,7 +177,7 @@ def test_command(files, tmp_path, capsys):
     more.write_text(json.dumps(report(800, 15.0, [14, 16, 15])))
     assert main(["plot", files[0], files[2], "-o", str(out)]) == 0  # a run without a committee
     assert main(["plot", files[1], files[1], "-o", str(out)]) == 0  # the same file twice
-    for wrong, said in (
+    for wrong, message in (
         ([*files[:2], "--at", "1"], "got 1 numbers for 3 averages"),
         ([files[0], "--observable", "density"], "density: not in all files; there are volume"),
         ([files[0], str(more)], "volume: has another number of members"),
@@ -190,4 +190,4 @@ def test_command(files, tmp_path, capsys):
         ([files[0], "--style", "no-such"], "--style: no-such is neither"),
     ):
         assert main(["plot", *wrong, "-o", str(out)]) == 2
-        assert said in capsys.readouterr().err
+        assert message in capsys.readouterr().err

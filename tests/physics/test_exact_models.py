@@ -14,7 +14,7 @@ def morse(r, depth, width):
 
 
 def morse_average(function, depth, width, kT=KT):
-    """By quadrature, and the logarithm of the configuration integral."""
+    """A Boltzmann average by quadrature, and the logarithm of the configuration integral."""
     r = np.linspace(-0.6, 1.2, 40_001)
     weight = np.exp(-morse(r, depth, width) / kT)
     return (function(r) * weight).sum() / weight.sum(), np.log(weight.sum() * (r[1] - r[0]))
@@ -73,14 +73,14 @@ def ring_frames(n_series, n_frames, n_spins, coupling, seed=0):
     states = ring_states(n_spins)
     weight = np.exp(coupling / KT * bonds(states))
     spins = states[rng.choice(len(states), size=n_series, p=weight / weight.sum())].copy()
-    found = np.empty((2, n_series, n_frames))
+    frames = np.empty((2, n_series, n_frames))
     for t in range(n_frames):
         for k in rng.permutation(n_spins):
             field = spins[:, k - 1] + spins[:, (k + 1) % n_spins]
             up = 1 / (1 + np.exp(-2 * coupling / KT * field))
             spins[:, k] = np.where(rng.random(n_series) < up, 1, -1)
-        found[:, :, t] = bonds(spins), spins.sum(axis=1)
-    return found
+        frames[:, :, t] = bonds(spins), spins.sum(axis=1)
+    return frames
 
 
 @pytest.mark.parametrize("method", ["direct", "cumulant"])
@@ -108,8 +108,10 @@ def test_ising_ring(method):
 
 
 def test_path_integral():
-    """Row 13: h is the mean over the beads. A harmonic oscillator of P beads has exact averages
-    for every member, from the normal modes of the ring."""
+    """For a path integral, h is the mean over the beads, not their sum.
+
+    The normal modes of a harmonic ring of P beads give exact averages for every member.
+    """
     P, omega, slopes = 8, 3.0, np.array([-0.05, 0.02, 0.03])
     spring = 40.0  # between neighbouring beads, in the units of omega
     k = np.arange(P)

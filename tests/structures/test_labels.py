@@ -1,4 +1,4 @@
-"""Reading structures, packed or not."""
+"""Labels (energies, forces, stress) in files of structures, compressed or not."""
 
 import bz2
 import gzip
@@ -57,7 +57,7 @@ def test_packed_files_read_like_plain_ones(data, opener):
     ],
 )
 def test_results_by_any_usual_name(tmp_path, energy, forces, stress):
-    """Beside those of another model, which the file has under ASE's names."""
+    """Labels are found even beside another model's results under ASE's names."""
     rng = np.random.default_rng(0)
     atoms = bulk("Nb", "bcc", 3.3, cubic=True)
     f, tensor = rng.normal(size=(2, 3)), rng.normal(size=(3, 3))
@@ -102,8 +102,7 @@ def test_results_that_only_some_structures_have(tmp_path):
 
 
 def test_names_of_other_programs():
-    """GPUMD writes capitals and nine numbers in a row; quippy parts of CASTEP's forces, and how
-    accurate energies are; MACE predictions beside the labels."""
+    """Labels of GPUMD (capitals, a flat virial), quippy (partial forces) and MACE are found."""
     atoms = bulk("Nb", "bcc", 3.3)
     atoms.info |= {"Energy": -10.0, "Virial": np.arange(9.0), "Config_type": "hot"}
     atoms.arrays["forces"] = np.zeros((1, 3))
@@ -120,7 +119,7 @@ def test_names_of_other_programs():
 
 
 def test_results_of_two_sources_are_not_mixed():
-    """Energies of DFT beside energies and forces of a model."""
+    """DFT energies are not combined with the forces of a model."""
     atoms = bulk("Nb", "bcc", 3.3)
     atoms.calc = SinglePointCalculator(atoms, energy=-9.0, forces=[[0, 0, 1.0]], stress=np.ones(6))
     atoms.info["dft_energy"] = -10.0
@@ -139,7 +138,7 @@ def test_corrected_energies_have_the_forces_of_the_others():
 
 
 def test_energies_are_those_that_forces_belong_to():
-    """With smeared occupations that is the free energy, if all structures have one."""
+    """With smeared occupations, the free energy is taken if all structures have one."""
     atoms = bulk("Nb", "bcc", 3.3)
     atoms.calc = SinglePointCalculator(atoms, energy=-10.0, free_energy=-10.1, forces=[[0] * 3])
     assert take_results([atoms], "a") == ("free_energy", "forces")
@@ -178,7 +177,7 @@ def test_files_that_hold_nothing_usable(data, tmp_path):
     empty.write_text("")
     with pytest.raises(QuorumError, match=r"empty\.xyz"):
         read_frames(empty)
-    endless = tmp_path / "endless.xyz"  # what ASE would go on reading, or making room for
+    endless = tmp_path / "endless.xyz"  # ASE would read or allocate without end
     for number, columns, problem in (
         ("99999999999999999999", "3", "holds no complete frame"),
         ("1", "99999999999999999999", "more than 10000 columns"),
@@ -196,7 +195,7 @@ def test_files_that_hold_nothing_usable(data, tmp_path):
 
 @pytest.mark.parametrize("given", ["total", "per atom"])
 def test_energies_that_do_not_grow_with_the_structure(given):
-    """Without forces or a second structure that is near, sizes alone tell."""
+    """Energies per atom are detected from the sizes of the structures alone."""
     rng, frames = np.random.default_rng(0), []
     for k in range(20):
         atoms = bulk("Nb", "bcc", 3.3, cubic=True) * (1, 1, 1 + k % 4)

@@ -1,4 +1,4 @@
-"""Structures with all that their file says, and nothing that it does not say."""
+"""Reading structures: everything in a file is kept, and nothing is made up."""
 
 import gzip
 
@@ -207,11 +207,11 @@ def test_extended_xyz_of_many_programs(tmp_path, program):
     np.testing.assert_array_equal(forces[0], [[1, 2, 3], [-1, -2, -3]])
 
 
-def test_an_axis_called_energies_is_no_result(tmp_path):
+def test_an_axis_called_energies_is_not_a_result(tmp_path):
     """Densities of states come with the energies that they run over."""
     info = {"energies": np.arange(3.0), "energy": -1.0, "step": 5}
     atoms = Atoms("Al", cell=[4, 4, 4], pbc=True, info=info)
     write(tmp_path / "a.extxyz", atoms, format="extxyz")
-    (found,) = read_frames(tmp_path / "a.extxyz")
-    np.testing.assert_array_equal(found.info["energies"], [0, 1, 2])
-    assert found.get_potential_energy() == -1.0 and found.info.keys() == {"energies", "step"}
+    (restored,) = read_frames(tmp_path / "a.extxyz")
+    np.testing.assert_array_equal(restored.info["energies"], [0, 1, 2])
+    assert restored.get_potential_energy() == -1.0 and restored.info.keys() == {"energies", "step"}

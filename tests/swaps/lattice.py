@@ -14,8 +14,10 @@ def no_forces(cotangents):
 
 
 class RingPotential(Potential):
-    """Neighbours on a ring interact by pair, half of the energy on either site; each element has
-    an energy too. Columns are scaled differently for every pair, so that they do not run parallel.
+    """A potential of neighbouring pairs on a ring, plus an energy for each element.
+
+    Each site gets half of a pair's energy. Every pair is scaled differently in each column, so that
+    the columns are not proportional.
 
     couplings: {(Z, Z'): eV}, fields: {Z: eV}, n_columns
     """
@@ -42,12 +44,12 @@ class RingPotential(Potential):
 
     def row(self, left, z, right):
         """(M,) energies of a site; bend: a term of three sites, which no pair term can mimic."""
-        found = self._rows.get((left, z, right))
-        if found is None:
+        energies = self._rows.get((left, z, right))
+        if energies is None:
             pairs = self.tables[:, z, left] + self.tables[:, z, right]
-            found = 0.5 * pairs + self.fields[:, z] + self.bend * (left == right != z)
-            self._rows[left, z, right] = found
-        return found
+            energies = 0.5 * pairs + self.fields[:, z] + self.bend * (left == right != z)
+            self._rows[left, z, right] = energies
+        return energies
 
     def rows(self, numbers):
         """(N, M) energies per site."""
@@ -104,18 +106,18 @@ def states(numbers):
 
 
 def boltzmann(potential, arrangements, kT_eV, extra=lambda s: 0.0):
-    """Probabilities of arrangements under the energy that drives."""
+    """Probabilities of arrangements under the driving potential."""
     columns = np.stack([potential.rows(np.array(s)).sum(axis=0) for s in arrangements])
     energy = potential.driving_eV(columns) + np.array([extra(s) for s in arrangements])
     weight = np.exp(-(energy - energy.min()) / kT_eV)
     return weight / weight.sum()
 
 
-def chi_square_z(found, arrangements, probabilities):
+def chi_square_z(samples, arrangements, probabilities):
     """(χ² − dof)/√(2 dof) of independent samples, and the number of cells (rare states share)."""
-    n = len(found)
+    n = len(samples)
     place = {s: k for k, s in enumerate(arrangements)}
-    counts = np.bincount([place[tuple(s)] for s in found], minlength=len(arrangements))
+    counts = np.bincount([place[tuple(s)] for s in samples], minlength=len(arrangements))
     order = np.argsort(probabilities)
     cells, observed, expected = [], 0.0, 0.0
     for k in order:

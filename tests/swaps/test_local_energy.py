@@ -29,7 +29,7 @@ def files(tmp_path_factory):
         "baseline": (LocalAlloy(4.5, [0.2, -0.15, 0.05, 0.01, 0.0], 36, [1.0], ""), 4.5),
     }
     return {
-        # the true reach declared: what wrong declarations lead to is tested elsewhere
+        # the declared range is the true one; wrong declarations are tested elsewhere
         name: export(module, folder / f"{name}.pt", [18, 36], reach)
         for name, (module, reach) in made.items()
     }
@@ -66,7 +66,7 @@ def _cluster(elements):
 
 
 def differences_agree(potential, atoms, allowed_eV, n=6, seed=1):
-    """Flips and pairs near and far, before and after accepted ones."""
+    """Assert that local differences equal full ones, also after accepted changes."""
     rng = np.random.default_rng(seed)
     frozen = freeze(potential, atoms)
     energies = LocalEnergies(frozen, atoms.numbers)
@@ -106,10 +106,10 @@ def test_shipped_committee(structure):
     potential = load_potential("nbmotaw", dtype="float64")
     energies = differences_agree(potential, atoms, 1e-9)
     differences_agree(load_potential("nbmotaw", dtype="float32"), atoms, 2e-4, n=3)
-    # the estimate of an exchange: what it does to the energies of its two atoms
+    # the estimate of a swap comes from the change in the energies of its two atoms
     i, j = 0, int(np.flatnonzero(energies.numbers != energies.numbers[0])[0])
     change = ((i, int(energies.numbers[j])), (j, int(energies.numbers[i])))
-    for _ in range(2):  # nothing is left to be evaluated at the second time
+    for _ in range(2):  # the second call has nothing left to evaluate
         energies.learn_estimates([change])
     atoms.numbers = energies.numbers
     after = atoms.copy()

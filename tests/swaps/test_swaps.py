@@ -24,7 +24,7 @@ def potential(**kwargs):
 
 
 def sample(n_samples, numbers=NUMBERS, spacing=20, **kwargs):
-    """States of 20 chains, so far apart that they are as good as independent."""
+    """Sample states from 20 chains, far enough apart to be practically independent."""
     result = []
     for seed in range(20):
         atoms = numbers if isinstance(numbers, Atoms) else ring(numbers)
@@ -37,37 +37,36 @@ def sample(n_samples, numbers=NUMBERS, spacing=20, **kwargs):
 
 @pytest.mark.parametrize("how", ["one by one", "ahead", "estimated", "cheaper potential"])
 def test_states_of_a_ring_have_their_boltzmann_frequencies(how, monkeypatch):
-    """Also where estimates are far too large, and so decide on many trials."""
-    words = {"batch": 1} if how == "one by one" else {}
+    """Frequencies are right, also where far too large estimates decide many trials."""
+    options = {"batch": 1} if how == "one by one" else {}
     if how == "estimated":
         monkeypatch.setattr(RingFrozen, "one_hop", True)
         monkeypatch.setattr(LocalEnergies, "OWN", 6.0)
     if how == "cheaper potential":
-        words["estimate"] = CHEAPER
+        options["estimate"] = CHEAPER
     arrangements = states(NUMBERS)
     expected = boltzmann(potential(), arrangements, KT)
-    z, cells = chi_square_z(sample(2000, **words), arrangements, expected)
+    z, cells = chi_square_z(sample(2000, **options), arrangements, expected)
     assert cells > 60
     assert abs(z) < 3.5
 
 
 def test_absurd_estimates_do_not_stop_a_chain(monkeypatch):
-    """Four sites, of which like ones are neighbours in four of six states; one trial in 55 is
-    evaluated whatever its estimate."""
+    """One trial in 55 is evaluated whatever its estimate, so four sites reach all six states."""
     monkeypatch.setattr(RingFrozen, "one_hop", True)
     monkeypatch.setattr(LocalEnergies, "OWN", 1e9)
     model = RingPotential({(NB, MO): -0.01}, n_columns=1)
     mc = SwapMonteCarlo(ring([NB, NB, MO, MO]), model, temperature_K=T, seed=3)
-    found = []
+    alternating = []
     for _ in range(2000):
         mc.run(10)
-        found.append(mc.energies.numbers[0] == mc.energies.numbers[2])
+        alternating.append(mc.energies.numbers[0] == mc.energies.numbers[2])
     arrangements = states([NB, NB, MO, MO])
     p = boltzmann(model, arrangements, KT) @ [s[0] == s[2] for s in arrangements]
-    assert abs(np.mean(found) - p) < 4 * np.sqrt(p * (1 - p) / 200)
+    assert abs(np.mean(alternating) - p) < 4 * np.sqrt(p * (1 - p) / 200)
 
 
-def test_a_bias_that_is_no_number():
+def test_a_bias_that_is_nan():
     mc = SwapMonteCarlo(
         ring(NUMBERS), potential(), temperature_K=T, seed=3, bias=lambda *_: float("nan")
     )
@@ -99,8 +98,10 @@ def test_two_sites_of_two_species():
 
 @pytest.mark.parametrize("kwargs", [{}, {"sigma_eV": 0.05}], ids=["mean", "weighted baseline"])
 def test_chain_is_the_sequential_one(kwargs):
-    """Trial by trial with full energies and the documented draws; on a longer ring, where most
-    pairs are far apart, and at low temperature, where differences are kept long."""
+    """The chain equals plain Metropolis steps with full energies and the documented draws.
+
+    On this longer ring most pairs are far apart, and at low temperature differences are kept long.
+    """
     model = potential(**kwargs)
     rng = np.random.default_rng(0)
     start = rng.permutation([NB] * 8 + [MO] * 7 + [W] * 5)
@@ -155,8 +156,8 @@ def test_listed_and_weighted_pairs():
     move = CanonicalSwap({("W", "Nb"): 3.0, ("Mo", "W"): 1.0})
     arrangements = states(NUMBERS)
     expected = boltzmann(potential(), arrangements, KT)
-    found = sample(600, spacing=100, move=move)
-    assert abs(chi_square_z(found, arrangements, expected)[0]) < 3.5
+    samples = sample(600, spacing=100, move=move)
+    assert abs(chi_square_z(samples, arrangements, expected)[0]) < 3.5
     mc = SwapMonteCarlo(ring(NUMBERS), potential(), temperature_K=T, seed=1, move=move)
     mc.run(4000)
     statistics = mc.pair_statistics
@@ -166,13 +167,13 @@ def test_listed_and_weighted_pairs():
 
 
 def test_neighbours_of_unequal_number():
-    """A chain with ends: sites have one or two neighbours, and still every arrangement its due."""
+    """Frequencies are right for an open chain, whose sites have one or two neighbours."""
     numbers = [NB, NB, MO, MO, W]
     atoms = Atoms(numbers, positions=[[0, 0, 3.0 * k] for k in range(5)])
     arrangements = states(numbers)
     expected = boltzmann(potential(), arrangements, KT)
-    found = sample(600, atoms, spacing=60, move=NeighborSwap(3.5))
-    assert abs(chi_square_z(found, arrangements, expected)[0]) < 3.5
+    samples = sample(600, atoms, spacing=60, move=NeighborSwap(3.5))
+    assert abs(chi_square_z(samples, arrangements, expected)[0]) < 3.5
 
 
 @pytest.mark.parametrize("kappa", [0.0, pytest.param(0.4, marks=pytest.mark.slow)])
@@ -193,8 +194,8 @@ def test_flips_visit_compositions_as_their_potentials_say(kappa):
     expected = boltzmann(potential(), everything, KT, extra)
     move = Flip(mu, kappa, target if kappa else None)
     estimate = None if kappa else CHEAPER
-    found = sample(2000, start, spacing=30, move=move, estimate=estimate)
-    z, cells = chi_square_z(found, everything, expected)
+    samples = sample(2000, start, spacing=30, move=move, estimate=estimate)
+    z, cells = chi_square_z(samples, everything, expected)
     assert cells > 50 and abs(z) < 3.5
 
 
@@ -208,8 +209,8 @@ def test_isotherm_without_interactions():
         )  # fmt: skip
         mc.run(6000)
         p = 1 / (1 + np.exp(-(mu - 0.02) / KT))
-        found = np.mean(mc.energies.numbers == NB)
-        assert abs(found - p) < 4 * np.sqrt(p * (1 - p) / 500)
+        occupation = np.mean(mc.energies.numbers == NB)
+        assert abs(occupation - p) < 4 * np.sqrt(p * (1 - p) / 500)
 
 
 def test_variance_of_the_constrained_ensemble():
@@ -220,10 +221,10 @@ def test_variance_of_the_constrained_ensemble():
         ring([NB] * 15 + [MO] * 15), model, temperature_K=T, seed=5,
         move=Flip({}, kappa, {"Nb": 0.7, "Mo": 0.3}),
     )  # fmt: skip
-    found = []
+    counts = []
     for _ in range(1500):
         mc.run(40)
-        found.append(np.sum(mc.energies.numbers == NB))
+        counts.append(np.sum(mc.energies.numbers == NB))
     from scipy.special import gammaln
 
     k = np.arange(n + 1)
@@ -232,8 +233,8 @@ def test_variance_of_the_constrained_ensemble():
     p /= p.sum()
     mean, second = p @ k, p @ k**2
     variance = second - mean**2
-    assert abs(np.mean(found) - mean) < 4 * np.sqrt(variance / 1500)
-    assert abs(np.var(found, ddof=1) / variance - 1) < 4 * np.sqrt(2 / 1500)
+    assert abs(np.mean(counts) - mean) < 4 * np.sqrt(variance / 1500)
+    assert abs(np.var(counts, ddof=1) / variance - 1) < 4 * np.sqrt(2 / 1500)
 
 
 def test_restart_continues_the_chain(tmp_path):
@@ -260,7 +261,7 @@ def test_restart_continues_the_chain(tmp_path):
 
 
 def test_an_element_that_has_died_out_comes_back(tmp_path):
-    """The species are those of the first structure, also of a chain that goes on from a file."""
+    """The species are those of the first structure, also in a chain restored from a file."""
 
     def chain(numbers, **kwargs):
         return SwapMonteCarlo(
@@ -282,8 +283,7 @@ def test_an_element_that_has_died_out_comes_back(tmp_path):
 
 
 def test_momenta_follow_the_masses():
-    """The kinetic energy stays, a whole at rest too, atoms that are held; so do masses that were
-    set, as of isotopes of one element."""
+    """Swaps keep the kinetic energy, a total momentum of 0, fixed atoms and isotope masses."""
     atoms = ring([NB, MO, MO, W, W, NB])
     rng = np.random.default_rng(1)
     momenta = rng.normal(size=(6, 3))
@@ -309,8 +309,7 @@ def test_momenta_follow_the_masses():
 
 
 def test_momenta_have_the_law_of_the_new_masses():
-    """A linear map of p/√m that keeps lengths and takes √m to √m′ keeps Maxwell's law, with and
-    without a whole at rest."""
+    """The map of p/√m is a rotation that takes √m to √m′, so it keeps Maxwell's distribution."""
     rng = np.random.default_rng(3)
     before, after = rng.uniform(1, 200, (2, 5))
     u = rng.normal(size=(5, 40))
@@ -338,11 +337,11 @@ def test_drift_is_found_and_mended():
     mc = SwapMonteCarlo(ring(NUMBERS), potential(), temperature_K=T, seed=2)
     mc.CHECK_EVERY = 5
     mc.energies.totals_eV = mc.energies.totals_eV + 0.25
-    with pytest.warns(QuorumWarning, match="ring: energies .* are off by 0.25 eV") as said:
+    with pytest.warns(QuorumWarning, match="ring: energies .* are off by 0.25 eV") as warnings:
         mc.run(60)
         mc.energies.totals_eV = mc.energies.totals_eV + 0.2
         mc.run(60)
-    assert len(said) == 1
+    assert len(warnings) == 1
     assert mc.energies.largest_drift_eV == pytest.approx(0.25)
     assert mc.energies.check() == pytest.approx(0.0, abs=1e-12)
 
@@ -387,7 +386,7 @@ def test_bad_input_is_one_sentence(match, kwargs):
 
 
 def test_far_sites_add_up():
-    """Parts of a change, against the whole."""
+    """The local difference of a change equals the full one, and its parts share no neighbours."""
     model = potential()
     rng = np.random.default_rng(3)
     numbers = rng.choice([NB, MO, W], 30)
@@ -408,7 +407,7 @@ def test_far_sites_add_up():
 
 
 def test_what_is_forgotten_is_not_needed_in_the_same_call():
-    """Where nearly nothing is kept, differences and chains are those of where all is."""
+    """A cache of one entry gives the same differences as an unlimited cache."""
     model = potential()
     rng = np.random.default_rng(3)
     numbers = rng.choice([NB, MO, W], 30)
