@@ -53,12 +53,12 @@ def write_run(folder: Path, **tables: dict) -> Path:
 
 
 def read(folder: Path, **tables: dict) -> PinFile:
-    """The same, read."""
+    """Write the input as `write_run` does, and read it."""
     return read_pin(str(write_run(folder, **tables) / "run.toml"))
 
 
 def command(ranks: int, *arguments: str) -> list[str]:
-    """Of the shell."""
+    """The words of a `quorum pin` command line."""
     launcher = [str(BIN / "mpiexec"), "-n", str(ranks)] if ranks > 1 else []
     return [*launcher, sys.executable, "-m", "quorum_md.cli", "pin", *arguments]
 

@@ -13,7 +13,7 @@ CV = "cv: FCCUBIC SPECIES=1-108 SWITCH={CUBIC D_0=1.2 D_MAX=1.5} ALPHA=27 MEAN"
 
 
 def statements(text):
-    """Of any actions: those after one that only PLUMED knows are not looked at."""
+    """Statements of any actions: those after one that only PLUMED knows are not checked."""
     found = program(f"METAD\n{text}").statements[1:]
     return [(s.label, s.action, tuple(s.words)) for s in found]
 
@@ -99,7 +99,7 @@ def test_what_opens_real_inputs(tmp_path, monkeypatch):
 
 
 def test_energies_of_the_potential_are_not_zero(tmp_path):
-    """No backend is told them, and PLUMED says 0 then."""
+    """No backend gets the potential's energy, and PLUMED would take it for 0."""
     path = tmp_path / "plumed.dat"
     path.write_text("METAD ARG=x\ne: ENERGY\n")
     for backend in (None, "native", "plumed"):

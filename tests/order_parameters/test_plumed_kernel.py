@@ -88,7 +88,7 @@ def test_what_only_the_kernel_has(tmp_path):
 
 
 def test_masses_and_charges_are_those_of_the_structure(tmp_path):
-    """And charges that are not there are not zero."""
+    """Missing charges are not taken for zero."""
     path = tmp_path / "plumed.dat"
     path.write_text(
         "UNITS LENGTH=A ENERGY=eV\nd: DIPOLE GROUP=1-6\ng: GYRATION ATOMS=1-6 MASS_WEIGHTED\n"

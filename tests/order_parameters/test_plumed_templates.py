@@ -38,7 +38,7 @@ def test_template(name, tmp_path):
 
 
 def test_species_count_in_gaas(tmp_path):
-    """Ga and As changed over everywhere: the same sites, with every name wrong."""
+    """Ga and As swapped everywhere: the same sites, each with the wrong element."""
     for path in INPUTS.glob("gaas*"):
         (tmp_path / path.name).write_bytes(path.read_bytes())
     crystal = CRYSTALS["gaas.dat"]

@@ -15,13 +15,13 @@ from pin_tools import run_toml
 from quorum_md.averages.free_energy import MeltingPoint
 from quorum_md.cli import main
 from quorum_md.outputs import ReportFile
-from quorum_md.pinning.report import _unsaid, both_errors
+from quorum_md.pinning.report import _caveats, both_errors
 
 MODEL = Model(members=(0.004, -0.003, 0.002, -0.003), noise=(0.08, 0.12))
 
 
 def frozen(job):
-    """Energy and volume of the solid, though Q says half."""
+    """Give a run the energy and volume of the solid, while Q still says half solid."""
     solid = bulk_job(MODEL, "solid", job.temperature_K, 3, n=job.n_frames)
     shift = job.members_eV - job["potential_eV"][:, None]
     columns = {k: solid[k] for k in ("potential_eV", "volume_A3", "lz_A")}
@@ -46,7 +46,7 @@ def folder(tmp_path_factory):
 
 
 def test_table_and_melting_point(folder, capsys):
-    """With both errors, the members by both routes, and what was refused."""
+    """The text has both errors, the members by both routes, and the refused runs."""
     assert main(["pin", "analyse", str(folder / "run.toml"), "--discard", "0"]) == 0
     out = capsys.readouterr().out
     for words in ("T_m = ", "(sampling) ± ", "(model) K", "Δh = 0.", "Δs = 1.1", "dT/dP = ",
@@ -137,7 +137,7 @@ def test_liquidus(tmp_path, capsys):
 
 
 def test_liquidus_without_a_committee(tmp_path, capsys):
-    """What is not known is no zero."""
+    """An unknown model error is not reported as zero."""
     for T in (1450.0, 1500.0):
         write(bulk_melt(Melt(), None, T, 0), tmp_path)
         for x in (0.3, 0.5, 0.7):
@@ -154,7 +154,7 @@ def test_liquidus_without_a_committee(tmp_path, capsys):
 
 
 def test_a_model_error_below_the_noise():
-    """Members whose spread sampling alone would make: a bound, not a zero."""
+    """A spread of members that sampling alone explains gives an upper bound, not zero."""
     one = MeltingPoint(
         1000.0, np.array([990.0, 1010.0]), 5.0, 0.0, 14.1421, 1e-4, 1e-6, "ok", [], 16.0
     )  # fmt: skip
@@ -163,7 +163,7 @@ def test_a_model_error_below_the_noise():
 
 
 def test_a_melting_point_far_from_the_runs():
-    """What no error bar holds is said."""
+    """The text warns of errors that no error bar includes."""
     run = SimpleNamespace(job=SimpleNamespace(n_atoms=5000))
     branch = SimpleNamespace(
         used=[SimpleNamespace(temperature_K=T, runs=[run]) for T in (900, 950)]
@@ -171,7 +171,7 @@ def test_a_melting_point_far_from_the_runs():
     found = SimpleNamespace(statistical_error_K=5.0)
     for T, said in ((955.0, []), (940.0, []), (990.0, ["900 to 950 K; add one at 990 K"])):
         found.temperature_K = T
-        lines = _unsaid(branch, found)
+        lines = _caveats(branch, found)
         assert len(lines) == len(said) and all(a in b for a, b in zip(said, lines, strict=True))
 
 
@@ -198,7 +198,7 @@ def test_what_cannot_be_analysed_is_a_sentence(tmp_path, capsys):
 
 
 def test_help_needs_no_torch():
-    """Nor LAMMPS."""
+    """The help needs neither torch nor LAMMPS."""
     code = (
         "import sys\nfrom quorum_md.cli import main\n"
         "for words in (['--help'], ['pin', '--help'], ['pin', 'analyse', '--help']):\n"

@@ -137,7 +137,7 @@ def test_a_crystal_of_thirds(tmp_path):
 
 
 def test_two_melts_have_no_tangent(tmp_path):
-    """Away from x_s members are known by covariance only, and it is said."""
+    """Away from x_s, members are known by covariance only, and the report says so."""
     melt = Melt(members=MEMBERS)
     report = analyse(write_melts(tmp_path, melt, fractions=(0.3, 0.5)), discard=0)
     away, own = report.branches
@@ -158,7 +158,7 @@ ALIKE = dict.fromkeys(EACH, (1350.0, 1500.0))
 
 
 def fusion_of(melt, T, rng):
-    """Of the crystal's own melt, with a Gaussian error."""
+    """Δh of the crystal in its own melt, with a Gaussian error."""
     h = Mean(melt.h + 1e-3 * rng.normal(), 1e-3)
     return Fusion(T, h, Mean(1.0, 1e-3), Mean(0.02, 1e-3))
 
@@ -241,7 +241,7 @@ def test_noise_that_points_have_in_common(monkeypatch, shared):
 
 
 def test_runs_give_their_noise_to_points():
-    """By run and with its share: their squares add up to the error of the members."""
+    """The squared noise of the bulk runs, by their shares, adds up to the error of the members."""
     melt = Melt(members=MEMBERS)
     solid = bulk(bulk_melt(melt, None, 1440.0, 0), 0)
     rng = np.random.default_rng(0)

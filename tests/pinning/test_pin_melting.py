@@ -30,7 +30,7 @@ def folder_of(root, model, temperatures, seeds=(0,), **options):
 
 
 def refused_run(kind):
-    """A run that gives nothing."""
+    """A run that gives no Δμ."""
     job = pinned_job(Model(), 1000.0, 0, n=50)
     return JudgedRun(job, None, [Refusal(kind, f"the box {kind}")])
 
@@ -332,7 +332,7 @@ def test_one_bad_file_leaves_the_others(tmp_path):
 
 
 def test_a_copy_is_no_other_seed(tmp_path):
-    """Of three copies errors would be half as large."""
+    """Three copies of a run, counted as seeds, would halve the error."""
     for kind in ("solid", "liquid"):
         write(bulk_job(Model(), kind, 1000.0, 0, n=100), tmp_path)
     path = write(pinned_job(Model(), 1000.0, 0, n=100), tmp_path)

@@ -91,7 +91,7 @@ def test_zeros_of_the_elements(zero):
 
 
 def test_two_melts_make_no_slope():
-    """Then energy says nothing, and the limit of stress is the fixed one."""
+    """With two melts the energy is not used, and the limit of stress is the fixed one."""
     for zero in ZEROS:
         pinned, solid, liquid, melts = jobs_of(zero)
         assert judged(frozen(pinned), solid, liquid, melts[:2]).refused == []
@@ -101,7 +101,7 @@ def test_two_melts_make_no_slope():
 
 
 def test_good_runs_in_other_melts():
-    """None of 25, at zeros that make the energies of crystal and melt alike."""
+    """None of 25 good runs is refused, even if crystal and melt have the same energy."""
     for seed in range(25):
         zero = zero_at(MELT, (-0.2, 0.0, 0.2, 3.0, -3.0)[seed % 5])
         pinned, *bulk_runs = jobs_of(zero, seed=seed)
@@ -123,7 +123,7 @@ def crystallised(job, start=0):
 
 @pytest.mark.parametrize("how", ["failed", "short", "hot", "frozen", "freezing", "second"])
 def test_melts_that_are_none_make_no_tangent(how):
-    """Δh and δμ of a melt are those without it."""
+    """A bad melt is left out: Δh and δμ are the same as without it."""
     melt, x = Melt(members=MEMBERS), (0.2, 0.3, 0.5, 0.7)
     solid = bulk(bulk_melt(melt, None, T, 1), 0)
     jobs = [bulk_melt(melt, one, T, 1) for one in x]

@@ -1,4 +1,4 @@
-"""Runs that lie are refused, each with its evidence; good runs are not."""
+"""Misleading runs are refused, each with its evidence; good runs are not."""
 
 from dataclasses import replace
 
@@ -38,7 +38,7 @@ GOOD = [(MODEL, 4000, 8.0), (MODEL, 3000, 75.0), (replace(MODEL, n_atoms=300), 5
 
 @pytest.mark.parametrize(("model", "n", "tau"), GOOD)
 def test_good_runs(model, n, tau):
-    """Not one of 50 of each kind, automatic cuts among them."""
+    """None of 50 good runs of each kind is refused, also with automatic equilibration."""
     for seed in range(50):
         jobs = three(seed, replace(model, tau=tau), n)
         assert kinds(*jobs, discard="auto" if seed < 6 else 0) == [], seed
@@ -112,7 +112,7 @@ def test_a_second_crystal_out_of_registry():
 
 
 def test_a_length_that_breathes():
-    """In one part of a run it may say all solid, while energy and Q say half; not for good."""
+    """L_z may say all solid for a part of a run while energy and Q say half, but not for good."""
     pinned, solid, liquid = three()
     n = pinned.n_frames
     span = MODEL.n_atoms * (MODEL.v_solid - MODEL.v_liquid)
@@ -215,7 +215,7 @@ def test_unpinned():
 
 
 def test_short():
-    """Three autocorrelation times are no mean."""
+    """Three autocorrelation times are too few for a mean."""
     for seed in range(10):
         pinned, solid, liquid = three(seed, replace(MODEL, tau=400.0), 1200)
         found = kinds(pinned, solid, liquid)
@@ -248,7 +248,7 @@ def test_bulk_runs_that_are_another_phase():
     froze = replace(bulk_job(MODEL, "solid", T, 3), kind="liquid")
     other = changed(froze, q=lambda q: q * 0.1)
     for both in ((molten, liquid), (solid, froze), (solid, other)):
-        only("phase", ["are no solid and its melt"], pinned, *both)
+        only("phase", ["are not a solid and its melt"], pinned, *both)
 
 
 def test_an_order_parameter_that_falls_with_order():
@@ -256,7 +256,7 @@ def test_an_order_parameter_that_falls_with_order():
     pinned, solid, liquid = three(0, model)
     assert kinds(pinned, solid, liquid) == []
     molten = replace(bulk_job(model, "liquid", T, 3), kind="solid")
-    only("phase", ["are no solid and its melt"], pinned, molten, liquid)
+    only("phase", ["are not a solid and its melt"], pinned, molten, liquid)
 
 
 def test_jobs_that_do_not_belong_together():

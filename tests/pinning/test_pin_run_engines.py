@@ -9,7 +9,7 @@ from lammps_tools import environment
 from pin_tools import EPSILON_EV, LJ, PLUMED, SIGMA_A, read
 from quorum_md.errors import QuorumError
 from quorum_md.order_parameters import find_kernel
-from quorum_md.order_parameters.pinned import Density, Restraint, named
+from quorum_md.order_parameters.pinned import FourierMode, Restraint, named
 from quorum_md.pinning.crystal import build_box
 from quorum_md.pinning.jobs import ROW, Stage
 from quorum_md.units import EV_A3_GPA
@@ -66,7 +66,7 @@ def column(row, name):
 def test_the_same_numbers(tmp_path, engine):
     """One structure, two engines: potential, pressures, edges, Q, bias; members with i-PI."""
     atoms = shaken(tmp_path)
-    variable = Density((8, 0, 0))
+    variable = FourierMode((8, 0, 0))
     stage = Stage("one", 0, 1e-6, "z", kappa_eV=0.04, center=9.0)
     rows = {}
     for name in ENGINES:
@@ -96,7 +96,7 @@ def test_real_units(tmp_path, engine):
     rows = []
     for units, name in (("metal", "in.lj"), ("real", "in.real")):
         more = {"units": units, "script": str(tmp_path / name)}
-        one, folder = engine("lammps", Density((8, 0, 0)), where=units, **more)
+        one, folder = engine("lammps", FourierMode((8, 0, 0)), where=units, **more)
         state = folder / "state.restart"
         one.begin(atoms, KELVIN, 1, state)
         assert one.open(stage, state, 2, True)[1] == pytest.approx(10.0)
@@ -112,7 +112,7 @@ def test_real_units(tmp_path, engine):
 @pytest.mark.parametrize("name", ENGINES)
 def test_pulled_to_the_center(name, tmp_path, engine):
     """A crystal under a bias towards less order loses it; L_x and L_y stay, L_z moves."""
-    one, folder = engine(name, Density((8, 0, 0)))
+    one, folder = engine(name, FourierMode((8, 0, 0)))
     atoms = build_box(read(tmp_path)).atoms
     states = [folder / f"state-{k}{one.suffix}" for k in range(2)]
     one.begin(atoms, KELVIN, 1, states[0])
@@ -140,7 +140,7 @@ def test_pulled_to_the_center(name, tmp_path, engine):
 @pytest.mark.parametrize("thermostat", ["langevin", "nose-hoover"])
 def test_half_is_held(name, thermostat, tmp_path, engine):
     """While the upper half is heated the lower does not move, nor does the box."""
-    one, folder = engine(name, Density((8, 0, 0)), thermostat)
+    one, folder = engine(name, FourierMode((8, 0, 0)), thermostat)
     box = build_box(read(tmp_path))
     states = [folder / f"state-{k}{one.suffix}" for k in range(2)]
     one.begin(box.atoms, KELVIN, 1, states[0])
@@ -168,7 +168,7 @@ def test_restraint_on_both_kinds_of_variables(tmp_path):
     atoms = shaken(tmp_path)
     path = tmp_path / "plumed.dat"
     path.write_text(PLUMED.replace("1-500", "1-384"))
-    for variable, kappa, center in ((Density((8, 0, 0)), 0.1, 5.0), (named(path), 3.0, 0.9)):
+    for variable, kappa, center in ((FourierMode((8, 0, 0)), 0.1, 5.0), (named(path), 3.0, 0.9)):
         restraint = Restraint(variable, kappa, center, tmp_path)
         pull = restraint.evaluate(atoms)
         assert pull.energy_eV == pytest.approx(0.5 * kappa * (pull.q - center) ** 2)
@@ -230,9 +230,9 @@ def test_a_value_of_plumed(tmp_path, engine, monkeypatch):
 
 
 def test_a_file_that_ends_i_pi(tmp_path, engine, monkeypatch):
-    """EXIT in the folder: not an interval of one step."""
+    """A file EXIT in the folder is an error; it does not cut an interval to one step."""
     monkeypatch.chdir(tmp_path)
-    one, folder = engine("i-pi", Density((8, 0, 0)), where="with a space")
+    one, folder = engine("i-pi", FourierMode((8, 0, 0)), where="with a space")
     state = folder / "state.npz"
     one.begin(build_box(read(tmp_path)).atoms, KELVIN, 1, state)
     one.open(Stage("one", 100, KELVIN, "z", kappa_eV=0.01, center=15.0), state, 2, True)
@@ -282,7 +282,7 @@ def test_charges(tmp_path, engine):
         "pair_style coul/cut 7.0\npair_coeff * *\nneighbor 1.0 bin\ntimestep 0.001\n"
     )
     more = {"script": str(tmp_path / "in.nacl"), "elements": ["Na", "Cl"], "atom_style": "charge"}
-    one, folder = engine("lammps", Density((6, 0, 0)), **more)
+    one, folder = engine("lammps", FourierMode((6, 0, 0)), **more)
     states = [folder / f"state{k}{one.suffix}" for k in range(2)]
     one.begin(atoms, KELVIN, 1, states[0])
     one.open(Stage("one", 0, KELVIN, "z"), states[0], 2, True)

@@ -94,7 +94,7 @@ def workflow_of(folder, world=None, **tables):
 
 
 def test_another_guess(found, tmp_path):
-    """Is not passed over in silence where temperatures of the old one are on disk."""
+    """A new guess is refused if temperatures of the old one are on disk."""
     found(106.0)
     state = {"temperatures_K": "find", "guess_K": 70.0}
     file = read(tmp_path, state=state)
@@ -104,7 +104,7 @@ def test_another_guess(found, tmp_path):
 
 @pytest.mark.parametrize("bad", [{90.0}, {90.0, 100.0}])
 def test_a_temperature_that_will_not_do(bad, tmp_path, monkeypatch):
-    """Is left out, with the reason; the others go on. Where all are, it is an error."""
+    """It is left out with its reason, and the others go on. If all are, that is an error."""
     one, said = workflow_of(
         tmp_path, state={"temperatures_K": [90.0, 100.0]}, run={"seeds": [1, 2]}
     )

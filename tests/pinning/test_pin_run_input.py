@@ -1,4 +1,4 @@
-"""run.toml of `quorum pin`: what is wrong is said, with table and key, before anything runs."""
+"""The input of `quorum pin`: errors are reported with table and key, before anything runs."""
 
 import warnings
 
@@ -43,10 +43,10 @@ WRONG = [
     ({"run": {"seeds": [1, 1]}}, r"seeds: got \[1, 1\]"),
     ({"pin": {"kappa_eV": -1.0}}, r"kappa_eV: got -1"),
     ({"pin": {"kappa": 1.0}}, r'kappa: .*did you mean "kappa_eV"'),
-    ({"order_parameter": {"value": "cv.mean"}}, r"value: got .*expected plumed beside it"),
+    ({"order_parameter": {"value": "cv.mean"}}, r"value: got .*expected a file in plumed"),
     (
         {"order_parameter": {"backend": "plumed"}},
-        r'backend: got "plumed", expected plumed beside it',
+        r'backend: got "plumed", expected a file in plumed',
     ),
     ({"order_parameter": {"plumed": "no.dat", "backend": "kernel"}}, r'backend: got "kernel"'),
     ({"order_parameter": {"plumed": "no.dat"}}, r"no.dat: cannot be read"),
@@ -131,7 +131,7 @@ def test_wrong_scripts(text, said, tmp_path):
 
 
 def test_a_wrong_unit_of_length_is_refused(tmp_path):
-    """Of a PLUMED input without UNITS: nm, of which Å are ten times too many."""
+    """A PLUMED input without UNITS is in nm, so lengths meant as Å are ten times too long."""
     write_run(tmp_path)
     good = PLUMED.replace("1-500", "1-384")
     (tmp_path / "plumed.dat").write_text(good)
@@ -149,7 +149,7 @@ def test_a_wrong_unit_of_length_is_refused(tmp_path):
 
 @pytest.mark.parametrize(("factor", "said"), [(0.6, "1.[46]"), (1.5, "0.[67]"), (1.05, "")])
 def test_cutoffs_of_another_crystal(tmp_path, factor, said):
-    """As from an input for copper, taken for argon: the lengths that would fit are said."""
+    """An input for copper is used for argon: the message gives the lengths that would fit."""
     write_run(tmp_path)
     switch = f"D_0={factor * 4.086:.4f} D_MAX={factor * 5.1075:.4f}"
     text = PLUMED.replace("1-500", "1-384").replace("D_0=4.0860 D_MAX=5.1075", switch)
@@ -182,7 +182,7 @@ def test_the_right_first_shell_is_no_other_crystal(tmp_path, structure, lattice_
 
 
 def test_all_atoms_of_an_element_or_none(tmp_path):
-    """A list of another box's atoms; one element of two is a choice."""
+    """A list of another box's atoms is refused; all atoms of one of two elements are allowed."""
     write_run(tmp_path, box={"repeats": [3, 3, 4]})
     path, order = tmp_path / "plumed.dat", {"plumed": "plumed.dat", "value": "cv.mean"}
     path.write_text(PLUMED.replace("1-500", "1-100"))
@@ -234,7 +234,7 @@ def test_gradient_of_a_plumed_value(tmp_path):
 
 
 def test_without_the_plugin(tmp_path, monkeypatch):
-    """Before the first step, also of the measurement for --plan."""
+    """A missing plugin is reported before the first step, also by --plan."""
     write_run(tmp_path)
     (tmp_path / "plumed.dat").write_text(PLUMED.replace("1-500", "1-384"))
     order = {"plumed": "plumed.dat", "value": "cv.mean"}

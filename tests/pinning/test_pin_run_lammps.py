@@ -6,7 +6,7 @@ import pytest
 from lammps_tools import ODD_NAME
 from pin_tools import LJ, read
 from quorum_md.lammps.replica import F, V, X
-from quorum_md.order_parameters.pinned import Density
+from quorum_md.order_parameters.pinned import FourierMode
 from quorum_md.pinning.crystal import build_box
 from quorum_md.pinning.jobs import ROW, Stage
 
@@ -32,7 +32,7 @@ def opened(tmp_path, monkeypatch):
         (root / "in.lj").write_text(script + LJ)
         place = root / folder
         place.mkdir()
-        one = LammpsEngine(file, variable or Density((6, 0, 0)), MPI.COMM_SELF, place, "job")
+        one = LammpsEngine(file, variable or FourierMode((6, 0, 0)), MPI.COMM_SELF, place, "job")
         engines.append(one)
         one.begin(box.atoms, KELVIN, 1, place / "state-000000.restart")
         one.open(stage, place / "state-000000.restart", 2, True)
@@ -61,7 +61,7 @@ def test_noise_goes_from_block_to_block(opened):
 
 @pytest.mark.parametrize("box", ["iso", "aniso"])
 def test_density_in_a_box_that_moves(box, opened):
-    """On record is that of the box as it is, not as it was when the block began."""
+    """The recorded Q is that of the current box, not of the box at the start of the block."""
     engine, _ = opened(Stage("one", 1000, KELVIN, box))
     start = engine._replica.lengths
     engine.advance(300)
@@ -74,7 +74,7 @@ def test_density_in_a_box_that_moves(box, opened):
 
 
 def test_a_folder_with_spaces(opened):
-    """And a script with commands that LAMMPS wants before the box."""
+    """The script also has commands that LAMMPS wants before the box."""
     script = "newton on\natom_modify map yes sort 100 2.0\nprocessors * * 1  # along z\n"
     stage = Stage("one", 100, KELVIN, "z", kappa_eV=0.01, center=5.0)
     engine, folder = opened(stage, script=script, folder="with a space")

@@ -1,4 +1,4 @@
-"""What a job does when it is started again: by its checkpoint, and only with what it was begun."""
+"""A restarted job continues from its checkpoint, and only with its original settings."""
 
 import json
 
@@ -40,7 +40,8 @@ def left(tasks, status="done", steps=100, rows=10):
 
 @pytest.mark.parametrize(("status", "steps"), [("done", 100), ("running", 500), ("failed", 500)])
 def test_an_extension_is_done_whatever_became_of_its_beginning(status, steps, tmp_path):
-    """Killed or failed in its first block: job.json has the steps asked for, which are not done."""
+    """An extension killed in its first block has the new steps in job.json, but has not run
+    them."""
     folder = left(workflow_of(tmp_path), status, steps)
     longer = workflow_of(tmp_path, run={"bulk_steps": 500})
     assert longer._look(folder)[0] == "running"
@@ -58,7 +59,7 @@ def refused(folder, tasks):
 
 
 def test_another_crystal_in_the_same_folder(tmp_path):
-    """As many atoms of the same kinds elsewhere; a lattice constant is only a guess."""
+    """The same atoms on other sites are refused; another lattice constant is only another guess."""
     kinds = {"potential": {"elements": ["Ar", "Kr"]}}
     alloy = {"composition": {"Ar": 0.5, "Kr": 0.5}}
     folder = left(workflow_of(tmp_path, crystal=alloy, **kinds))
@@ -71,7 +72,7 @@ def test_another_crystal_in_the_same_folder(tmp_path):
 
 
 def test_another_potential_under_the_same_name(tmp_path):
-    """In a file that the script includes, or that its commands name."""
+    """A change is noticed in a file that the script includes, or that its commands name."""
     script = "include pair.inc\npair_modify tail no table model.pt\n" + LJ
     (tmp_path / "pair.inc").write_text("pair_style zero 5.0\n")
     (tmp_path / "model.pt").write_bytes(b"weights")

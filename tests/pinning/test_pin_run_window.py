@@ -57,11 +57,11 @@ def test_fccubic_of_a_crystal_turned_by_its_interface(interface, tmp_path):
 
 
 def test_a_melt_with_crystal_left_in_it(tmp_path, monkeypatch):
-    """It is far from the crystal, but no melt: its density wave shows it, whatever the size."""
+    """Its Q is far from the crystal's, but too large for a melt, whatever the size of the box."""
     ready = make_ready(read(tmp_path))
     (melt, *_) = stages(ready, Planned("liquid", 90.0))
     assert melt.name == "melt" and melt.order == 4.0
-    monkeypatch.setattr(prepare, "_level", lambda job: job.level)
+    monkeypatch.setattr(prepare, "_q_and_std", lambda job: job.level)
     solid = SimpleNamespace(level=(0.8 * ready.values[0], 0.6), temperature_K=90.0)
     prepare._check_phases(ready, solid, SimpleNamespace(level=(1.0, 0.5)))
     with pytest.raises(QuorumError, match="one of them melted or froze"):
@@ -84,7 +84,7 @@ def test_a_melt_that_boils(tmp_path):
 
 
 class Counter:
-    """Of atoms within some distance of their places; flat within half of it and beyond."""
+    """Counts atoms within some distance of their sites; flat within half of it, and beyond it."""
 
     text = "counter"
 

@@ -50,7 +50,7 @@ def test_errors_of_runs_slower_than_they_show(times, seeds, before, after):
 
 
 def test_one_point_that_disagrees():
-    """Is its own affair: the others keep their errors."""
+    """Only that point's error grows; the others keep theirs."""
     points = drawn(np.random.default_rng(5), 1.0)
     points[3].seeds = Scatter(100.0, 1)
     found = scatter(points)
@@ -62,7 +62,7 @@ def test_one_point_that_disagrees():
 
 
 def test_what_is_said():
-    """One sentence for all, beside those of each."""
+    """The common scatter gets one sentence, beside those of each point."""
     points = drawn(np.random.default_rng(6), 3.0)
     points[0].reasons = ["something else"]
     found = scatter(points)

@@ -58,7 +58,7 @@ class Model:
         return self.u_solid + 1.5e-4 * T + (0.0 if solid else self.enthalpy(T) - pv)
 
     def offsets(self):
-        """(K,) of members in the solid and the liquid, about their mean; large and common."""
+        """Offsets (K,) of the members' energies in solid and liquid, with a large common part."""
         shift = np.array(self.members)
         common = 0.05 * np.cos(np.arange(len(shift)))
         solid, liquid = common + 0.6 * shift, common - 0.4 * shift
@@ -160,7 +160,7 @@ def changed(job, **columns):
 
 
 def write(job, folder):
-    """As the runs write it."""
+    """Write a job as `quorum pin run` does."""
     path = folder / job.name
     path.mkdir(parents=True)
     skip = ("folder", "columns", "members_eV")

@@ -24,20 +24,22 @@ from ..errors import QuorumError, warn
 from ..native import open_order_library
 from ..units import PLUMED_EV_KJ_MOL
 
-__all__ = ["BACKENDS", "Answer", "BiasCalculator", "PlumedInput", "find_kernel", "open_variables"]
+__all__ = [
+    "BACKENDS", "BiasCalculator", "PlumedInput", "PlumedResult", "find_kernel", "open_variables",
+]  # fmt: skip
 
 BACKENDS = ("native", "plumed")
 
 
 @dataclass(frozen=True)
-class Answer:
-    """What an input says about a structure."""
+class PlumedResult:
+    """Values and bias of a PLUMED input for one structure."""
 
     values: dict[str, float]  # by name (label.component, or label), in the input's own units
     bias: float  # sum of all biases
-    forces: Array  # (N, 3) of the bias
+    forces: Array  # (N, 3) forces of the bias
     virial: Array  # (3, 3) Σ_i x_ia dV/dx_ib, the derivative by the strain of x → (1 + ε)x
-    per_atom: dict[str, Array]  # of the centres of an action, by label; empty with the kernel
+    per_atom: dict[str, Array]  # values for an action's central atoms, by label; native only
 
 
 @dataclass(frozen=True)
@@ -45,13 +47,13 @@ class Statement:
     """One action of an input."""
 
     file: str
-    line: int  # where it starts
+    line: int  # first line of the statement
     label: str  # empty if there is none
     action: str  # in capitals
     words: list[str]  # keywords with their values, without outer braces
 
     def text(self, folder: Path) -> str:
-        """The statement for a program in any folder: with the paths of files in ``folder``."""
+        """The statement as text that works in any folder: file names get the prefix ``folder``."""
         words = [f"{self.label}:"] if self.label else []
         for word in (self.action, *self.words):
             key, equals, value = word.partition("=")
@@ -63,40 +65,40 @@ class Statement:
 
 
 class PlumedInput:
-    """An input and what it says; the native backend, if no action needs PLUMED.
+    """A parsed PLUMED input. It is also the native backend, if no action needs PLUMED.
 
     Attributes:
-        statements: with those of included files in their places.
-        names: of all values; none if it needs the kernel.
-        needs_kernel: what only PLUMED does, as a sentence; empty if there is no such thing.
-        natural: UNITS NATURAL: the structure's numbers are taken as they are.
+        statements: all actions, with those of included files in their places.
+        names: names of all values; empty if the input needs the kernel.
+        needs_kernel: a sentence that names what only PLUMED can do; empty if there is nothing.
+        natural: True for UNITS NATURAL, where the structure's numbers are not converted.
         length_A, energy_eV: units of the input; 1 if natural, NaN if only PLUMED knows them.
 
     Raises:
-        QuorumError: an input with an error, no compiled library and no compiler.
+        QuorumError: the input has an error, or the library is missing and cannot be compiled.
     """
 
     backend = "native"
 
     def __init__(self, path: str | Path):
         self.file = str(path)
-        self._library, said = _library(), ctypes.c_char_p()
-        handle = self._library.quorum_order_open(os.fsencode(path), ctypes.byref(said))
+        self._library, reply = _library(), ctypes.c_char_p()
+        handle = self._library.quorum_order_open(os.fsencode(path), ctypes.byref(reply))
         weakref.finalize(self, self._library.quorum_order_close, handle).atexit = False
         self._handle, self._lock = handle, threading.Lock()
-        found: dict[str, Any] = json.loads(os.fsdecode(said.value or b""))
-        if "error" in found:
-            raise QuorumError(found["error"])
-        self.statements = [Statement(*one) for one in found["statements"]]
-        self.names: list[str] = found["names"]
-        self.needs_kernel: str = found["needs_kernel"]
-        self._centres = found["centres"]
-        length_nm, energy_kJ_mol, natural = found["units"] or (math.nan, math.nan, False)
+        parsed: dict[str, Any] = json.loads(os.fsdecode(reply.value or b""))
+        if "error" in parsed:
+            raise QuorumError(parsed["error"])
+        self.statements = [Statement(*fields) for fields in parsed["statements"]]
+        self.names: list[str] = parsed["names"]
+        self.needs_kernel: str = parsed["needs_kernel"]
+        self._centres = parsed["centres"]
+        length_nm, energy_kJ_mol, natural = parsed["units"] or (math.nan, math.nan, False)
         self.natural = bool(natural)
         self.length_A = 1.0 if natural else 10 * length_nm
         self.energy_eV = 1.0 if natural else energy_kJ_mol / PLUMED_EV_KJ_MOL
 
-    def evaluate(self, atoms: Atoms) -> Answer:
+    def evaluate(self, atoms: Atoms) -> PlumedResult:
         """Values (in the input's units), bias, forces and virial; raises `QuorumError`."""
         check_structure(atoms, self.file)
         if self.needs_kernel:
@@ -104,22 +106,22 @@ class PlumedInput:
         n, energy = len(atoms), self.energy_eV
         counts = [count or n for _, count in self._centres]
         sizes = [1, 9, len(self.names), 3 * n, *counts]
-        found = np.empty(sum(sizes))
+        output = np.empty(sum(sizes))
         positions = np.ascontiguousarray(atoms.positions / self.length_A)
-        warnings = self._call("evaluate", atoms, n, positions.ctypes.data, out=found)
+        warnings = self._call("evaluate", atoms, n, positions.ctypes.data, out=output)
         for warning in warnings.splitlines():
             warn(warning)
-        bias, virial, values, forces, *per_atom = np.split(found, np.cumsum(sizes)[:-1])
-        return Answer(
+        bias, virial, values, forces, *per_atom = np.split(output, np.cumsum(sizes)[:-1])
+        return PlumedResult(
             dict(zip(self.names, values.tolist(), strict=True)),
             float(bias[0]) * energy,
             forces.reshape(n, 3) * (energy / self.length_A),
             virial.reshape(3, 3) * energy,
-            {label: one for (label, _), one in zip(self._centres, per_atom, strict=True)},
+            {label: x for (label, _), x in zip(self._centres, per_atom, strict=True)},
         )
 
     def check_cutoffs(self, atoms: Atoms) -> None:
-        """Raise if a cutoff is beyond half the distance of images: PLUMED counts one of several."""
+        """Raise if a cutoff exceeds half the distance of images: PLUMED counts only one image."""
         if not self.needs_kernel:
             self._call("check_box", atoms)
 
@@ -127,15 +129,15 @@ class PlumedInput:
         cell = np.ascontiguousarray(atoms.cell.complete() / self.length_A)
         periodic = np.array(atoms.pbc, dtype=np.uint8)
         after = () if out is None else (out.ctypes.data,)
-        given = (*arguments, cell.ctypes.data, periodic.ctypes.data, *after)
-        said = ctypes.c_char_p()
+        inputs = (*arguments, cell.ctypes.data, periodic.ctypes.data, *after)
+        reply = ctypes.c_char_p()
         function = getattr(self._library, f"quorum_order_{name}")
         with self._lock:
-            failed = function(self._handle, *given, ctypes.byref(said))
-            words = os.fsdecode(said.value or b"")
+            failed = function(self._handle, *inputs, ctypes.byref(reply))
+            message = os.fsdecode(reply.value or b"")
         if failed:
-            raise QuorumError(words)
-        return words
+            raise QuorumError(message)
+        return message
 
 
 @cache
@@ -154,7 +156,7 @@ def _library() -> ctypes.CDLL:
 
 
 def check_structure(atoms: Atoms, file: str) -> None:
-    """Raise `QuorumError` for what no backend can compute on."""
+    """Raise `QuorumError` for a structure that no backend can evaluate."""
     if not len(atoms):
         raise QuorumError(f"{file}: got a structure without atoms, expected some")
     if not (np.isfinite(atoms.positions).all() and np.isfinite(atoms.cell.array).all()):
@@ -180,26 +182,26 @@ def find_kernel() -> str | None:
 
 
 class KernelVariables:
-    """PLUMED on one input. Actions with a memory (METAD, …) see the structures in order.
+    """An input evaluated by PLUMED. Actions with a memory (METAD, …) see the structures in order.
 
-    Values are those of all actions, or where only PLUMED knows some action, those that PRINT names.
+    It gives the values of all actions. If an action is not native, it gives those that PRINT names.
     """
 
     backend = "plumed"
 
     def __init__(self, path: str | Path):
-        self._input = given = PlumedInput(path)
-        for one in given.statements:
-            turned = [x for x in one.words if x.upper().startswith(("PHI=", "PSI=", "THETA="))]
-            if one.action == "FCCUBIC" and turned:
-                where = f"{one.file}, line {one.line}"
+        self._input = parsed = PlumedInput(path)
+        for line in parsed.statements:
+            turned = [x for x in line.words if x.upper().startswith(("PHI=", "PSI=", "THETA="))]
+            if line.action == "FCCUBIC" and turned:
+                where = f"{line.file}, line {line.line}"
                 raise QuorumError(f"{where}: PLUMED 2.10 ignores {turned[0]}; use backend native")
-        self.natural = given.natural
+        self.natural = parsed.natural
         left_out = ("PRINT", "FLUSH", *(["UNITS"] if self.natural else []))
-        self._statements = [one for one in given.statements if one.action not in left_out]
-        self._names = [name for name in given.names if name[0] != "@"]
-        if given.needs_kernel:
-            words = [x for one in given.statements if one.action == "PRINT" for x in one.words]
+        self._statements = [line for line in parsed.statements if line.action not in left_out]
+        self._names = [name for name in parsed.names if name[0] != "@"]
+        if parsed.needs_kernel:
+            words = [x for line in parsed.statements if line.action == "PRINT" for x in line.words]
             listed = [x[4:].replace(",", " ") for x in words if x.upper().startswith("ARG=")]
             self._names = list(dict.fromkeys(name for text in listed for name in text.split()))
         self._kernel = find_kernel()
@@ -213,7 +215,7 @@ class KernelVariables:
         self._folder = Path(tempfile.mkdtemp(prefix="quorum-plumed-"))
         weakref.finalize(self, shutil.rmtree, self._folder, ignore_errors=True)
 
-    def evaluate(self, atoms: Atoms) -> Answer:
+    def evaluate(self, atoms: Atoms) -> PlumedResult:
         """Values (in the input's units), bias, forces and virial."""
         file = self._input.file
         check_structure(atoms, file)
@@ -223,7 +225,7 @@ class KernelVariables:
         if len(atoms) != self._n_atoms:
             self._start(len(atoms))
         forces, virial, bias = np.zeros((len(atoms), 3)), np.zeros((3, 3)), np.zeros(1)
-        given = {  # PLUMED keeps the addresses until it has calculated
+        arguments = {  # PLUMED keeps the addresses until it has calculated
             "setStep": self._step,
             "setMasses": atoms.get_masses(),
             "setPositions": np.ascontiguousarray(atoms.positions, dtype=np.float64),
@@ -232,20 +234,20 @@ class KernelVariables:
             "setVirial": virial,
         }
         if atoms.has("initial_charges"):
-            given["setCharges"] = atoms.get_initial_charges()
-        for command, value in given.items():
+            arguments["setCharges"] = atoms.get_initial_charges()
+        for command, value in arguments.items():
             self._run(command, value)
         self._run("calc")
         self._run("getBias", bias)
         self._step += 1
         values = self._values()
-        wrong = [name for name, value in values.items() if not np.isfinite(value)]
-        if wrong or not np.isfinite(forces).all():
+        invalid = [name for name, value in values.items() if not np.isfinite(value)]
+        if invalid or not np.isfinite(forces).all():
             raise QuorumError(
-                f"{file}: {wrong[0] if wrong else 'forces'}: PLUMED says nan or inf, as for an "
+                f"{file}: {invalid[0] if invalid else 'forces'}: PLUMED says nan or inf, as for an "
                 "atom without neighbours; the native backend counts it as 0"
             )
-        return Answer(values, float(bias[0]), forces, virial, {})
+        return PlumedResult(values, float(bias[0]), forces, virial, {})
 
     def _start(self, n_atoms: int) -> None:
         try:
@@ -254,7 +256,7 @@ class KernelVariables:
             raise QuorumError("plumed: is missing; pip install 'quorum-md[plumed]'") from error
         self._plumed = plumed.Plumed(kernel=self._kernel)
         self._n_atoms, self._step = n_atoms, 0
-        self._read, self._fields = 0, list[str]()  # of the file of values
+        self._read, self._fields = 0, list[str]()  # offset and columns of the file of values
         self._run("setRealPrecision", 8)
         if self.natural:
             self._run("setNaturalUnits")
@@ -273,14 +275,14 @@ class KernelVariables:
         if self._names:
             output = self._folder / "values"
             output.unlink(missing_ok=True)
-            wanted = ",".join(self._names)
-            self._run("readInputLine", f"PRINT ARG={wanted} STRIDE=1 FMT=%.17g FILE={output}")
+            names = ",".join(self._names)
+            self._run("readInputLine", f"PRINT ARG={names} STRIDE=1 FMT=%.17g FILE={output}")
             self._run("readInputLine", "FLUSH STRIDE=1")
 
     def _run(self, command: str, *value: Any, where: Statement | None = None) -> None:
         try:
             self._plumed.cmd(command, *value)
-        # the wrapper maps exceptions of C++ on many classes
+        # the wrapper maps C++ exceptions to many classes
         except Exception as error:
             place = self._input.file
             if where is not None:
@@ -294,11 +296,11 @@ class KernelVariables:
             raise QuorumError(f"{place}: PLUMED refuses {command}: {reason}") from error
 
     def _values(self) -> dict[str, float]:
-        """The last row of what PRINT has written, under the names asked for if they are plain."""
+        """The last row that PRINT wrote, under the requested names if there is one per column."""
         if not self._names:
             return {}
         with open(self._folder / "values") as file:
-            file.seek(self._read)  # there is a row more for every structure
+            file.seek(self._read)  # each structure adds a row
             lines = file.read().splitlines()
             self._read = file.tell()
         for line in lines:
@@ -314,33 +316,33 @@ Variables = PlumedInput | KernelVariables
 
 
 def open_variables(path: str | Path, backend: str | None = None) -> Variables:
-    """The variables of a PLUMED input.
+    """Open a PLUMED input with a backend that can evaluate it.
 
-    ``evaluate(atoms)`` gives eV, eV/Å and eV; where ``natural``, the units of the structure.
+    ``evaluate(atoms)`` gives results in eV and Å; with UNITS NATURAL, in the structure's units.
 
     Args:
-        backend: native, plumed, or None: PLUMED only for what only PLUMED has.
+        backend: "native", "plumed", or None to use PLUMED only if an action is not native.
 
     Raises:
-        QuorumError: an input with an error; no kernel where one is needed.
+        QuorumError: the input has an error, or needs a kernel that is missing.
     """
     if backend != "plumed":
-        made = PlumedInput(path)
-        if not made.needs_kernel:
-            return made
+        native = PlumedInput(path)
+        if not native.needs_kernel:
+            return native
         if backend == "native" or find_kernel() is None:
-            raise QuorumError(made.needs_kernel)
+            raise QuorumError(native.needs_kernel)
     return KernelVariables(path)
 
 
 class BiasCalculator(Calculator):
     """The bias of a PLUMED input, added to a potential if there is one.
 
-    ``energy``, ``free_energy`` (eV), ``forces`` (N, 3) eV/Å and ``stress`` (6,) eV/Å³ are of both
-    together; with UNITS NATURAL the bias counts in the structure's own units. Further results:
-    ``order_parameters``, values by name in the input's units; ``bias``; ``potential_energy``, and
-    whatever else the potential says of itself (``energy_ensemble``). The stress is that of
-    symmetric strains, ASE's only ones: a variable that knows directions (FCCUBIC) has a torque too.
+    ``energy``, ``free_energy`` (eV), ``forces`` (N, 3) eV/Å and ``stress`` (6,) eV/Å³ are sums of
+    both. With UNITS NATURAL the bias is in the structure's own units. Further results are
+    ``order_parameters`` (values by name, in the input's units), ``bias``, ``potential_energy``, and
+    the potential's other results (``energy_ensemble``). ASE's stress is symmetric, so it omits the
+    torque of a variable that depends on orientation (FCCUBIC).
 
     With the plumed backend actions with a memory (METAD) see every structure that is computed.
     """
@@ -365,27 +367,27 @@ class BiasCalculator(Calculator):
         properties: Sequence[str] = ("energy",),
         system_changes: Sequence[str] = all_changes,
     ) -> None:
-        """Compute values and bias, and what is asked for of the potential."""
+        """Compute the values, the bias, and the requested properties of the potential."""
         super().calculate(atoms, properties, system_changes)
-        given: Any = self.atoms
-        periodic = all(given.pbc)
+        structure: Any = self.atoms
+        periodic = all(structure.pbc)
         if "stress" in properties and not periodic:
             raise PropertyNotImplementedError("stress: not periodic in three directions")
         results: dict[str, Any] = {"energy": 0.0, "forces": 0.0, "stress": 0.0}
         if self.potential is not None:
             # stress and forces first: they bring the energy with them
             for name in sorted({"energy", *properties} - {"free_energy"}, reverse=True):
-                self.potential.get_property(name, given)
+                self.potential.get_property(name, structure)
             results = dict(self.potential.results)
-            for name in ("energies", "stresses"):  # which lack the bias
+            for name in ("energies", "stresses"):  # these would lack the bias
                 results.pop(name, None)
             results["potential_energy"] = results["energy"]
-        answer = self.variables.evaluate(given)
-        results["energy"] = results["free_energy"] = results["energy"] + answer.bias
+        result = self.variables.evaluate(structure)
+        results["energy"] = results["free_energy"] = results["energy"] + result.bias
         if "forces" in results:
-            results["forces"] = results["forces"] + answer.forces
+            results["forces"] = results["forces"] + result.forces
         stress = results.pop("stress", None)
         if stress is not None and periodic:
-            symmetric = (answer.virial + answer.virial.T) / (2 * given.get_volume())
+            symmetric = (result.virial + result.virial.T) / (2 * structure.get_volume())
             results["stress"] = stress + full_3x3_to_voigt_6_stress(symmetric)
-        self.results = {**results, "bias": answer.bias, "order_parameters": answer.values}
+        self.results = {**results, "bias": result.bias, "order_parameters": result.values}

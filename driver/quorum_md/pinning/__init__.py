@@ -1,7 +1,7 @@
 """Interface pinning: chemical potentials, melting points, phase diagrams.
 
 from mpi4py import MPI
-run("run.toml", MPI.COMM_WORLD)
+run("pin.toml", MPI.COMM_WORLD)
 print(analyse("pin").melting.temperature_K)
 """
 

@@ -1,7 +1,7 @@
-"""Reasons to reject a pinned run.
+"""Reasons to refuse a pinned run.
 
 A box that froze, melted or is strained still gives a ⟨Q⟩ with a tiny error bar. So energy and
-volume must agree with Q, and Q must fluctuate by kT/κ. Of good runs 1 % at most is rejected.
+volume must agree with Q, and Q must have the variance kT/κ. At most 1 % of good runs are refused.
 """
 
 from __future__ import annotations
@@ -22,31 +22,31 @@ from .jobs import Job
 
 @dataclass(frozen=True)
 class Refusal:
-    """Why a run gives no Δμ."""
+    """A reason why a run gives no Δμ."""
 
     # "failed", "mixed", "phase", "unpinned", "froze", "melted", "registry", "window", "variance",
     # "collapse", "stress", "drift" or "short"
     kind: str
     evidence: str  # one sentence with the numbers
-    numbers: dict[str, float] = field(default_factory=dict)  # the same by name, for programs
+    numbers: dict[str, float] = field(default_factory=dict)  # the same numbers by name
 
 
 def refusals(box: PinnedRun, stress_GPa: float | None = None) -> list[Refusal]:
-    """Reasons to reject a pinned run that has passed `check_bulk`, `check_job` and `check_bias`
-    (most telling first). By default lateral stress may shift T_m by 1/400."""
-    found = [check_phases(box), check_variance(box), check_pace(box), check_window(box)]
-    found += [check_stress(box, stress_GPa), check_drift(box), check_length(box)]
-    return [one for one in found if one]
+    """Reasons to refuse a run that passed `check_bulk`, `check_job` and `check_bias`, the most
+    telling first. By default, lateral stress may shift T_m by 1/400."""
+    results = [check_phases(box), check_variance(box), check_pace(box), check_window(box)]
+    results += [check_stress(box, stress_GPa), check_drift(box), check_length(box)]
+    return [refusal for refusal in results if refusal]
 
 
-_TEMPERATURE_OFF = 0.01
-# what jobs of one temperature have in common
+_TEMPERATURE_OFF = 0.01  # relative
+# settings that all jobs of one temperature must share
 _SHARED = ("temperature_K", "pressure_GPa", "order_parameter", "n_members", "elements", "potential",
            "n_atoms")  # fmt: skip
 
 
 def check_job(run: Job, other: Job) -> Refusal | None:
-    """A job that failed, is too short, is not what it says, or does not belong to another."""
+    """Refuse a job that failed, is too short, contradicts its settings or differs from `other`."""
     if run.status == "failed":
         return Refusal("failed", f"{run.name} failed: {run.reason or 'it gives no reason'}")
     rows = run.start + run.n_frames
@@ -54,16 +54,16 @@ def check_job(run: Job, other: Job) -> Refusal | None:
         sentence = f"{run.name} has {rows} rows, expected at least {FEWEST_FRAMES}"
         return Refusal("short", sentence, {"rows": rows})
     for key in _SHARED:
-        mine, its = getattr(run, key), getattr(other, key)
-        if mine != its:
-            return Refusal("mixed", f"{key} is {mine} in {run.name} and {its} in {other.name}")
+        value, theirs = getattr(run, key), getattr(other, key)
+        if value != theirs:
+            return Refusal("mixed", f"{key} is {value} in {run.name} and {theirs} in {other.name}")
     kelvin = mean_of(run["temperature_K"])
     off = abs(kelvin.value - run.temperature_K)
     if off > _TEMPERATURE_OFF * run.temperature_K + 5 * kelvin.error:
-        at = f"{kelvin.value:.1f} ± {kelvin.error:.1f} K"
-        sentence = f"{run.name} is at {at}, expected {run.temperature_K:g} K"
+        measured = f"{kelvin.value:.1f} ± {kelvin.error:.1f} K"
+        sentence = f"{run.name} is at {measured}, expected {run.temperature_K:g} K"
         return Refusal("mixed", sentence, {"temperature_K": kelvin.value})
-    # melting changes the volume by a tenth or less, and the entropy by k or more
+    # the pressure that shifts T_m by `_SHIFT`, given that on melting Δv ≤ v/10 and Δs ≥ k
     limit = 10 * _SHIFT * run.kT_eV * run.n_atoms / run["volume_A3"].mean() * EV_A3_GPA
     p = mean_of(run["pzz_GPa"])
     if run.kind != "pinned" and abs(p.value - run.pressure_GPa) > limit + 5 * p.error:
@@ -83,137 +83,137 @@ def check_job(run: Job, other: Job) -> Refusal | None:
 # --- Bulk runs ------------------------------------------------------------------------------------
 
 _BULK_BLOCKS = 8
-_SEPARATION = 6.0  # of the bulk distributions of Q, in their own widths
-_CHANGED = 0.4  # of the way to the other phase, from one part of the run to another
+_SEPARATION = 6.0  # least distance of the bulk distributions of Q, in standard deviations
+_CHANGED = 0.4  # largest change within a bulk run, as a fraction of the way to the other phase
 _LEAST_ENTROPY = 0.25  # of fusion, in k_B per atom: simple metals have 0.8, semiconductors 3.5
 
 
 def check_bulk(solid: Bulk, liquid: Bulk) -> Refusal | None:
-    """Bulk runs that failed, do not belong together, or are not solid and liquid."""
-    found = check_job(solid.run, liquid.job) or check_job(liquid.run, solid.job)
-    for one, name in product((solid, liquid), ("q", "potential_eV")):
-        found = found or check_one_phase(one, solid, liquid, name)
-    if found:
-        return found
+    """Refuse bulk runs that failed, do not belong together, or are not solid and liquid."""
+    refusal = check_job(solid.run, liquid.job) or check_job(liquid.run, solid.job)
+    for phase, name in product((solid, liquid), ("q", "potential_eV")):
+        refusal = refusal or check_one_phase(phase, solid, liquid, name)
+    if refusal:
+        return refusal
     h = liquid.enthalpy_eV.value - solid.enthalpy_eV.value
     error = float(np.hypot(liquid.enthalpy_eV.error, solid.enthalpy_eV.error))
     if not alike(solid.job, liquid.job) or h > _LEAST_ENTROPY * solid.job.kT_eV - 4 * error:
         return check_separation(solid, liquid)
     q_s, q_l = solid.q.value, liquid.q.value
     sentence = (
-        f"{solid.job.name} and {liquid.job.name} are no solid and its melt: enthalpies differ by "
-        f"{h:.4f} ± {error:.4f} eV/atom, expected more than {_LEAST_ENTROPY:g} kT"
+        f"{solid.job.name} and {liquid.job.name} are not a solid and its melt: enthalpies differ "
+        f"by {h:.4f} ± {error:.4f} eV/atom, expected more than {_LEAST_ENTROPY:g} kT"
     )
     return Refusal("phase", sentence, {"enthalpy_eV": h, "q_solid": q_s, "q_liquid": q_l})
 
 
 def check_separation(solid: Bulk, liquid: Bulk) -> Refusal | None:
-    """Bulk runs that the order parameter does not tell apart."""
+    """Refuse bulk runs that the order parameter does not tell apart."""
     q_s, q_l = solid.q.value, liquid.q.value
-    wide_s, wide_l = (float(one.run["q"].std()) for one in (solid, liquid))
-    if abs(q_s - q_l) > _SEPARATION * float(np.hypot(wide_s, wide_l)):
+    std_s, std_l = (float(phase.run["q"].std()) for phase in (solid, liquid))
+    if abs(q_s - q_l) > _SEPARATION * float(np.hypot(std_s, std_l)):
         return None
     sentence = (
-        f"Q does not tell the phases apart: {q_s:.5g} ± {wide_s:.2g} in {solid.job.name}, "
-        f"{q_l:.5g} ± {wide_l:.2g} in {liquid.job.name}; check its units and cut-offs"
+        f"Q does not tell the phases apart: {q_s:.5g} ± {std_s:.2g} in {solid.job.name}, "
+        f"{q_l:.5g} ± {std_l:.2g} in {liquid.job.name}; check its units and cut-offs"
     )
     return Refusal("unpinned", sentence, {"q_solid": q_s, "q_liquid": q_l})
 
 
 def check_one_phase(one: Bulk, solid: Bulk, liquid: Bulk, name: str) -> Refusal | None:
-    """Parts of a bulk run, without the first, as far from each other as the phases are in "q" or
-    "potential_eV"; an energy that `phases_in_box` does not know says nothing."""
-    parts = {}
-    for other in (solid, liquid):
-        n, moved = other.job.n_atoms, 0.0
-        if name == "potential_eV":  # what `phases_in_box` has added
-            moved = other.energy_eV.value - float(other.run[name].mean()) / n
-        values, errors = block_averages(other.job[name] * (1 / n) + moved, _BULK_BLOCKS)
-        parts[other.job.kind] = values[1:], errors[1:]
-    mine, errors = parts[one.job.kind]
-    apart = np.concatenate([values for values, _ in parts.values()])
-    if len(mine) < 2 or not np.isfinite(apart).all():
+    """Refuse the bulk run `one` if its column `name`, "q" or "potential_eV", shows a change of
+    phase. The first block is ignored, and so are energies that `phases_in_box` gives as NaN."""
+    blocks = {}
+    for phase in (solid, liquid):
+        n, offset = phase.job.n_atoms, 0.0
+        if name == "potential_eV":  # the offset that `phases_in_box` added
+            offset = phase.energy_eV.value - float(phase.run[name].mean()) / n
+        values, errors = block_averages(phase.job[name] * (1 / n) + offset, _BULK_BLOCKS)
+        blocks[phase.job.kind] = values[1:], errors[1:]
+    means, errors = blocks[one.job.kind]
+    both = np.concatenate([values for values, _ in blocks.values()])
+    if len(means) < 2 or not np.isfinite(both).all():
         return None
-    # the part in which it changes has a large error of its own
-    if np.ptp(mine) <= _CHANGED * np.ptp(apart) + 5 * float(np.median(errors)):
+    # the median, because the block in which the phase changes has a large error
+    if np.ptp(means) <= _CHANGED * np.ptp(both) + 5 * float(np.median(errors)):
         return None
     sentence = (
-        f"{one.job.name} is not all {one.job.kind}: {name} per atom goes from {mine[0]:.5g} to "
-        f"{mine[-1]:.5g}, the phases are {np.ptp(apart):.3g} apart"
+        f"{one.job.name} is not all {one.job.kind}: {name} per atom goes from {means[0]:.5g} to "
+        f"{means[-1]:.5g}, the phases are {np.ptp(both):.3g} apart"
     )
-    return Refusal("phase", sentence, {"first": float(mine[0]), "last": float(mine[-1])})
+    return Refusal("phase", sentence, {"first": float(means[0]), "last": float(means[-1])})
 
 
 def usable_melts(solid: Bulk, melts: Sequence[Bulk]) -> tuple[list[Bulk], list[str]]:
-    """Melts that failed no check and did not freeze, and why each other one is left out."""
-    good, left = [], []
-    for one in melts:
-        found = (
-            check_job(one.run, solid.job)
-            or check_separation(solid, one)
-            or check_one_phase(one, solid, one, "q")
+    """The melts that pass all checks and did not freeze, and the reason for each one left out."""
+    good, reasons = [], []
+    for melt in melts:
+        refusal = (
+            check_job(melt.run, solid.job)
+            or check_separation(solid, melt)
+            or check_one_phase(melt, solid, melt, "q")
         )
-        if found is None:
-            good.append(one)
+        if refusal is None:
+            good.append(melt)
         else:
-            left.append(found.evidence)
-    for one in list(good):
-        # a melt that froze must not make the slope that it is judged by
-        others = [other for other in good if other is not one]
-        both = phases_in_box(one.job, solid, one, others)
-        if found := check_one_phase(one, *both, "potential_eV"):
+            reasons.append(refusal.evidence)
+    for melt in list(good):
+        # a melt that froze must not enter the slope by which it is judged
+        others = [other for other in good if other is not melt]
+        both = phases_in_box(melt.job, solid, melt, others)
+        if refusal := check_one_phase(melt, *both, "potential_eV"):
             good = others
-            left.append(found.evidence)
-    return good, left
+            reasons.append(refusal.evidence)
+    return good, reasons
 
 
 # --- Phases of a pinned run -----------------------------------------------------------------------
-# In a box of solid fraction f, U and V lie at f between the bulk values; interfaces add some per
-# cent (of 500 atoms of argon 20). At a bulk value there is no interface to be pinned.
+# In a box of solid fraction f, U and V lie at f between the bulk values. Interfaces add a few per
+# cent (20 % in 500 atoms of argon). A box at a bulk value has no interface left to pin.
 
 _BLOCKS = 10
-_LAYERS = 3  # that both phases must be thick, in units of the cube root of the atomic volume
-_NARROWEST, _WIDEST = 0.08, 0.25  # bounds of what that makes of a box
-_DISAGREE = 0.25  # solid fraction by energy less that by Q, which interfaces make negative
-_SIGMAS = 4.0  # sampling errors that a block must be beyond its limit
-_COLLAPSE = 10.0  # fall of τ of Q
+_LAYERS = 3  # least thickness of each phase, in units of the cube root of the atomic volume
+_NARROWEST, _WIDEST = 0.08, 0.25  # bounds on that thickness, as a fraction of the box
+_DISAGREE = 0.25  # limit of solid fraction by energy minus that by Q; interfaces make it negative
+_SIGMAS = 4.0  # sampling errors by which a block must exceed its limit
+_COLLAPSE = 10.0  # factor by which τ of Q may fall
 
 
 def least_fraction(box: PinnedRun) -> float:
-    """The fraction of the box below which a phase is too thin to be one."""
+    """The smallest fraction of the box that is thick enough to count as a phase."""
     layer = box.solid.volume_A3.value ** (1 / 3)
     return float(np.clip(_LAYERS * layer / box.run["lz_A"].mean(), _NARROWEST, _WIDEST))
 
 
 def _fractions(box: PinnedRun) -> dict[str, tuple[Array, Array]]:
-    """(n,) solid fraction in blocks of time and its error, by what tells the phases apart."""
+    """Solid fraction (n,) in blocks of time and its error, by each quantity that can measure it."""
     run, solid, liquid = box.run, box.solid, box.liquid
-    found = {"q": block_averages((run["q"] - box.q_liquid) / box.delta_q, _BLOCKS)}
+    fractions = {"q": block_averages((run["q"] - box.q_liquid) / box.delta_q, _BLOCKS)}
     for name, column, a, b, least in (  # a melt may have the energy or volume of the crystal
         ("energy", "potential_eV", solid.energy_eV, liquid.energy_eV, run.kT_eV / 4),
         ("length", "volume_A3", solid.volume_A3, liquid.volume_A3, solid.volume_A3.value / 100),
     ):
         span = a.value - b.value
         if abs(span) >= least:
-            now, error = block_averages(run[column] / run.n_atoms, _BLOCKS)
-            x = (now - b.value) / span
+            means, error = block_averages(run[column] / run.n_atoms, _BLOCKS)
+            x = (means - b.value) / span
             error = np.sqrt(error**2 + (x * a.error) ** 2 + ((1 - x) * b.error) ** 2) / abs(span)
-            found[name] = x, error
-    return found
+            fractions[name] = x, error
+    return fractions
 
 
 def check_phases(box: PinnedRun) -> Refusal | None:
-    """A box that froze or melted ("registry": while Q says two phases)."""
+    """Refuse a box that froze or melted. The kind is "registry" if Q does not show it."""
     least, fractions = least_fraction(box), _fractions(box)
     by_q = fractions["q"][0]
     for name, (x, error) in sorted(fractions.items()):  # by energy, length and q
-        # interfaces make a box seem more liquid than it is, in a small one by a layer each;
-        # a box that melted has none, and Q sees it
+        # Interfaces make a box seem more liquid than it is, a small box by one layer each. A box
+        # that melted has no interfaces, and Q shows it.
         beyond = np.maximum(x - (1 - least), (least if name == "q" else least / 2) - x)
-        apart = np.maximum(x - by_q - _DISAGREE, by_q - x - max(_DISAGREE, 2 * least))
-        bad = np.maximum(beyond, apart) > _SIGMAS * error
+        mismatch = np.maximum(x - by_q - _DISAGREE, by_q - x - max(_DISAGREE, 2 * least))
+        bad = np.maximum(beyond, mismatch) > _SIGMAS * error
         if name == "length" and "energy" in fractions:
-            # a length breathes: the energy must go the same way, or the length stay there
+            # L_z fluctuates: it counts only if the energy goes the same way, or if it stays there
             off = x - by_q
             alone = (fractions["energy"][0] - by_q) * np.sign(off) < _DISAGREE / 3
             bad &= ~((abs(off) > _DISAGREE) & alone & (abs(np.median(off)) < _DISAGREE))
@@ -221,30 +221,30 @@ def check_phases(box: PinnedRun) -> Refusal | None:
             continue
         k = int(np.argmax(bad))
         kind = "froze" if x[k] > 0.5 else "melted"
-        what = f"the box {kind}"
+        event = f"the box {kind}"
         two_phases = least < by_q[k] < 1 - least and x[k] > 0.5
         if beyond[k] <= _SIGMAS * error[k] or two_phases:
             phase = "crystal" if x[k] > by_q[k] else "melt"
-            kind, what = "registry", f"there is {phase} that Q does not see"
+            kind, event = "registry", f"there is {phase} that Q does not see"
         seen = {name: float(x[k]) for name, (x, _) in fractions.items()}
         words = ", ".join(f"{part:.2f} by {name}" for name, part in seen.items())
-        sentence = f"{what} at {_time(box.run, k, len(x))}: the solid fraction is {words}"
+        sentence = f"{event} at {_time(box.run, k, len(x))}: the solid fraction is {words}"
         return Refusal(kind, sentence, {f"solid_fraction_{name}": x for name, x in seen.items()})
     return None
 
 
 def _time(run: Job, block: int, n_blocks: int) -> str:
-    """ "12 ps": the middle of a block."""
+    """Time at the middle of a block, as in "12 ps"."""
     rows = run.start + (block + 0.5) / n_blocks * run.n_frames
     return f"{rows * run.interval_fs / 1000:.3g} ps"
 
 
 def check_pace(box: PinnedRun) -> Refusal | None:
-    """Q that slowed crystal and melt alike, and then became a vibration."""
+    """Refuse a run in which τ of Q collapses: the interface is gone, and Q only vibrates."""
     q, fs = box.run["q"], box.run.interval_fs
     n_blocks = min(6, len(q) // 50)
     parts = np.array_split(q, n_blocks) if n_blocks > 3 else []
-    tau = np.array([len(one) / (2 * mean_of(one).independent) for one in parts]) * fs
+    tau = np.array([len(part) / (2 * mean_of(part).independent) for part in parts]) * fs
     for k in range(2, len(tau) - 1):
         before, after = float(tau[:k].min()), float(tau[k:].max())
         if before > _COLLAPSE * after:
@@ -258,19 +258,19 @@ def check_pace(box: PinnedRun) -> Refusal | None:
 
 # --- Bias and length of a pinned run --------------------------------------------------------------
 
-_VARIANCE_OFF = 0.3  # of var Q against kT/κ, and the chance that sampling alone makes it
-_CHANCE = 1e-4
-_BIAS_OFF = 1e-3  # of the bias on record against κ/2 (Q − a)²
-_SHIFT = 1 / 400  # of T_m by lateral stress
-_STRESS_GPA = 0.1  # where the solid's stiffness is not known
-_WIDTHS = 4.0  # of Q that its mean keeps from the edge of the linear window
-_DRIFT_FRACTION = 0.02  # of the box over the run
-# independent values of Q: 1 in 1000 good runs with 20 of them seems to have less, 1 in 200 with 15
+_VARIANCE_OFF = 0.3  # tolerance of var Q, relative to kT/κ
+_CHANCE = 1e-4  # a deviation counts if sampling alone makes it less likely than this
+_BIAS_OFF = 1e-3  # tolerance of the recorded bias, relative to κ/2 (Q − a)²
+_SHIFT = 1 / 400  # relative shift of T_m that stress may cause
+_STRESS_GPA = 0.1  # limit of stress if the stiffness of the solid is not known
+_WIDTHS = 4.0  # standard deviations of Q between its mean and the edge of the linear window
+_DRIFT_FRACTION = 0.02  # change of the solid fraction over a run that counts as drift
+# fewest independent values of Q; a good run with 20 shows fewer 1 time in 1000, with 15 1 in 200
 _INDEPENDENT = 5.0
 
 
 def check_bias(run: Job, solid: Bulk) -> Refusal | None:
-    """A bias that is not what job.json says, or does not act."""
+    """Refuse a bias that differs from the one in job.json, or does not act."""
     q = run["q"]
     bias, expected = run["bias_eV"], run.kappa_eV / 2 * (q - run.center) ** 2
     off = float(np.abs(bias - expected).max())
@@ -286,27 +286,28 @@ def check_bias(run: Job, solid: Bulk) -> Refusal | None:
 
 
 def check_variance(box: PinnedRun) -> Refusal | None:
-    """var Q against kT/κ, which an interface has that moves freely under the bias alone.
+    """Refuse a run whose var Q is not kT/κ, the value for an interface held by the bias alone.
 
-    The sum of squares of ν independent Gaussians is χ² of ν; ν from the error of the variance.
+    The sum of squares of ν independent Gaussians is χ²-distributed; the error of var Q gives ν.
     """
     q = box.run["q"] - box.run["q"].mean()
-    found = float((q**2).mean())
-    ratio = box.variance_ratio * (1 + mean_of(q).error ** 2 / found)  # what the sample mean takes
-    # a run that hardly moves shows too small an error of its variance: that of slow Q bounds it
-    freedom = 2 * found**2 / max(float(variance_of_mean(q**2)), 1e-300)
+    variance = float((q**2).mean())
+    # the sample mean absorbs a part of the variance
+    ratio = box.variance_ratio * (1 + mean_of(q).error ** 2 / variance)
+    # a run that hardly moves underestimates the error of var Q: ν is at most the independent values
+    freedom = 2 * variance**2 / max(float(variance_of_mean(q**2)), 1e-300)
     freedom = max(1.0, min(freedom, box.q.independent))
     chance = 2 * min(chdtr(freedom, freedom * ratio), chdtrc(freedom, freedom * ratio))
     if abs(ratio - 1) <= _VARIANCE_OFF or chance > _CHANCE:
         return None
-    why = "free to move as an interface is" if ratio < 1 else "held by the bias alone"
+    condition = "free to move as an interface is" if ratio < 1 else "held by the bias alone"
     off = f"{ratio:.2f} ± {(2 / freedom) ** 0.5 * ratio:.2f}"
-    sentence = f"var Q is {off} of kT/κ, expected 1: Q is not {why}"
+    sentence = f"var Q is {off} of kT/κ, expected 1: Q is not {condition}"
     return Refusal("variance", sentence, {"variance_ratio": ratio, "chance": float(chance)})
 
 
 def check_window(box: PinnedRun) -> Refusal | None:
-    """Q must stay where the free energy is linear in it: both phases several layers thick."""
+    """Refuse a Q outside the window in which both phases are thick and G(Q) is linear."""
     mean, least = box.solid_fraction, least_fraction(box)
     width = float(box.run["q"].std()) / abs(box.delta_q)
     if least <= mean - _WIDTHS * width and mean + _WIDTHS * width <= 1 - least:
@@ -319,10 +320,10 @@ def check_window(box: PinnedRun) -> Refusal | None:
 
 
 def check_stress(box: PinnedRun, limit: float | None) -> Refusal | None:
-    """Lateral pressure against that asked for: a strained crystal has another chemical potential.
+    """Refuse a lateral pressure other than the target: a strained crystal has another μ.
 
-    A lateral stress σ in the crystal raises its μ by about σ²v/B; the limit is where that moves T_m
-    by 1/400, i.e. σ²v/B = Δh/400. Only the solid has σ; that of interfaces is much smaller.
+    A lateral stress σ raises μ of the crystal by about σ²v/B. The default limit moves T_m by 1/400,
+    i.e. σ²v/B = Δh/400. The stress of the interfaces is much smaller, and is neglected.
     """
     run, solid = box.run, box.solid
     if limit is None:
@@ -332,11 +333,11 @@ def check_stress(box: PinnedRun, limit: float | None) -> Refusal | None:
             bulk_modulus = run.kT_eV * float(volume.mean() / volume.var())  # eV/Å³
             limit = 0.5 * EV_A3_GPA * (_SHIFT * h * bulk_modulus / solid.volume_A3.value) ** 0.5
     for name in ("pxx_GPa", "pyy_GPa"):
-        found = mean_of(run[name])
-        off = found.value - run.pressure_GPa
-        if abs(off) > limit + 4 * found.error:
+        stress = mean_of(run[name])
+        off = stress.value - run.pressure_GPa
+        if abs(off) > limit + 4 * stress.error:
             sentence = (
-                f"{name[:3]} is {found.value:.4g} ± {found.error:.2g} GPa, expected "
+                f"{name[:3]} is {stress.value:.4g} ± {stress.error:.2g} GPa, expected "
                 f"{run.pressure_GPa:.4g} within {limit:.2g}: the crystal is strained; take the "
                 "box from the bulk solid at this temperature"
             )
@@ -345,7 +346,7 @@ def check_stress(box: PinnedRun, limit: float | None) -> Refusal | None:
 
 
 def check_drift(box: PinnedRun) -> Refusal | None:
-    """A trend of Q, or of energy or volume besides what follows Q, that sampling cannot make."""
+    """Refuse a significant trend in Q, or one in energy or volume that Q does not explain."""
     run, n, solid, liquid = box.run, box.run.n_atoms, box.solid, box.liquid
     width = (run.kT_eV / run.kappa_eV) ** 0.5
     energy = n * (liquid.energy_eV.value - solid.energy_eV.value)
@@ -357,12 +358,11 @@ def check_drift(box: PinnedRun) -> Refusal | None:
     ):
         if not np.isfinite(span):
             continue
-        # energy and volume follow Q: what they do besides is what Q does not see
         follows = (run["q"] - box.q_liquid) / -box.delta_q * span if name != "q" else 0.0
         change, error, freedom = _trend(run[name] - follows)
-        if name == "q":  # whose variance is known
-            left = float(run[name].var()) - change**2 / 12
-            error /= min(1.0, max(left / width**2, 1e-3))
+        if name == "q":  # its variance is known
+            residual = float(run[name].var()) - change**2 / 12
+            error /= min(1.0, max(residual / width**2, 1e-3))
         chance = 2 * stdtr(freedom, -abs(change) / max(error, 1e-300))
         if abs(change) <= least or chance > _CHANCE / 3:
             continue
@@ -376,21 +376,21 @@ def check_drift(box: PinnedRun) -> Refusal | None:
 
 
 def _trend(series: Array) -> tuple[float, float, float]:
-    """Change of a series along the line through it, its error, and degrees of freedom of that.
+    """Change of a series along a fitted line, its error, and the degrees of freedom of the error.
 
-    The error is that of what is left without the line, which would seem a slow fluctuation; a
-    series of even pace has √12 times the error of its mean.
+    The error comes from the residuals, since the trend would look like a slow fluctuation. For a
+    stationary series it is √12 times the error of the mean.
     """
     t = (np.arange(len(series)) + 0.5) / len(series) - 0.5
     change = float((t * series).mean() / (t**2).mean())
-    left = series - series.mean() - change * t
-    rest = mean_of(left)
-    error = float(np.sqrt(variance_of_mean(t * left))) / float((t**2).mean())
+    residuals = series - series.mean() - change * t
+    rest = mean_of(residuals)
+    error = float(np.sqrt(variance_of_mean(t * residuals))) / float((t**2).mean())
     return change, max(error, 12**0.5 * rest.error), max(1.0, rest.independent - 2)
 
 
 def check_length(box: PinnedRun) -> Refusal | None:
-    """Too few autocorrelation times for a mean, let alone for its error."""
+    """Refuse a run with too few autocorrelation times for a mean, let alone for its error."""
     run, independent = box.run, box.q.independent
     if independent >= _INDEPENDENT:
         return None

@@ -22,7 +22,7 @@ from .input import PinFile
 
 
 def _substitute(file: PinFile, atoms: Atoms) -> None:
-    """Make a random alloy: exact numbers, in an order of the first seed."""
+    """Make a random alloy with exact numbers of atoms, shuffled with the first seed."""
     if len(set(atoms.symbols)) > 1:
         raise file.error("crystal", f"composition: got it for a cell of {atoms.symbols}")
     fractions = file.settings.crystal.composition
@@ -31,7 +31,7 @@ def _substitute(file: PinFile, atoms: Atoms) -> None:
     symbols = np.repeat(list(fractions), numbers)
     np.random.default_rng([file.settings.run.seeds[0], 2]).shuffle(symbols)
     try:
-        atoms.set_chemical_symbols([str(one) for one in symbols])
+        atoms.set_chemical_symbols([str(symbol) for symbol in symbols])
     except KeyError as error:
         raise file.error("crystal", f"composition: there is no element {error}") from error
 
@@ -39,20 +39,20 @@ def _substitute(file: PinFile, atoms: Atoms) -> None:
 def with_composition(
     atoms: Atoms, which: slice, element: str, fraction: float, elements: Sequence[str], seed: int
 ) -> None:
-    """Make a fraction of some atoms this element, by the fewest changes, at random. Atoms that must
-    be others become those of `elements` that the crystal has; if it has none, the first."""
+    """Turn a fraction of the atoms `which` into `element`, with the fewest changes, at random.
+    Surplus atoms become the other `elements` of the crystal or, without any, the first other."""
     rng = np.random.default_rng([seed, 1])
     symbols = np.array(atoms.get_chemical_symbols(), dtype=object)
     part = symbols[which]
-    wanted = round(fraction * len(part))
-    have = np.flatnonzero(part == element)
+    n_target = round(fraction * len(part))
+    present = np.flatnonzero(part == element)
     others = np.flatnonzero(part != element)
-    if len(have) < wanted:
-        part[rng.choice(others, wanted - len(have), replace=False)] = element
-    elif len(have) > wanted:
-        rest = [one for one in elements if one != element]
-        rest = [one for one in rest if one in symbols] or rest[:1]
-        chosen = rng.choice(have, len(have) - wanted, replace=False)
+    if len(present) < n_target:
+        part[rng.choice(others, n_target - len(present), replace=False)] = element
+    elif len(present) > n_target:
+        rest = [name for name in elements if name != element]
+        rest = [name for name in rest if name in symbols] or rest[:1]
+        chosen = rng.choice(present, len(present) - n_target, replace=False)
         part[chosen] = [rest[k % len(rest)] for k in range(len(chosen))]
     symbols[which] = part
     atoms.set_chemical_symbols(list(symbols))
@@ -60,7 +60,7 @@ def with_composition(
 
 # --- Boxes ----------------------------------------------------------------------------------------
 
-_REACH = 6  # lattice vectors up to so many primitive ones along each
+_REACH = 6  # largest multiple of a primitive vector that is tried for an edge
 _MOST_ATOMS = 10_000_000
 _TINY = 1e-6
 
@@ -73,14 +73,14 @@ class Box:
     cell: Array  # (3,) Å, lengths of the oriented cell that is repeated
     repeats: tuple[int, ...]
     n_held: int  # atoms of the lower half
-    cubic: bool  # whether one length tells the shape: the barostat of the solid is isotropic then
+    cubic: bool  # one length fixes the shape, so that the barostat of the solid is isotropic
     # PHI, THETA and PSI of PLUMED, in radians, that turn the box's axes into those of the crystal;
-    # empty where they are the same, or no right angles
+    # empty if the axes coincide, or if those of the crystal are not orthogonal
     angles: tuple[float, ...] = ()
 
 
 def build_box(file: PinFile) -> Box:
-    """The box that run.toml asks for; `QuorumError` if there is none, or no potential for it."""
+    """Build the box of pin.toml; `QuorumError` if impossible, or an element has no potential."""
     unit, conventional = _unit(file)
     crystal, settings = file.settings.crystal, file.settings.box
     cell, angles = _oriented(file, unit, conventional)
@@ -96,24 +96,24 @@ def build_box(file: PinFile) -> Box:
     if unknown := set(atoms.symbols) - set(known):
         text = f"elements: got {' '.join(known)}, but the crystal has {' '.join(unknown)}; add it"
         raise file.error("potential", text)
-    # the widest gap between layers that is nearest to the middle
+    # split the box at the widest gap between layers that is nearest to the middle
     z = atoms.positions[:, 2] / atoms.cell.lengths()[2]
     layers = _layers(z)
     gaps, widths = 0.5 * (layers[1:] + layers[:-1]), np.diff(layers)
     lower = z < gaps[np.argmin(np.abs(gaps - 0.5) + (widths <= widths.max() - 1e-6))]
     atoms = atoms[np.argsort(~lower, kind="stable")]  # atoms of a layer keep their order
     atoms.info.clear()
-    # edges of files and alloys may be equal by chance
+    # a cell from a file, or of an alloy, may have equal edges by chance
     named = not (crystal.file or crystal.composition)
     cubic = named and unit.cell.get_bravais_lattice().lattice_system == "cubic"
     return Box(atoms, lengths, repeats, int(lower.sum()), cubic, angles)
 
 
 def identity_of(file: PinFile, atoms: Atoms) -> str:
-    """Lattice or file, interface, and a digest of elements and fractional coordinates."""
+    """Identify a crystal: lattice or file, interface, and a digest of elements and positions."""
     crystal = file.settings.crystal
     name = crystal.file or f"{crystal.structure} {crystal.formula}"
-    # no fraction of a lattice is at the edge of a step then
+    # the odd offset keeps the simple fractions of a lattice away from rounding boundaries
     places = np.rint(1e6 * atoms.get_scaled_positions(wrap=False) + 0.2137).astype(np.int64)
     text = f"{atoms.get_chemical_formula()} {list(atoms.numbers)} {places.tolist()}"
     digest = hashlib.sha256(text.encode()).hexdigest()[:12]
@@ -151,14 +151,14 @@ def _unit(file: PinFile) -> tuple[Atoms, Array]:
         if atoms.cell.rank < 3:
             raise file.error("crystal", f"file: {crystal.file}: has no cell of three vectors")
         return Atoms(atoms.symbols, atoms.positions, cell=atoms.cell, pbc=True), atoms.cell.array
-    words = {"a": crystal.lattice_A, "c": crystal.c_A or None}
+    constants = {"a": crystal.lattice_A, "c": crystal.c_A or None}
     try:
-        primitive = bulk(crystal.formula, crystal.structure, **words)
+        primitive = bulk(crystal.formula, crystal.structure, **constants)
     except Exception as error:  # ase raises several kinds
         text = f'structure: "{crystal.structure}" of "{crystal.formula}" cannot be built ({error})'
         raise file.error("crystal", text) from error
     try:
-        conventional = bulk(crystal.formula, crystal.structure, cubic=True, **words).cell.array
+        conventional = bulk(crystal.formula, crystal.structure, cubic=True, **constants).cell.array
     except Exception:  # noqa: BLE001  # it has no cubic cell
         conventional = primitive.cell.array
     return primitive, conventional
@@ -212,25 +212,25 @@ def _angles(turn: Array) -> tuple[float, ...]:
 
 
 def _square(vectors: Array, lengths: Array) -> tuple[int, int] | None:
-    """Two vectors at right angles of the smallest area, as equal as there are."""
+    """Two orthogonal vectors that span the smallest area, as equal in length as possible."""
     order = np.argsort(lengths, kind="stable")[:200]
-    best, found = np.inf, None
+    best, pair = np.inf, None
     for i, j in itertools.combinations(order, 2):  # j is the longer one
         area = lengths[i] * lengths[j]
         measure = area * (1 + 1e-3 * lengths[j] / lengths[i])
         if abs(vectors[i] @ vectors[j]) <= _TINY * area and measure < best - _TINY:
-            best, found = measure, (int(i), int(j))
-    return found
+            best, pair = measure, (int(i), int(j))
+    return pair
 
 
 def _layers(z: Array) -> Array:
-    """Fractions of the layers along z, from the lowest."""
+    """Fractional z of the atomic layers, in rising order."""
     ordered = np.sort(np.mod(z + 1e-9, 1.0))
     return ordered[np.r_[True, np.diff(ordered) > 1e-4]]
 
 
 def _repeats(lengths: Array, n: int, atoms: int, aspect: float) -> tuple[int, int, int]:
-    """The smallest box with so many atoms and such an aspect, about square across z."""
+    """Repeats of the smallest box with enough atoms and this aspect, about square across z."""
 
     def box(x: int) -> tuple[float, tuple[int, int, int]]:
         y = max(1, round(x * lengths[0] / lengths[1]))

@@ -1,7 +1,7 @@
 """LAMMPS and i-PI as engines of interface pinning.
 
-Every block of LAMMPS begins with a restart file and in.stage, the script of its stage; every block
-of i-PI with the file of the block before, in full precision (i-PI's own RESTART has 9 digits).
+A block of LAMMPS starts from a restart file and in.stage, the script of its stage. A block of i-PI
+starts from the state of the previous block in full precision (i-PI's own RESTART has 9 digits).
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from ..exchange.layout import read_forces, write_forces
 from ..files import write_atomically
 from ..lammps import scripts
 from ..lammps.replica import F, Replica, X, check_masses
-from ..order_parameters.pinned import Density, Named, PinnedVariable, Restraint
+from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, Restraint
 from .input import PinFile
 from .jobs import Stage
 
 # --- LAMMPS ---------------------------------------------------------------------------------------
 
 _BIAS = "quorum_pin"
-# commands that are ours: of the box, the atoms, their motion
-_OURS = (
+# commands that `quorum pin` issues itself: for the box, the atoms and their motion
+_RESERVED = (
     *("run", "minimize", "rerun", "velocity", "displace_atoms", "create_atoms", "create_box"),
     *("read_data", "read_restart", "read_dump", "reset_timestep", "clear", "units", "boundary"),
     *("atom_style", "fix", "thermo_style", "lattice", "region", "change_box", "quit", "unfix"),
@@ -51,11 +51,12 @@ class LammpsEngine:
         self.potential, self.label = file.settings.potential, label
         self._stage: Any = None
         columns = ["lx", "ly", "lz", "pxx", "pyy", "pzz"]  # of thermo_style
-        if isinstance(variable, Named):
+        if isinstance(variable, PlumedVariable):
             columns += [f"f_{_BIAS}[{variable.place + 1}]", f"f_{_BIAS}"]
-        how: dict[str, Any] = {"arguments": self.potential.arguments, "columns": tuple(columns)}
-        how |= {"log": folder / "log.lammps", "pressure_GPa": file.settings.state.pressure_GPa}
-        self._replica = Replica(comm, label, variables={}, **how)
+        self._replica = Replica(
+            comm, label, variables={}, arguments=self.potential.arguments, columns=tuple(columns),
+            log=folder / "log.lammps", pressure_GPa=file.settings.state.pressure_GPa,
+        )  # fmt: skip
         text = scripts.read_text(file.place, self.potential.script, label)
         early, rest = scripts.before_box(text)
         self._replica.before = tuple(early)
@@ -66,15 +67,15 @@ class LammpsEngine:
 
     def begin(self, atoms: Atoms, temperature_K: float, seed: int, path: Path) -> None:
         """Write a configuration to start from, with velocities."""
-        given, data = self.potential, self.folder / "start.data"
+        table, data = self.potential, self.folder / "start.data"
         if self.comm.rank == 0:
-            how = {"units": given.units, "atom_style": given.atom_style, "masses": True}
-            how |= {"specorder": list(given.elements), "format": "lammps-data"}
-            # not parallel: ase lets the first of all ranks write, this is that of a group
-            write(data, atoms, parallel=False, **how)
+            options = {"units": table.units, "atom_style": table.atom_style, "masses": True}
+            options |= {"specorder": list(table.elements), "format": "lammps-data"}
+            # in parallel mode ASE would write on world rank 0 only, not on rank 0 of this group
+            write(data, atoms, parallel=False, **options)
         script = [
-            f"units {given.units}",
-            f"atom_style {given.atom_style}",
+            f"units {table.units}",
+            f"atom_style {table.atom_style}",
             "boundary p p p",
             *self._replica.before,
             f"read_data {scripts.path_word(data)}",
@@ -84,12 +85,12 @@ class LammpsEngine:
         self._replica.begin(self._write("in.start", "\n".join(script) + "\n"), path)
 
     def open(self, stage: Stage, path: Path, seed: int, first: bool) -> tuple[int, float]:
-        """Go on, `first` where the stage begins; returns number of members and time step in fs."""
+        """Start a block (`first` of its stage); return number of members and time step in fs."""
         self._stage = stage
         script = self._write("in.stage", self._script(stage, seed, first))
-        # without them a block begins with half a step of no noise; earlier versions kept none
-        known = not first and path.with_suffix(".forces").exists()
-        self._replica.build(path, script, seed, read_forces(path) if known else None)
+        # without stored forces, which a checkpoint may lack, the first half step has no noise
+        stored = not first and path.with_suffix(".forces").exists()
+        self._replica.build(path, script, seed, read_forces(path) if stored else None)
         facts = self._replica.facts()
         check_masses(f"{self.label}: elements", self.potential.elements, facts.masses)
         return facts.n_members, facts.timestep_fs
@@ -98,21 +99,21 @@ class LammpsEngine:
         self._replica.advance(steps)
 
     def row(self) -> Array:
-        """Present values of `ROW` and of the members, on all ranks."""
+        """Current values of `ROW` and the energies of the members, on all ranks."""
         sample, stage, unit = self._replica.sample(), self._stage, self._replica.units
         lengths, pressures = sample.columns[:3], sample.columns[3:6] * unit.pressure_GPa
-        if isinstance(self.variable, Density):
-            # of the box as it is: fix rhok has the waves of the one at the beginning of a block
+        if isinstance(self.variable, FourierMode):
+            # use the current box: fix rhok keeps the wave vector from the start of the block
             positions = self._replica.configuration().rows[:, X]
             q = self.variable.value(positions, self._replica.lengths)
             bias = 0.5 * stage.kappa_eV * (q - stage.center) ** 2
-        else:  # what the fix says it did, for the analysis to compare with what it should do
+        else:  # the values that the fix reports, which the analysis checks against job.json
             q, bias = sample.columns[6], sample.columns[7] * unit.energy_eV
         state = sample.kinetic_K, sample.energy_eV, sample.volume_A3
         return np.array([*state, *lengths, *pressures, q, bias, *sample.members_eV])
 
     def save(self, path: Path) -> None:
-        """Write the configuration; `open` follows before it moves again."""
+        """Write the configuration. Call `open` before advancing again."""
         forces = self._replica.configuration().rows[:, F]
         if self.comm.rank == 0:
             write_forces(path, forces)
@@ -123,7 +124,7 @@ class LammpsEngine:
         self._replica.close()
 
     def _write(self, name: str, text: str) -> str:
-        """A file of the job's folder, which is there for all ranks then."""
+        """Write a file into the job's folder; all ranks wait until it is there."""
         if self.comm.rank == 0:
             write_atomically(self.folder / name, text)
         self.comm.Barrier()
@@ -145,7 +146,7 @@ class LammpsEngine:
         if stage.fresh and first:
             lines.append(f"velocity {moving} create {kelvin} {seed} mom yes dist gaussian")
         lines += self._bias(stage)
-        # relaxation times are in LAMMPS's unit of time, a number of steps of its own length
+        # LAMMPS wants relaxation times in its own unit of time, not in steps
         heat, press = f"$(dt*{run.thermostat_steps})", f"$(dt*{run.barostat_steps})"
         edges = "" if stage.box == "fixed" else f"{stage.box} ${{pressure}} ${{pressure}} {press}"
         move, bath = f"fix quorum_move {moving}", f"{kelvin} {kelvin} {heat}"
@@ -156,7 +157,7 @@ class LammpsEngine:
             zero = "no" if stage.n_held else "yes"
             lines.append(f"fix quorum_bath {moving} langevin {bath} {seed} zero {zero}")
         if not stage.n_held:
-            # the crystal shall not wander: positions of the interfaces are read from the box
+            # the crystal must not drift: positions of the interfaces are read from the box
             lines.append("fix quorum_still all momentum 1000 linear 1 1 1")
         lines += [
             f"thermo {run.interval_steps}",
@@ -167,7 +168,7 @@ class LammpsEngine:
 
     def _bias(self, stage: Stage) -> list[str]:
         variable = self.variable
-        if isinstance(variable, Density):
+        if isinstance(variable, FourierMode):
             kappa = stage.kappa_eV / units.LAMMPS_UNITS[self.potential.units].energy_eV
             waves = " ".join(map(str, variable.waves))
             fix = f"fix {_BIAS} all rhok {waves} {kappa:.17g} {stage.center:.17g}"
@@ -178,28 +179,28 @@ class LammpsEngine:
             fix += f" backend {variable.backend}"
         if variable.backend == "plumed":
             fix += f" outfile {scripts.path_word(self.folder / 'plumed.log')}"
-        # energies on record are those of the potential
+        # recorded energies exclude the bias
         return [fix, f"fix_modify {_BIAS} energy no"]
 
 
 def check_script(file: PinFile) -> None:
-    """Raise `QuorumError` for a script of the potential that lacks something, or does too much."""
+    """Raise `QuorumError` if the potential's script lacks a command or has a reserved one."""
     name, elements = file.settings.potential.script, file.settings.potential.elements
     where = f"{file.path}: [potential]: script"
     lines = scripts.read_script(file.place, name, where)
     early, _ = scripts.before_box(scripts.read_text(file.place, name, where))
-    for one in lines:
-        word = one.words[0]
-        problem = scripts.order_problem(one, elements) or scripts.name_problem(one, file.place)
-        if word in _OURS:
+    for line in lines:
+        word = line.words[0]
+        problem = scripts.order_problem(line, elements) or scripts.name_problem(line, file.place)
+        if word in _RESERVED:
             problem = f"`{word}` is done by quorum pin; leave it out"
-        elif word in scripts.BEFORE_BOX and " ".join(one.words) not in early:
+        elif word in scripts.BEFORE_BOX and " ".join(line.words) not in early:
             problem = f"`{word}` must come before the box; write it on a line of its own in {name}"
         if problem:
-            raise QuorumError(f"{where}: {one.file}, line {one.number}: {problem}")
-    words = {one.words[0] for one in lines}
-    hidden = any(one.words[0] == "include" and "$" in one.text for one in lines)
-    for word in ("pair_style", "timestep"):  # or it is in what cannot be read
+            raise QuorumError(f"{where}: {line.file}, line {line.number}: {problem}")
+    words = {line.words[0] for line in lines}
+    hidden = any(line.words[0] == "include" and "$" in line.text for line in lines)
+    for word in ("pair_style", "timestep"):  # unless it may be in a part that cannot be read
         if word not in words and not hidden and not words & {"jump", "python"}:
             raise QuorumError(f"{where}: {name}: has no `{word}`; add it")
 
@@ -212,7 +213,7 @@ _MOMENTUM = np.sqrt(units.DALTON_ELECTRON_MASSES / units.HARTREE_EV)
 
 
 class IpiEngine:
-    """The same with i-PI, on one rank."""
+    """One configuration that i-PI moves, on one rank. Methods are those of `LammpsEngine`."""
 
     suffix = ".npz"
 
@@ -226,12 +227,12 @@ class IpiEngine:
         self._stage: Any = None
         self._template, self._log = folder / "template.xyz", folder / "log.i-pi"
         name = file.settings.potential.model
-        # from the working folder on, whose own name may hold what XML or lists of parameters cannot
+        # a relative path: the working folder's name may have characters that break i-PI's input
         self._model = os.path.relpath(file.place(name)) if file.place(name).exists() else name
 
     def begin(self, atoms: Atoms, temperature_K: float, seed: int, path: Path) -> None:
         write(self._template, atoms, format="extxyz", parallel=False)
-        positions, cell = (one / units.BOHR_A for one in (atoms.positions, atoms.cell.array))
+        positions, cell = (x / units.BOHR_A for x in (atoms.positions, atoms.cell.array))
         _save(path, positions, cell, _momenta(atoms, temperature_K, seed), np.zeros((3, 3)))
 
     def open(self, stage: Stage, path: Path, seed: int, first: bool) -> tuple[int, float]:
@@ -274,22 +275,22 @@ class IpiEngine:
         atoms.cell = np.array(system.cell.h).T * units.BOHR_A
         atoms.positions = np.array(system.beads.q[0]).reshape(-1, 3) * units.BOHR_A
         momenta = np.array(system.beads.p[0]).reshape(-1, 3) / _MOMENTUM
-        forces, pull, volume = system.forces, self._restraint.evaluate(atoms), atoms.get_volume()
+        forces, bias, volume = system.forces, self._restraint.evaluate(atoms), atoms.get_volume()
         kinetic = (momenta**2 / atoms.get_masses()[:, None]).sum(axis=0)
         freedom = 3 * (len(atoms) - n_held - (0 if n_held else 1))
         kelvin = kinetic.sum() / freedom / units.thermal_energy_eV(1.0)
-        virial = np.diagonal(forces.vir) * units.HARTREE_EV - np.diagonal(pull.strain_eV)
+        virial = np.diagonal(forces.vir) * units.HARTREE_EV - np.diagonal(bias.strain_eV)
         pressures = (kinetic + virial) / volume * units.EV_A3_GPA
         members = np.ravel(forces.extras["committee_pot"]) * units.HARTREE_EV
         state = kelvin, forces.pot * units.HARTREE_EV, volume, *atoms.cell.lengths()
-        return np.array([*state, *pressures, pull.q, pull.energy_eV, *members])
+        return np.array([*state, *pressures, bias.q, bias.energy_eV, *members])
 
     def save(self, path: Path) -> None:
         system, barostat = self._simulation.syslist[0], np.zeros((3, 3))
         if self._stage.box != "fixed":
             p = np.ravel(system.motion.barostat.p)
             barostat.flat[: p.size] = p
-        q, p = (np.reshape(one[0], (-1, 3)) for one in (system.beads.q, system.beads.p))
+        q, p = (np.reshape(x[0], (-1, 3)) for x in (system.beads.q, system.beads.p))
         _save(path, q, np.array(system.cell.h).T, p, barostat)
 
     def close(self) -> None:
@@ -299,7 +300,7 @@ class IpiEngine:
             self._simulation = None
 
     def _input(self, stage: Stage, seed: int, state: dict[str, Array], atoms: Atoms) -> str:
-        """The input of i-PI for a stage; `state`: rows in atomic units, as in its file."""
+        """Input of i-PI for a stage. `state` has the arrays of a state file, in atomic units."""
         settings, run = self.file.settings, self.file.settings.run
         folder, step_fs = Path(os.path.relpath(self.folder)), settings.potential.timestep_fs
         model = f"model: {self._model}, template: {folder / 'template.xyz'}"
@@ -355,11 +356,11 @@ class IpiEngine:
 """
 
     def _bias(self, stage: Stage, folder: Path) -> tuple[str, str]:
-        """The file of the driver of the bias, and its parameters; `Restraint` wrote bias.dat."""
+        """File and parameters of the i-PI driver for the bias. `Restraint` has written bias.dat."""
         variable, template = self.variable, str(folder / "template.xyz")
-        if isinstance(variable, Density):
-            asked = {"waves": variable.waves, "kappa_eV": stage.kappa_eV, "center": stage.center}
-            content = json.dumps(asked | {"template": template}) + "\n"
+        if isinstance(variable, FourierMode):
+            bias = {"waves": variable.waves, "kappa_eV": stage.kappa_eV, "center": stage.center}
+            content = json.dumps(bias | {"template": template}) + "\n"
             write_atomically(folder / "bias.json", content)
             return "quorum_ipi_density.py", f"file: {folder / 'bias.json'}"
         backend = f", backend: {variable.backend}" if variable.backend else ""
@@ -382,7 +383,7 @@ def _list(values: Array) -> str:
 
 
 def _momenta(atoms: Atoms, temperature_K: float, seed: int) -> Array:
-    """(N, 3) in atomic units, without drift."""
+    """Thermal momenta (N, 3) in atomic units, with a total of zero."""
     masses = atoms.get_masses()
     spread = np.sqrt(masses * units.thermal_energy_eV(temperature_K))
     momenta = np.random.default_rng(seed).normal(size=(len(atoms), 3)) * spread[:, None]

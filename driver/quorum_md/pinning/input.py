@@ -26,37 +26,37 @@ THERMOSTATS = ("langevin", "nose-hoover")
 class Crystal:
     """The solid phase: a lattice by name, or a file of one cell."""
 
-    # as in ase.build.bulk: fcc, bcc, hcp, diamond, zincblende, rocksalt, …
+    # name of the lattice, as in ase.build.bulk: fcc, bcc, hcp, diamond, zincblende, rocksalt, …
     structure: Annotated[str, str.lower] = ""
     formula: str = ""  # chemical formula: "Ar", "GaAs"
     lattice_A: float = 0.0  # lattice parameter; a guess is enough
     c_A: float = 0.0  # second lattice parameter, of hcp or wurtzite
-    file: FilePath = ""  # file of the cell, in place of these; any format of ASE
+    file: FilePath = ""  # file of the cell in any format of ASE, in place of a named lattice
     interface: str = "100"  # Miller indices of the plane that touches the melt; four for hcp
     # fraction of each element, for a random alloy
     composition: dict[Element, float] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        one = bool(self.structure) != bool(self.file)
-        expect(one, "structure", self.structure, "one of structure (with formula) and file")
+        just_one = bool(self.structure) != bool(self.file)
+        expect(just_one, "structure", self.structure, "one of structure (with formula) and file")
         if self.formula and not self.file:
             single = self.structure not in COMPOUNDS
             object.__setattr__(self, "formula", formula(self.formula, single))
-        # ASE would write out Ar99999999999
+        # single digits only: ASE would expand Ar99999999999
         known = re.fullmatch("([A-Z][a-z]?[0-9]?)+", self.formula)
         good = self.file or (known and self.lattice_A > 0)
         expect(good, "lattice_A", self.lattice_A, f'a length and a formula, not "{self.formula}"')
         expect(self.c_A >= 0, "c_A", self.c_A, "a length in Å")
         parts = self.composition.values() or [1.0]
         good = abs(sum(parts) - 1) <= 1e-6 and min(parts) >= 0
-        expect(good, "composition", self.composition, "parts of 1 that add up to 1")
+        expect(good, "composition", self.composition, "fractions that add up to 1")
         _ = self.miller  # checks it
 
     @property
     def miller(self) -> tuple[int, int, int]:
-        """Of the interface; the third of four indices is minus the sum of the first two."""
+        """Miller indices (hkl) of the interface. In (hkil), i must be −(h + k)."""
         text = self.interface.replace(" ", "")
-        numbers = [int(one) for one in re.findall(r"-?\d", text)]
+        numbers = [int(digit) for digit in re.findall(r"-?\d", text)]
         good = re.fullmatch(r"(-?\d){3,4}", text) and any(numbers)
         if len(numbers) == 4:
             good = good and numbers.pop(2) == -(numbers[0] + numbers[1])
@@ -70,7 +70,7 @@ class BoxTable:
 
     atoms: int = 2000  # smallest number of atoms
     aspect: float = 3.0  # smallest ratio of length to width
-    repeats: tuple[int, ...] = ()  # cells along x, y and z, in place of both
+    repeats: tuple[int, ...] = ()  # cells along x, y and z, in place of atoms and aspect
 
     def __post_init__(self) -> None:
         at_least("atoms", self.atoms)
@@ -83,12 +83,12 @@ class BoxTable:
 class State:
     """Temperatures and pressure."""
 
-    temperatures_K: tuple[float, ...] | Literal["find"]  # of the pinned runs, or "find"
+    # temperatures of the pinned runs, or "find" to search for the melting point
+    temperatures_K: tuple[float, ...] | Literal["find"]
     pressure_GPa: float = 0.0  # pressure of all runs
     guess_K: float = 0.0  # guess of the melting point, for "find"
     spread: float = 0.03  # "find" begins at guess_K (1 ± spread)
-    # "find" ends when temperatures are this close; 0: 0.5 %
-    tolerance_K: float = 0.0
+    tolerance_K: float = 0.0  # "find" ends when temperatures are this close; 0: 0.5 %
     at_most: int = 6  # largest number of temperatures for "find"
 
     def __post_init__(self) -> None:
@@ -96,7 +96,7 @@ class State:
             good = self.temperatures_K == "find"
             expect(good, "temperatures_K", self.temperatures_K, 'a list of K, or "find"')
             expect(0 < self.guess_K < math.inf, "guess_K", self.guess_K, "about where it melts")
-            expect(0 < self.spread < 0.3, "spread", self.spread, "a fraction as 0.03")
+            expect(0 < self.spread < 0.3, "spread", self.spread, "a fraction such as 0.03")
         else:
             _check_temperatures(self.temperatures_K)
         expect(abs(self.pressure_GPa) < math.inf, "pressure_GPa", self.pressure_GPa, "GPa")
@@ -113,32 +113,32 @@ class State:
 
 @dataclass(frozen=True)
 class Liquid:
-    """Melts of other composition than the crystal, for phase diagrams."""
+    """Melts whose composition differs from the crystal's, for phase diagrams."""
 
     # fraction of the first of [potential] elements in each melt; the rest are the other elements of
     # the crystal, or the second element if it has no others
     fractions: tuple[float, ...] = ()
-    # list of temperatures for each melt; left out: those of [state]
+    # a list of temperatures for each melt; by default those of [state]
     temperatures_K: tuple[tuple[float, ...], ...] = ()
 
     def __post_init__(self) -> None:
-        given, n = self.fractions, len(self.temperatures_K)
-        expect(all(0 <= x <= 1 for x in given), "fractions", given, "parts of 1")
-        apart = len(set(map(label_x, given))) == len(given)
-        expect(apart, "fractions", given, "different ones (folder names have three digits)")
-        expected = f"a list for each of the {len(given)} fractions, or none"
-        expect(n in (0, len(given)), "temperatures_K", self.temperatures_K, expected)
+        fractions, n = self.fractions, len(self.temperatures_K)
+        expect(all(0 <= x <= 1 for x in fractions), "fractions", fractions, "numbers from 0 to 1")
+        distinct = len(set(map(label_x, fractions))) == len(fractions)
+        expect(distinct, "fractions", fractions, "different ones (folder names have three digits)")
+        expected = f"a list for each of the {len(fractions)} fractions, or none"
+        expect(n in (0, len(fractions)), "temperatures_K", self.temperatures_K, expected)
         for kelvin in self.temperatures_K:
             _check_temperatures(kelvin)
 
 
 def label_x(fraction: float) -> str:
-    """Of the composition of a melt in the name of a folder."""
+    """The composition of a melt as written in folder names."""
     return f"x{fraction:.3f}"
 
 
 def label_K(temperature_K: float) -> str:
-    """Of a temperature in the name of a folder."""
+    """A temperature as written in folder names."""
     return f"{temperature_K:06.1f}K"
 
 
@@ -156,7 +156,7 @@ class PotentialTable:
     engine: Annotated[str, either(ENGINES)] = "lammps"  # program: lammps or i-pi
     script: FilePath = ""  # LAMMPS script: pair style, masses, time step; no box and no fixes
     units: Annotated[str, either(LAMMPS_UNITS)] = "metal"  # units of the script: metal or real
-    # or charge, if the script sets charges (set type 1 charge 1.0)
+    # atom style of LAMMPS: atomic, or charge if the script sets charges (set type 1 charge 1.0)
     atom_style: Annotated[str, either(ATOM_STYLES)] = "atomic"
     model: FilePath = ""  # model file, for i-PI
     extensions: FilePath = ""  # folder of native code that the model needs, loaded only if given
@@ -170,7 +170,7 @@ class PotentialTable:
         if not getattr(self, needed):
             raise QuorumError(f'{needed}: this key is missing; engine "{self.engine}" needs it')
         good = self.engine != "i-pi" or self.timestep_fs > 0
-        expect(good, "timestep_fs", self.timestep_fs, "one for i-PI in fs")
+        expect(good, "timestep_fs", self.timestep_fs, "a time step in fs for i-PI")
         one_of("units", self.units, LAMMPS_UNITS)
         one_of("atom_style", self.atom_style, ATOM_STYLES)
         good = 0 < len(self.elements) == len(set(self.elements))
@@ -180,40 +180,40 @@ class PotentialTable:
 
 @dataclass(frozen=True)
 class OrderVariable:
-    """What is pinned: a value of a PLUMED input, or a Fourier component of the density."""
+    """The pinned variable Q: a value of a PLUMED input, or a Fourier mode of the density."""
 
-    plumed: FilePath = ""  # PLUMED input without a restraint; left out: rhok
-    value: str = ""  # value in it that is pinned, "cv.morethan"; not needed if there is one
-    # native, or plumed for its kernel; left out: native where possible
+    plumed: FilePath = ""  # PLUMED input without a restraint; by default Q is rhok
+    value: str = ""  # name of the pinned value, "cv.morethan"; not needed if there is only one
+    # evaluator of the input: native, or plumed (its kernel); by default native where possible
     backend: Annotated[str, either(BACKENDS)] = ""
-    rhok: tuple[int, ...] = ()  # number of waves along each edge of the box; left out: found
+    rhok: tuple[int, ...] = ()  # number of waves along each edge of the box; by default automatic
 
     def __post_init__(self) -> None:
         if self.backend:
             one_of("backend", self.backend, BACKENDS)
         for name in ("value", "backend"):
             given = getattr(self, name)
-            expect(self.plumed or not given, name, given, "plumed beside it, the file")
+            expect(self.plumed or not given, name, given, "a file in plumed as well")
         good = not self.rhok or (len(self.rhok) == 3 and any(self.rhok) and not self.plumed)
-        expect(good, "rhok", self.rhok, "three whole numbers, and no plumed beside them")
+        expect(good, "rhok", self.rhok, "three whole numbers, and no plumed file")
 
 
 @dataclass(frozen=True)
 class Pin:
-    """The bias κ/2 (Q − a)²; chosen from the bulk runs where it is left out."""
+    """The bias κ/2 (Q − a)². By default κ and a are chosen from the bulk runs."""
 
-    kappa_eV: float | None = None  # κ, in eV per square of Q
-    center: float | None = None  # a
+    kappa_eV: float | None = None  # spring constant κ, in eV per square of Q
+    center: float | None = None  # centre a, in the unit of Q
     window: float = 0.01  # √(kT/κ) as a fraction of Q_solid − Q_liquid, if κ is left out
-    control_kappas: tuple[float, ...] = ()  # factors on κ, for further runs as a check
+    control_kappas: tuple[float, ...] = ()  # factors on κ for additional runs, as a check
 
     def __post_init__(self) -> None:
         kappa, factors = self.kappa_eV, self.control_kappas
         expect(kappa is None or kappa > 0, "kappa_eV", kappa, "a positive number")
-        expect(0 < self.window <= 0.1, "window", self.window, "a part as 0.01")
-        names = {f"{one:g}" for one in (1.0, *factors)}
+        expect(0 < self.window <= 0.1, "window", self.window, "a fraction such as 0.01")
+        names = {f"{factor:g}" for factor in (1.0, *factors)}
         good = min((1.0, *factors)) > 0 and len(names) == 1 + len(factors)
-        expect(good, "control_kappas", factors, "different factors as 2.0")
+        expect(good, "control_kappas", factors, "different factors such as 2.0")
 
 
 @dataclass(frozen=True)
@@ -221,15 +221,15 @@ class RunTable:
     """Length and number of the runs."""
 
     production_steps: int  # length of each pinned run
-    equilibration_steps: int = 0  # before a pinned run; 0: a fifth of it
+    equilibration_steps: int = 0  # steps before a pinned run; 0: a fifth of its length
     bulk_steps: int = 0  # length of each bulk run; 0: half a pinned run
-    bulk_equilibration_steps: int = 0  # before a bulk run; 0: a fifth of it
-    melt_steps: int = 0  # to melt, and to cool; 0: a tenth of a pinned run
+    bulk_equilibration_steps: int = 0  # steps before a bulk run; 0: a fifth of its length
+    melt_steps: int = 0  # steps for melting, and again for cooling; 0: a tenth of a pinned run
     melt_K: float = 0.0  # temperature to melt at; 0: twice that of the run
     interval_steps: int = 50  # steps between rows of series.dat
     block_steps: int = 0  # steps between checkpoints; 0: a tenth of a pinned run
     seeds: tuple[int, ...] = (1,)  # one pinned run per temperature for each seed
-    attempts: int = 3  # most attempts for a run that freezes, melts or strains
+    attempts: int = 3  # largest number of attempts for a run that freezes or melts
     thermostat: Annotated[str, either(THERMOSTATS)] = "langevin"  # langevin or nose-hoover
     thermostat_steps: int = 200  # relaxation time of the thermostat
     barostat_steps: int = 1000  # relaxation time of the barostat
@@ -237,7 +237,7 @@ class RunTable:
     def __post_init__(self) -> None:
         for name in ("production_steps", "interval_steps", "attempts"):
             at_least(name, getattr(self, name))
-        expect(self.melt_K >= 0, "melt_K", self.melt_K, "K, or 0 for a choice")
+        expect(self.melt_K >= 0, "melt_K", self.melt_K, "K, or 0 for the default")
         at_least("thermostat_steps", self.thermostat_steps, 10)
         at_least("barostat_steps", self.barostat_steps, 10)
         one_of("thermostat", self.thermostat, THERMOSTATS)
@@ -254,7 +254,7 @@ class RunTable:
         expect(good, "seeds", self.seeds, "different whole numbers")
 
     def _default(self, name: str, value: int) -> None:
-        """Whole intervals, so that stages and blocks end with one."""
+        """Set a length to `value` if it is 0, and round it up to whole intervals."""
         given = getattr(self, name)
         expect(given >= 0, name, given, "a positive whole number")
         whole = -(-(given or value) // self.interval_steps) * self.interval_steps
@@ -263,7 +263,7 @@ class RunTable:
 
 @dataclass(frozen=True)
 class PinOutput:
-    """What is written, and where."""
+    """Output folder and time limit."""
 
     folder: FilePath = "pin"  # folder for all output
     time_limit: str = ""  # write a checkpoint and stop within "23:50:00" or "1-12:00:00"

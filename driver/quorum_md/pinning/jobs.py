@@ -1,4 +1,4 @@
-"""Jobs of interface pinning: which there are, the stages of each, and the files of its folder.
+"""Jobs of interface pinning: their list, their stages, and the files in their folders.
 
 inputs/runs/README.md lists these files. potential_eV is the potential energy without the bias.
 """
@@ -25,7 +25,7 @@ from .input import PinFile, label_K, label_x
 
 JOB, SERIES, CHECKPOINT = "job.json", "series.dat", "checkpoint.json"
 TEMPERATURES = "temperatures.json"
-# of a row of an engine; energies of the members come behind. Pressures are what the barostat sees
+# columns that an engine reports, before the member energies; pressures are as the barostat sees
 ROW = (
     "temperature_K", "potential_eV", "volume_A3", "lx_A", "ly_A", "lz_A",
     "pxx_GPa", "pyy_GPa", "pzz_GPa", "q", "bias_eV",
@@ -34,8 +34,8 @@ COLUMNS = ("time_fs", *ROW)
 
 
 # --- List of jobs ---------------------------------------------------------------------------------
-# A pinned box has the edges of the solid; its upper half is stretched to the volume of the liquid
-# and melted while the lower is held. All jobs have as many atoms, so that values of Q compare.
+# A pinned box has the edges of the solid. Its upper half is stretched to the volume of the liquid
+# and melted while the lower is held. All jobs have equally many atoms, so that their Q compare.
 
 
 @dataclass(frozen=True)
@@ -44,9 +44,9 @@ class Planned:
 
     kind: str  # "solid", "liquid" or "pinned"
     temperature_K: float
-    number: int = 0  # of the seed, for pinned runs
-    fraction: float | None = None  # of the first element in the melt, if not that of the crystal
-    factor: float = 1.0  # of κ, for controls
+    number: int = 0  # index of the seed, for pinned runs
+    fraction: float | None = None  # first element's share of the melt; None: as in the crystal
+    factor: float = 1.0  # multiplies κ in control runs
 
     @property
     def name(self) -> str:
@@ -57,7 +57,7 @@ class Planned:
 
 
 def temperatures(file: PinFile) -> tuple[float, ...]:
-    """Temperatures of run.toml; with "find", those chosen so far."""
+    """Temperatures of pin.toml; with "find", those chosen so far."""
     state, path = file.settings.state, file.folder / TEMPERATURES
     if state.temperatures_K != "find" or not path.exists():
         return state.first_K
@@ -72,7 +72,7 @@ def temperatures(file: PinFile) -> tuple[float, ...]:
 
 
 def words(numbers: Iterable[float]) -> str:
-    """Numbers with spaces between."""
+    """Numbers separated by spaces."""
     return " ".join(f"{x:g}" for x in numbers)
 
 
@@ -82,12 +82,12 @@ def planned_jobs(file: PinFile) -> list[Planned]:
     A melt is pinned at its own temperatures and compared with the bulk melts of all compositions.
     """
     settings, liquid, known = file.settings, file.settings.liquid, temperatures(file)
-    own: dict[Any, Any] = dict(zip(liquid.fractions, liquid.temperatures_K, strict=False))
+    own_K: dict[Any, Any] = dict(zip(liquid.fractions, liquid.temperatures_K, strict=False))
     bulk, pinned = [], []
-    for label, kelvin in {label_K(t): t for t in chain(known, *own.values())}.items():
+    for label, kelvin in {label_K(t): t for t in chain(known, *own_K.values())}.items():
         for x in (None, *liquid.fractions):
             bulk.append(Planned("liquid", kelvin, fraction=x))
-            if label in map(label_K, own.get(x, known)):
+            if label in map(label_K, own_K.get(x, known)):
                 pinned += [Planned("pinned", kelvin, k, x) for k in range(len(settings.run.seeds))]
                 factors = settings.pin.control_kappas
                 pinned += [Planned("pinned", kelvin, 0, x, factor) for factor in factors]
@@ -103,32 +103,32 @@ class Stage:
     steps: int  # whole intervals
     temperature_K: float  # of the thermostat
     box: str  # which edges the barostat moves: "fixed", "iso", "aniso" or "z"
-    n_held: int = 0  # so many atoms, the first ones, do not move
-    kappa_eV: float = 0.0  # of the bias; 0: the variable is only measured
+    n_held: int = 0  # the first n_held atoms do not move
+    kappa_eV: float = 0.0  # spring constant of the bias; 0: Q is only measured
     center: float = 0.0
-    recorded: bool = False  # whether its rows are kept
+    recorded: bool = False  # rows go into series.dat
     fresh: bool = False  # begins with new velocities
-    # if the variable is not beyond it at the end, away from `order_from`, the stage is done hotter
+    # Q must end beyond this value, seen from `order_from`; otherwise the stage is repeated hotter
     order: float | None = None
-    order_from: float = 0.0  # value in the crystal
+    order_from: float = 0.0  # Q of the crystal
 
 
 @dataclass(frozen=True)
 class Job:
-    """One run: what job.json says of it, and its series."""
+    """One run: its settings from job.json, and its time series."""
 
     kind: str  # "solid", "liquid" or "pinned"
     temperature_K: float
     pressure_GPa: float
     counts: dict[str, int]  # atoms of each element
     n_atoms: int
-    order_parameter: str  # the variable, as its input says it
+    order_parameter: str  # description of the variable Q
     interval_fs: float
     elements: tuple[str, ...] = ()  # of the potential
-    potential: str = ""  # its file and digest
-    kappa_eV: float = 0.0  # of κ/2 (Q − a)², over the square of the unit of Q
+    potential: str = ""  # file name and digest
+    kappa_eV: float = 0.0  # κ of the bias κ/2 (Q − a)², in eV per square of Q
     center: float = 0.0  # a
-    liquid_fraction: float | None = None  # of the first element in the melt, for a phase diagram
+    liquid_fraction: float | None = None  # first element's share of the melt, for a phase diagram
     control: str = ""  # "kappa2x" for a control with another κ
     seed: int = 0
     attempt: int = 0
@@ -136,8 +136,8 @@ class Job:
     reason: str = ""
     folder: str = ""
     columns: dict[str, Array] = field(default_factory=dict)  # (n,) each, in the units of the names
-    members_eV: Array = field(default_factory=lambda: np.empty((0, 0)))  # (n, K), K = 0 without
-    start: int = 0  # rows of the equilibration, if it was cut off
+    members_eV: Array = field(default_factory=lambda: np.empty((0, 0)))  # (n, K); K may be 0
+    start: int = 0  # number of rows discarded as equilibration
 
     def __getitem__(self, column: str) -> Array:
         return self.columns[column]
@@ -164,17 +164,17 @@ class Job:
         return self["potential_eV"] + self.pressure_GPa / EV_A3_GPA * self["volume_A3"]
 
 
-_ASKED = {f.name for f in fields(Job)} - {"folder", "columns", "members_eV", "start"}
+_JOB_KEYS = {f.name for f in fields(Job)} - {"folder", "columns", "members_eV", "start"}
 
 
 def read_jobs(folder: str | Path) -> list[Job]:
-    """Jobs below a folder that have begun to record; `QuorumError` for none at all, or a copy."""
-    found = sorted(path.parent for path in Path(folder).glob(f"*/{JOB}"))
-    if not found:
+    """Read the jobs in a folder that have begun to record; `QuorumError` for no job or a copy."""
+    places = sorted(path.parent for path in Path(folder).glob(f"*/{JOB}"))
+    if not places:
         raise QuorumError(f"{folder}: holds no job of interface pinning; give an output folder")
-    jobs = [read_job(one) for one in found if b"\n" in _bytes(one / SERIES)]
+    jobs = [read_job(place) for place in places if b"\n" in _bytes(place / SERIES)]
     begun: dict[bytes, Job] = {}
-    for job in jobs:  # of a copy that was left behind or extended the first row is the same
+    for job in jobs:  # a copy has the same first row, even if one of the two was extended
         first = np.array([x[:1] for x in job.columns.values()]).tobytes()
         if first and begun.setdefault(first, job) is not job:
             raise QuorumError(f"{job.folder}: is a copy of {begun[first].folder}; move one away")
@@ -182,20 +182,20 @@ def read_jobs(folder: str | Path) -> list[Job]:
 
 
 def read_job(folder: str | Path) -> Job:
-    """One job folder; raises `QuorumError` if its files cannot be one."""
-    place, again = Path(folder), f"put it back from a copy, or remove {folder} to run the job again"
-    content = files.read_json(place / JOB, again)
-    known = {key: content[key] for key in _ASKED if content.get(key) is not None}
-    job = from_table(str(place / JOB), Job, known)
-    # without a checkpoint it was copied alone
-    at = files.read_json(place / CHECKPOINT, again) if (place / CHECKPOINT).exists() else {}
+    """Read one job folder; raises `QuorumError` if its files are missing or damaged."""
+    place, cure = Path(folder), f"put it back from a copy, or remove {folder} to run the job again"
+    content = files.read_json(place / JOB, cure)
+    settings = {key: content[key] for key in _JOB_KEYS if content.get(key) is not None}
+    job = from_table(str(place / JOB), Job, settings)
+    # a job that was copied without its checkpoint has no checksum
+    saved = files.read_json(place / CHECKPOINT, cure) if (place / CHECKPOINT).exists() else {}
     try:
         data = (place / SERIES).read_bytes()
-        if at.get("crc32") is not None and zlib.crc32(data[: at["bytes"]]) != at["crc32"]:
+        if saved.get("crc32") is not None and zlib.crc32(data[: saved["bytes"]]) != saved["crc32"]:
             raise ValueError("it fails its checksum")
         names, numbers = _table(data)
     except (OSError, ValueError) as error:
-        raise QuorumError(f"{place / SERIES}: cannot be read ({error}); {again}") from error
+        raise QuorumError(f"{place / SERIES}: cannot be read ({error}); {cure}") from error
     bad = np.argwhere(~np.isfinite(numbers))
     if len(bad):
         row, column = bad[0]
@@ -210,7 +210,7 @@ def read_job(folder: str | Path) -> Job:
 
 
 def _bytes(path: Path) -> bytes:
-    """Of a file; none if it is not there."""
+    """Content of a file; empty if it does not exist."""
     return path.read_bytes() if path.exists() else b""
 
 
@@ -230,17 +230,17 @@ def _table(data: bytes) -> tuple[list[str], Array]:
 
 @dataclass
 class Checkpoint:
-    """Where a job goes on."""
+    """The point from which a job continues."""
 
     stage: int = 0
     done: int = 0  # steps of the stage
-    block: int = 0  # number of blocks so far, from which noise takes its seed
+    block: int = 0  # number of blocks so far, which enters the seed of the noise
     bytes: int = 0  # length of series.dat
-    crc32: int | None = None  # of these bytes; earlier versions wrote none
+    crc32: int | None = None  # checksum of these bytes; stored checkpoints may lack it
     state: str = ""  # file of the configuration
-    hotter: int = 0  # how often the present stage was done again because order was left
-    attempt: int = 0  # how often the analysis has refused it
-    refused: list[dict[str, Any]] = field(default_factory=list)  # why, each time
+    hotter: int = 0  # repetitions of the current stage because the crystal did not melt
+    attempt: int = 0  # number of attempts that the analysis refused
+    refused: list[dict[str, Any]] = field(default_factory=list)  # the reasons for each
 
 
 class JobFolder:
@@ -250,7 +250,7 @@ class JobFolder:
         self.path, self.job = root / job.name, job
 
     def lock(self) -> Any:
-        """Make the folder, and hold it until this is closed: one run at a time."""
+        """Create the folder and lock it against other runs, until the result is closed."""
         with files.writing(self.path, files.CONTINUE):
             self.path.mkdir(parents=True, exist_ok=True)
         return files.lock(self.path / ".lock")
@@ -259,7 +259,7 @@ class JobFolder:
         return str(self.content().get("status", "new"))
 
     def content(self) -> dict[str, Any]:
-        """job.json; empty if there is none."""
+        """Content of job.json; empty if there is none."""
         if not (self.path / JOB).exists():
             return {}
         return files.read_json(self.path / JOB, f"remove {self.path} to run the job again")
@@ -268,7 +268,7 @@ class JobFolder:
         files.write_json(self.path / JOB, content)
 
     def checkpoint(self) -> Checkpoint | None:
-        """The last one, or None; raises `QuorumError` if a file of it is damaged."""
+        """The last checkpoint, or None; raises `QuorumError` if one of its files is damaged."""
         path = self.path / CHECKPOINT
         if not path.exists():
             return None
@@ -276,20 +276,20 @@ class JobFolder:
             content = files.from_json(path.read_text(encoding="utf-8"))
             digest = content.pop("sha256")
             del content["format"]
-            found = Checkpoint(**content)
-            if found.state and digest != self._hash(found.state):
-                raise ValueError(f"{found.state} is not what it was")
-            data = _bytes(self.path / SERIES)[: found.bytes]
-            if len(data) != found.bytes or found.crc32 not in (None, zlib.crc32(data)):
+            checkpoint = Checkpoint(**content)
+            if checkpoint.state and digest != self._hash(checkpoint.state):
+                raise ValueError(f"{checkpoint.state} is not what it was")
+            data = _bytes(self.path / SERIES)[: checkpoint.bytes]
+            if len(data) != checkpoint.bytes or checkpoint.crc32 not in (None, zlib.crc32(data)):
                 raise ValueError(f"{SERIES} is not what it was")
-            found.crc32 = zlib.crc32(data)
+            checkpoint.crc32 = zlib.crc32(data)
         except (OSError, ValueError, KeyError, TypeError) as error:
             raise QuorumError(
                 f"{path}: cannot be read ({error}); put the file back, or remove its folder"
             ) from error
-        if not found.state and found.attempt and (self.path / SERIES).exists():
-            self._set_aside(found.attempt - 1)  # it was killed while it began again
-        return found
+        if not checkpoint.state and checkpoint.attempt and (self.path / SERIES).exists():
+            self._set_aside(checkpoint.attempt - 1)  # killed at the start of a new attempt
+        return checkpoint
 
     def n_rows(self, at: Checkpoint) -> int:
         """Rows of series.dat that a checkpoint counts."""
@@ -297,7 +297,7 @@ class JobFolder:
         return sum(not line.startswith(b"#") for line in lines)
 
     def finish_block(self, new: Checkpoint, rows: list[str], head: str) -> None:
-        """Rows first, then the checkpoint that counts them; the state file is there already."""
+        """Append rows, then write the checkpoint that counts them. The state file must exist."""
         data = ((head if new.bytes == 0 else "") + "".join(rows)).encode()
         if data:
             series = files.GrowingFile(self.path / SERIES, new.bytes)
@@ -310,7 +310,7 @@ class JobFolder:
         self._remove_states(Path(new.state).stem)
 
     def begin_again(self, new: Checkpoint) -> None:
-        """A new attempt; what the one before left goes out of the way of the analysis."""
+        """Start a new attempt, and move the files of the previous one out of the analysis."""
         self._write_checkpoint(new, "")
         self._set_aside(new.attempt - 1)
 
@@ -319,8 +319,8 @@ class JobFolder:
         files.write_json(self.path / CHECKPOINT, content)
 
     def _hash(self, state: str) -> str:
-        """SHA-256 of the files of a state, which are on the disk then."""
-        (self.path / state).stat()  # it is there
+        """Flush the files of a state to disk, and return their SHA-256."""
+        (self.path / state).stat()  # raises if it is missing
         return files.sync_and_hash(*sorted(self.path.glob(f"{Path(state).stem}.*")))
 
     def _set_aside(self, attempt: int) -> None:
@@ -331,7 +331,7 @@ class JobFolder:
                 os.replace(self.path / name, place / name)
         self._remove_states()
 
-    def _remove_states(self, but: str = "") -> None:
+    def _remove_states(self, keep: str = "") -> None:
         for old in self.path.glob("state-*"):
-            if old.stem != but:  # an engine may have more than one file
+            if old.stem != keep:  # an engine may have more than one file
                 old.unlink(missing_ok=True)

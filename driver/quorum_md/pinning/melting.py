@@ -41,20 +41,20 @@ class JudgedRun:
     """One pinned run: its Δμ, or why there is none."""
 
     job: Job
-    mean: PinnedRun | None  # also of a refused run, what it would have said, if that can be known
+    mean: PinnedRun | None  # kept for a refused run too, if it can be computed
     refused: list[checks.Refusal]
 
 
 @dataclass(frozen=True)
 class Scatter:
-    """χ² of Δμ of runs that differ by seed about their mean, by their own sampling errors."""
+    """χ² of Δμ about its mean over runs that differ by seed, given their sampling errors."""
 
     chi2: float = 0.0
     freedom: int = 0
 
     @property
     def factor(self) -> float:
-        """By which the errors of the runs are too small; 1 unless beyond chance."""
+        """Factor by which the errors of the runs are too small; 1 unless χ² is significant."""
         return free_energy.excess_scatter(self.chi2, self.freedom)
 
 
@@ -63,19 +63,19 @@ class Point:
     """Δμ = μ_solid − μ_liquid per atom at one temperature, seeds combined."""
 
     temperature_K: float
-    liquid_fraction: float | None  # of the first element, as asked for; None: that of the crystal
-    melt_fraction: float  # of the first element, as left in the melt by the crystal
+    liquid_fraction: float | None  # first element's share as requested; None: as in the crystal
+    melt_fraction: float  # first element's share in the melt that remains beside the crystal
     delta_mu_eV: float | None  # None where every run was refused
-    error_eV: float | None  # of sampling
+    error_eV: float | None  # sampling error
     runs: list[JudgedRun]
     fusion: Fusion | None = None  # from the bulk runs; None if these are refused or too few
-    shift: FreeEnergies | None = None  # δμ of the members; None as `fusion`, or without a committee
+    shift: FreeEnergies | None = None  # δμ of the members; None without `fusion` or a committee
     covariance: FreeEnergies | None = None  # the same to first order, from the pinned runs
-    # (K,) of each bulk run, by its folder: the sampling error that it gives to the members about
-    # their mean, with the sign of its share. Points have runs in common
+    # by folder of each bulk run: its part (K,) in the sampling error of the members about their
+    # mean, with the sign of its share. Different points share bulk runs
     shift_noise_eV: dict[str, Array] = field(default_factory=dict)
     seeds: Scatter = Scatter()
-    reasons: list[str] = field(default_factory=list)  # for doubts
+    reasons: list[str] = field(default_factory=list)  # reasons for doubt
 
     @property
     def verdict(self) -> str:
@@ -84,7 +84,7 @@ class Point:
     @property
     def refused(self) -> list[str]:
         """A sentence for each reason of each refused run."""
-        return [f"{r.job.name}: refused: {one.evidence}" for r in self.runs for one in r.refused]
+        return [f"{r.job.name}: refused: {x.evidence}" for r in self.runs for x in r.refused]
 
     @property
     def good(self) -> list[PinnedRun]:
@@ -92,7 +92,7 @@ class Point:
 
 
 def columns(points: Sequence[Any], *names: str) -> list[Array]:
-    """(n,) each of some numbers of points, or of runs; NaN for None."""
+    """One array (n,) for each named attribute of points or runs; None becomes NaN."""
     return [np.array([getattr(p, name) for p in points], dtype=float) for name in names]
 
 
@@ -102,117 +102,117 @@ def point(
 ) -> Point:  # fmt: skip
     """Combine the pinned runs of one temperature and one melt.
 
-    The bulk liquid has the melt's nominal composition, `melts` are those of all compositions at
-    this temperature. `discard` is that of `equilibrated`, `stress_GPa` that of `refusals`.
+    `liquid` has the nominal composition of the melt; `melts` are the bulk melts of all compositions
+    at this temperature. See `equilibrated` for `discard`, and `refusals` for `stress_GPa`.
     """
     first, T, x = jobs[0], jobs[0].temperature_K, jobs[0].liquid_fraction
-    found = Point(T, x, first_fraction(first) if x is None else x, None, None, [])
+    result = Point(T, x, first_fraction(first) if x is None else x, None, None, [])
     if solid is None or liquid is None:
         which = "solid" if solid is None else "liquid"
         missing = f"there is no bulk {which} at {T:g} K to compare with"
-        found.runs = [JudgedRun(job, None, [checks.Refusal("failed", missing)]) for job in jobs]
-        return found
-    melts, left = checks.usable_melts(solid, melts)
+        result.runs = [JudgedRun(job, None, [checks.Refusal("failed", missing)]) for job in jobs]
+        return result
+    melts, left_out = checks.usable_melts(solid, melts)
     both = phases_in_box(first, solid, liquid, melts)
-    wrong = checks.check_bulk(*both)
+    bulk_refusal = checks.check_bulk(*both)
     for job in jobs:
         run = equilibrated(job, discard)
-        why = wrong or checks.check_job(run, solid.job) or checks.check_bias(run, solid)
-        if why:
-            found.runs.append(JudgedRun(job, None, [why]))
+        refusal = bulk_refusal or checks.check_job(run, solid.job) or checks.check_bias(run, solid)
+        if refusal:
+            result.runs.append(JudgedRun(job, None, [refusal]))
         else:
             box = pinned_run(run, *both)
-            found.runs.append(JudgedRun(job, box, checks.refusals(box, stress_GPa)))
-    good, refused = found.good, [one for run in found.runs for one in run.refused]
+            result.runs.append(JudgedRun(job, box, checks.refusals(box, stress_GPa)))
+    good, refused = result.good, [x for run in result.runs for x in run.refused]
     fraction = float(np.mean([m.solid_fraction for m in good])) if good else 0.5
-    found.melt_fraction = melt_fraction(first, solid.job, fraction)
-    # where no run belongs to the bulk runs, these may be of another potential than all the rest
-    if wrong or (not good and any(one.kind == "mixed" for one in refused)):
-        return found
+    result.melt_fraction = melt_fraction(first, solid.job, fraction)
+    # if no run matches the bulk runs, these may be of another potential than all the rest
+    if bulk_refusal or (not good and any(x.kind == "mixed" for x in refused)):
+        return result
     x_s = first_fraction(solid.job)
-    parts = [(liquid, 1.0)]  # bulk melts that make up this one at the crystal's composition
+    parts = [(liquid, 1.0)]  # bulk melts and their shares in the tangent, taken at x_s
     if not alike(solid.job, liquid.job):
-        x = found.melt_fraction
-        of_tangent = [x**2 + 2 * x * (x_s - x), x_s, 1.0]
-        shares = parabola([first_fraction(one.job) for one in melts], of_tangent)
+        x = result.melt_fraction
+        tangent = [x**2 + 2 * x * (x_s - x), x_s, 1.0]
+        shares = parabola([first_fraction(melt.job) for melt in melts], tangent)
         parts = [] if shares is None else list(zip(melts, map(float, shares), strict=True))
-        found.reasons = [f"{T:g} K: a melt is left out: {one}" for one in left]
+        result.reasons = [f"{T:g} K: a melt is left out: {text}" for text in left_out]
     shifts: list[tuple[FreeEnergies, float]] = []
     if parts:
-        found.fusion = fusion(solid, parts)
-        members = [(solid, 1.0), *((one, -share) for one, share in parts)]
-        for one, share in members if first.n_members > 1 else []:
-            own = free_energies(one.run.members_eV, kT_eV=one.run.kT_eV).per(one.job.n_atoms)
-            found.shift_noise_eV[one.job.folder] = share * own.centred_errors_eV
-            shifts.append((own, share))
-        found.shift = free_energy.combined(shifts) if shifts else None
+        result.fusion = fusion(solid, parts)
+        phases = [(solid, 1.0), *((phase, -share) for phase, share in parts)]
+        for phase, share in phases if first.n_members > 1 else []:
+            mu = free_energies(phase.run.members_eV, kT_eV=phase.run.kT_eV).per(phase.job.n_atoms)
+            result.shift_noise_eV[phase.job.folder] = share * mu.centred_errors_eV
+            shifts.append((mu, share))
+        result.shift = free_energy.combined(shifts) if shifts else None
     if good:
-        _add_delta_mu(found, good)
-    return found
+        _add_delta_mu(result, good)
+    return result
 
 
-def _add_delta_mu(found: Point, good: list[PinnedRun]) -> None:
-    # from lengths and κ of the runs, not from their own errors, which are estimates
-    weights, each, own = columns(good, "weight", "delta_mu_eV", "own_error_eV")
+def _add_delta_mu(result: Point, good: list[PinnedRun]) -> None:
+    # weights come from length and κ of the runs, not from their own errors, which are noisy
+    weights, mus, sigmas = columns(good, "weight", "delta_mu_eV", "own_error_eV")
     weights = weights / weights.sum()
-    found.delta_mu_eV = mu = float(weights @ each)
+    result.delta_mu_eV = mu = float(weights @ mus)
     common = mu * good[0].delta_q_error / good[0].delta_q
-    found.error_eV = float(np.sqrt(weights**2 @ own**2 + common**2))
-    known = own > 0
-    found.seeds = Scatter(float((((each - mu)[known] / own[known]) ** 2).sum()), len(good) - 1)
-    independent = sum(m.q.independent for m in good)
+    result.error_eV = float(np.sqrt(weights**2 @ sigmas**2 + common**2))
+    known = sigmas > 0
+    result.seeds = Scatter(float((((mus - mu)[known] / sigmas[known]) ** 2).sum()), len(good) - 1)
+    independent = sum(run.q.independent for run in good)
     if independent < INDEPENDENT_DOUBTFUL:
-        found.reasons.append(
-            f"{found.temperature_K:g} K: only {independent:.1f} independent values of Q in all "
+        result.reasons.append(
+            f"{result.temperature_K:g} K: only {independent:.1f} independent values of Q in all "
             f"runs (limit {INDEPENDENT_DOUBTFUL:.0f}), so that the error is uncertain; run longer"
         )
     if good[0].run.n_members > 1:
-        shifts, errors = (np.array(one) for one in zip(*map(member_shifts, good), strict=True))
+        shifts, errors = (np.array(x) for x in zip(*map(member_shifts, good), strict=True))
         error = np.sqrt(weights**2 @ errors**2)
-        found.covariance = free_energy.shifts_with_errors(weights @ shifts, error)
+        result.covariance = free_energy.shifts_with_errors(weights @ shifts, error)
 
 
 # --- Scatter of runs that differ by seed ----------------------------------------------------------
-# What is slower than a run (defects that grew in, facets) is not in its autocorrelation: its error
-# is too small, and only other seeds show it. There are few at each temperature, but all runs of a
-# folder are alike: taken together they say how much too small.
+# Processes slower than a run (grown-in defects, facets) do not show in its autocorrelation, so its
+# error is too small. Only other seeds reveal that. Each temperature has few seeds, but all runs of
+# a folder are alike: together they give the factor by which the errors are too small.
 
 
 def scatter(points: Iterable[Point]) -> Scatter:
-    """Scatter over all points but those whose own seeds disagree by more than the others do."""
-    every = [p.seeds for p in points if p.seeds.freedom]
+    """Pooled scatter of all points, except those whose seeds disagree by more than the rest."""
+    scatters = [p.seeds for p in points if p.seeds.freedom]
     while True:
-        found = Scatter(sum(one.chi2 for one in every), sum(one.freedom for one in every))
-        rest = [one for one in every if not _apart(one, found)]
-        if len(rest) == len(every):
-            return found
-        every = rest
+        pooled = Scatter(sum(x.chi2 for x in scatters), sum(x.freedom for x in scatters))
+        rest = [x for x in scatters if not _scatters_more(x, pooled)]
+        if len(rest) == len(scatters):
+            return pooled
+        scatters = rest
 
 
-def _apart(one: Scatter, common: Scatter) -> bool:
-    return free_energy.excess_scatter(one.chi2 / common.factor**2, one.freedom) > 1
+def _scatters_more(own: Scatter, common: Scatter) -> bool:
+    return free_energy.excess_scatter(own.chi2 / common.factor**2, own.freedom) > 1
 
 
 def widened(point: Point, common: Scatter) -> Point:
-    """Multiply the error by the scatter of all seeds, or of its own where these scatter by more."""
-    found = point.seeds if _apart(point.seeds, common) else common
-    if point.error_eV is None or found.factor == 1:
+    """Multiply the error by the common scatter factor, or by the point's own if that is larger."""
+    seeds = point.seeds if _scatters_more(point.seeds, common) else common
+    if point.error_eV is None or seeds.factor == 1:
         return point
     reason = (
-        f"{point.temperature_K:g} K: runs of different seeds scatter by {found.factor:.1f} times "
-        f"their sampling errors (χ² = {found.chi2:.1f} for {found.freedom} degrees of freedom), by "
+        f"{point.temperature_K:g} K: runs of different seeds scatter by {seeds.factor:.1f} times "
+        f"their sampling errors (χ² = {seeds.chi2:.1f} for {seeds.freedom} degrees of freedom), by "
         "which the error is multiplied; run longer"
     )
-    error = point.error_eV * found.factor
+    error = point.error_eV * seeds.factor
     return replace(point, error_eV=error, reasons=[*point.reasons, reason])
 
 
 def compare(control: Point, usual: Point | None) -> float | None:
-    """Δμ with another κ less the usual one, over the error; None where one is refused."""
+    """Δμ of a control minus the usual Δμ, in standard errors; None if either is refused."""
     if usual is None or usual.delta_mu_eV is None or control.delta_mu_eV is None:
         return None
     squared = (control.error_eV or 0.0) ** 2 + (usual.error_eV or 0.0) ** 2
-    # the error of Q_s − Q_l is that of the same bulk runs
+    # both share the error of Q_s − Q_l, which comes from the same bulk runs
     part = usual.good[0].delta_q_error / usual.good[0].delta_q
     squared -= 2 * part**2 * control.delta_mu_eV * usual.delta_mu_eV
     return (control.delta_mu_eV - usual.delta_mu_eV) / squared**0.5
@@ -237,16 +237,16 @@ class Branch:
     """Melting of the crystal in one melt."""
 
     points: list[Point]  # by temperature
-    by_bulk_eV: Array  # (n,) Δμ there from the enthalpies alone, with the root as fitted; else NaN
+    by_bulk_eV: Array  # (n,) Δμ at the points from the enthalpies and the fitted T_m, or NaN
     melting: MeltingPoint | None = None
-    reason: str | None = None  # why there is none: no Δμ, or no root
+    reason: str | None = None  # explains a missing melting point: no Δμ, or no root
     at_melting: AtMelting | None = None  # None if bulk runs are missing
-    # slope of the pinned points less that of the enthalpies over their error, for two temperatures
+    # slope of the points minus that from the enthalpies, in standard errors; needs two temperatures
     slope_z: float | None = None
 
     @property
     def liquid_fraction(self) -> float | None:
-        """Composition of the melt as asked for; None for that of the crystal."""
+        """Requested composition of the melt; None for that of the crystal."""
         return self.points[0].liquid_fraction
 
     @property
@@ -255,79 +255,79 @@ class Branch:
 
     @property
     def melt_fraction(self) -> float:
-        """Fraction of the first element in the melt, over the points that count."""
+        """Fraction of the first element in the melt, averaged over the points that are used."""
         return float(np.mean([p.melt_fraction for p in self.used or self.points]))
 
 
 def branch(points: list[Point]) -> Branch:
-    found = Branch(points, np.full(len(points), np.nan))
-    used = [p for p in found.used if p.error_eV]
+    result = Branch(points, np.full(len(points), np.nan))
+    used = [p for p in result.used if p.error_eV]
     if not used:
-        found.reason = "every pinned run is refused, so that there is no Δμ"
-        return found
+        result.reason = "every pinned run is refused, so that there is no Δμ"
+        return result
     try:
-        found.melting = _melting(used, points)
+        result.melting = _melting(used, points)
     except QuorumError as error:
-        found.reason = str(error)
-        return found
-    _add_bulk(found, used, found.melting)
-    return found
+        result.reason = str(error)
+        return result
+    _add_bulk(result, used, result.melting)
+    return result
 
 
 def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
-    """Fit T_m; bulk runs count also where the pinned runs beside them are refused."""
+    """Fit T_m. Bulk runs count even at temperatures whose pinned runs are refused."""
     shifts = [p.shift for p in used if p.shift is not None]
-    if alone := len(shifts) < len(used):
+    if by_covariance := len(shifts) < len(used):
         shifts = [p.covariance for p in used if p.covariance is not None]
     T, mu, error = columns(used, "temperature_K", "delta_mu_eV", "error_eV")
     fusion = [p.fusion for p in points if p.fusion is not None and p.fusion.enthalpy_eV.error > 0]
     if not fusion and len(np.unique(T)) < 2:
         raise QuorumError(f"Δμ is known at {T[0]:g} K only; run another temperature")
-    found = free_energy.melting_point(
+    fit = free_energy.melting_point(
         T, mu, error, shifts or None,
-        degree=2 if len({one.temperature_K for one in fusion}) > 1 else 1,
+        degree=2 if len({h.temperature_K for h in fusion}) > 1 else 1,
         enthalpies=[(h.temperature_K, h.enthalpy_eV.value, h.enthalpy_eV.error) for h in fusion],
     )  # fmt: skip
     doubts = [reason for p in used for reason in p.reasons]
-    verdict = "doubtful" if found.verdict == "ok" and doubts else found.verdict
-    if shifts and alone:
+    verdict = "doubtful" if fit.verdict == "ok" and doubts else fit.verdict
+    if shifts and by_covariance:
         doubts += ["members by covariance alone: the tangent to melts needs three compositions"]
-    return replace(found, verdict=verdict, reasons=[*found.reasons, *doubts])
+    return replace(fit, verdict=verdict, reasons=[*fit.reasons, *doubts])
 
 
-def _add_bulk(found: Branch, used: list[Point], melting: MeltingPoint) -> None:
-    """Add what the bulk runs say at the melting point, and of the slope of the points."""
-    known = [p.fusion for p in found.points if p.fusion is not None]
-    if not known:
+def _add_bulk(result: Branch, used: list[Point], melting: MeltingPoint) -> None:
+    """Add the changes on melting from the bulk runs, and compare them with the slope of Δμ."""
+    fusions = [p.fusion for p in result.points if p.fusion is not None]
+    if not fusions:
         return
-    T_m, T = melting.temperature_K, np.array([one.temperature_K for one in known])
+    T_m, T = melting.temperature_K, np.array([x.temperature_K for x in fusions])
 
     def at_melting(name: str) -> Mean:
-        line, covariance = _line(T, [getattr(one, name) for one in known])
+        line, covariance = _line(T, [getattr(x, name) for x in fusions])
         at = np.vander([T_m - T.mean()], len(line))[0]
         return Mean(float(at @ line), float(at @ covariance @ at) ** 0.5)
 
     h, v, ratio = map(at_melting, ("enthalpy_eV", "volume_A3", "dT_over_T_dP"))
-    s, steep = Mean(h.value / T_m, h.error / T_m), T_m * ratio.value
+    s, dT_dP = Mean(h.value / T_m, h.error / T_m), T_m * ratio.value
     slope_error = np.hypot(T_m * ratio.error, ratio.value * melting.statistical_error_K)
-    found.at_melting = AtMelting(h, s, v, Mean(steep, float(slope_error)))
-    B = _line(T, [one.enthalpy_eV for one in known])[0][:-1].sum()  # of Δh = A + B T; 0 for one T
+    result.at_melting = AtMelting(h, s, v, Mean(dT_dP, float(slope_error)))
+    B = _line(T, [x.enthalpy_eV for x in fusions])[0][:-1].sum()  # in Δh = A + B T; 0 for one T
 
     def by_bulk(T: Array) -> Array:
         return (h.value - B * T_m) * (T / T_m - 1) + B * T * np.log(T / T_m)
 
-    found.by_bulk_eV = by_bulk(*columns(found.points, "temperature_K"))
+    result.by_bulk_eV = by_bulk(*columns(result.points, "temperature_K"))
     T, mu, error = columns(used, "temperature_K", "delta_mu_eV", "error_eV")
     if len(np.unique(T)) > 1:
         (tilt, _), covariance = _line(T, list(map(Mean, mu - by_bulk(T), error)))
-        found.slope_z = float(tilt / np.hypot(covariance[0, 0] ** 0.5, s.error))
+        result.slope_z = float(tilt / np.hypot(covariance[0, 0] ** 0.5, s.error))
 
 
 def _line(T: Array, values: list[Mean]) -> tuple[Array, Array]:
     """Line in T − T̄ (a constant for one temperature), highest power first, and its covariance."""
-    weights = [1 / max(one.error, 1e-12) for one in values]
+    weights = [1 / max(mean.error, 1e-12) for mean in values]
     degree = min(1, len(np.unique(T)) - 1)
-    y = [one.value for one in values]
+    y = [mean.value for mean in values]
     line, covariance = np.polyfit(T - T.mean(), y, degree, w=weights, cov="unscaled")
     return line, covariance
 
@@ -338,27 +338,27 @@ def _line(T: Array, values: list[Mean]) -> tuple[Array, Array]:
 #
 #     Δμ(x, T) = p(T) − kT [x_s ln(x/x_s) + (1 − x_s) ln((1 − x)/(1 − x_s))] − Ω (x − x_s)² ,
 #
-# p(T) = Δμ of the crystal in a melt of its own composition x_s, a parabola in T where there are two
-# enthalpies. inputs/runs/README.md lists what is assumed.
+# p(T) is Δμ of the crystal in a melt of its own composition x_s: a parabola if Δh is known at two
+# temperatures, else a line. inputs/runs/README.md lists the assumptions.
 
 _GRID = 61
 
 
 @dataclass(frozen=True)
 class Liquidus:
-    """A regular solution through all points, as a curve over the melts that were run."""
+    """The liquidus of a regular solution fitted to all points, over the range of their melts."""
 
     solid_fraction: float
-    omega_eV: float  # per atom; positive for unlike elements that shun each other
-    omega_error_eV: float  # of sampling
-    fractions: Array  # (n,) of the curve
+    omega_eV: float  # interaction parameter Ω per atom; positive if the elements tend to separate
+    omega_error_eV: float  # sampling error
+    fractions: Array  # (n,) compositions along the curve
     temperatures_K: Array
     statistical_errors_K: Array
     model_errors_K: Array  # NaN without members
     members_K: Array  # (K, n)
     chi2: float  # of the fit
     freedom: int
-    reasons: list[str]  # what speaks against it
+    reasons: list[str]  # reasons for doubt
 
 
 def ideal(x: Array, x_s: float) -> Array:
@@ -370,8 +370,8 @@ def ideal(x: Array, x_s: float) -> Array:
 def liquidus(
     branches: Sequence[Branch], x_s: float, fusions: Sequence[Fusion] = ()
 ) -> Liquidus | None:
-    """Fit of a regular solution; None for fewer than three melts or too few points. `fusions`: of
-    the crystal in a melt of its own composition, where that is not pinned."""
+    """Fit a regular solution; None for fewer than three melts or too few points. `fusions` are
+    those of the crystal in its own melt, at temperatures without a pinned run in that melt."""
     points = [p for b in branches for p in b.used]
     if len({p.liquid_fraction for p in points}) < 3:
         return None
@@ -379,17 +379,17 @@ def liquidus(
     melts, T, mu, error = columns(points, *names)
     own = [p.fusion for p in points if abs(p.melt_fraction - x_s) < SAME and p.fusion]
     own += fusions
-    center, at = float(T.mean()), np.array([one.temperature_K for one in own])
-    # coefficients: those of p, the square first, which is 0 unless enthalpies tell it, and Ω
-    known = slice(0 if len(np.unique(at)) > 1 else 1, 4)
+    center, own_K = float(T.mean()), np.array([h.temperature_K for h in own])
+    # four coefficients: three of p, highest power first, and Ω; the first needs Δh at two T
+    known = slice(0 if len(np.unique(own_K)) > 1 else 1, 4)
 
     def rows(x: Array | float, T: Array) -> Array:
-        """(n, 4) what each coefficient adds to Δμ."""
+        """Contribution (n, 4) of each coefficient to Δμ."""
         t = T - center
         return np.stack([t**2, t, np.ones(len(t)), np.zeros(len(t)) - (x - x_s) ** 2], axis=1)
 
     def curve(x: Array, coefficients: Array) -> tuple[Array, Array]:
-        """(n,) temperatures where Δμ rises through 0, and the slopes there; NaN where none is."""
+        """Temperatures (n,) where Δμ rises through 0 (NaN without a root), and the slopes there."""
         entropy = BOLTZMANN_EV_K * ideal(x, x_s)
         a, b, c, omega = coefficients
         b, c = b - entropy, c - omega * (x - x_s) ** 2 - entropy * center
@@ -399,11 +399,11 @@ def liquidus(
             return np.where((t > -center / 2) & (t < center), center + t, np.nan), slope
 
     # Δh = T dΔμ/dT − Δμ; the difference is exact for a parabola
-    of_h = at[:, None] * (rows(x_s, at + 1) - rows(x_s, at - 1)) / 2 - rows(x_s, at)
-    fitted = np.vstack([rows(melts, T), of_h])[:, known]
+    h_rows = own_K[:, None] * (rows(x_s, own_K + 1) - rows(x_s, own_K - 1)) / 2 - rows(x_s, own_K)
+    fitted = np.vstack([rows(melts, T), h_rows])[:, known]
     values = np.append(mu + BOLTZMANN_EV_K * T * ideal(melts, x_s),
-                       [one.enthalpy_eV.value for one in own])  # fmt: skip
-    weight = np.append(error, [one.enthalpy_eV.error for one in own]) ** -2.0
+                       [h.enthalpy_eV.value for h in own])  # fmt: skip
+    weight = np.append(error, [h.enthalpy_eV.error for h in own]) ** -2.0
     freedom = len(values) - fitted.shape[1]
     if freedom < 0 or np.linalg.matrix_rank(fitted / abs(fitted).max(axis=0)) < fitted.shape[1]:
         return None
@@ -420,17 +420,17 @@ def liquidus(
     members, model = np.empty((0, len(x))), np.full(len(x), np.nan)
     shifts = [p.shift.members_eV for p in points if p.shift is not None]
     if len(shifts) == len(points):
-        # members have no enthalpies of their own: a line through their δμ
+        # members have no enthalpies of their own: fit their δμ linearly in T
         root = np.sqrt(weight[: len(T)])
         shares = np.linalg.pinv(rows(melts, T)[:, 1:] * root[:, None]) * root
         moved = coefficients + np.pad(np.transpose(shifts) @ shares.T, ((0, 0), (1, 0)))
-        members = np.array([curve(x, one)[0] for one in moved])
-        # what a bulk run gives to several points is added up before it is squared
-        of_runs: dict[str, Any] = defaultdict(float)
+        members = np.array([curve(x, row)[0] for row in moved])
+        # the noise that one bulk run gives to several points is summed before it is squared
+        by_run: dict[str, Any] = defaultdict(float)
         for share, p in zip((at_root[:, 1:] @ shares).T, points, strict=True):
             for run, noise in p.shift_noise_eV.items():
-                of_runs[run] = of_runs[run] + share[:, None] * noise
-        noise2 = sum((one**2).sum(axis=1) for one in of_runs.values())
+                by_run[run] = by_run[run] + share[:, None] * noise
+        noise2 = sum((row**2).sum(axis=1) for row in by_run.values())
         noise2 = noise2 / (len(members) - 1) / slope**2
         model = np.sqrt(np.maximum(members.var(axis=0, ddof=1) - noise2, 0.0))
     reasons = []

@@ -1,8 +1,8 @@
 """Checks and plan of a run before it starts, and the choice of its bias.
 
-The centre a is the middle of the bulk values Q_s and Q_l, the thermal width √(kT/κ) a small part of
-Q_s − Q_l. The fastest motion, ω² = κ Σ |∇Q|²/m, must be slow against the time step. U. R. Pedersen
-et al., Phys. Rev. B 88, 094101 (2013), doi:10.1103/PhysRevB.88.094101.
+The centre a lies midway between the bulk values Q_s and Q_l. The thermal width √(kT/κ) is a small
+part of Q_s − Q_l. The fastest motion, ω² = κ Σ |∇Q|²/m, must be slow against the time step. U. R.
+Pedersen et al., Phys. Rev. B 88, 094101 (2013), doi:10.1103/PhysRevB.88.094101.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from ..lammps.plugin import is_built
 from ..lammps.scripts import check_folder, named_files, read_script
 from ..models.potential import DATA
 from ..order_parameters import PlumedInput
-from ..order_parameters.pinned import Density, Named, PinnedVariable, density_of, named
+from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, density_of, named
 from ..units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV, thermal_energy_eV
 from .crystal import Box, build_box, identity_of, nearest_distance, scaled
 from .engines import ENGINES, check_script
@@ -34,16 +34,16 @@ from .jobs import Job, JobFolder, Planned, Stage, planned_jobs, words
 
 @dataclass(frozen=True)
 class Ready:
-    """A run.toml that has passed all checks."""
+    """A pin.toml that has passed all checks."""
 
     file: PinFile
     box: Box
     variable: PinnedVariable
-    values: tuple[float, float]  # of the variable in the crystal, and shaken to pieces
-    fixed: dict[str, Any]  # for job.json: settings and digests that a job cannot change on its way
+    values: tuple[float, float]  # Q of the crystal, and of a disordered copy
+    fixed: dict[str, Any]  # for job.json: settings and digests that must not change during a job
 
     def files(self) -> dict[str, str]:
-        """Digests of what a run reads, by name."""
+        """Digests of the files that a run reads, by name."""
         own, (name, _, digest) = Path(self.file.path).name, self.fixed["potential"].rpartition(" ")
         return {
             **self.fixed.get("plumed", {}),
@@ -54,7 +54,7 @@ class Ready:
 
 
 def make_ready(file: PinFile) -> Ready:
-    """Check all that can be checked before anything starts; raises `QuorumError`."""
+    """Run all checks that need no simulation; raises `QuorumError`."""
     settings, order, box = file.settings, file.settings.order_parameter, build_box(file)
     distance = nearest_distance(box.atoms)
     if distance < 0.7:  # a lattice constant in another unit, or a doubled cell
@@ -64,7 +64,7 @@ def make_ready(file: PinFile) -> Ready:
         variable = named(file.place(order.plumed), order.value, order.backend)
         _check_axes(file, box)
     elif order.rhok:
-        variable = Density((order.rhok[0], order.rhok[1], order.rhok[2]))
+        variable = FourierMode((order.rhok[0], order.rhok[1], order.rhok[2]))
     else:
         variable = density_of(box.atoms)
     if len(settings.potential.elements) < 2 and settings.liquid.fractions:
@@ -72,7 +72,7 @@ def make_ready(file: PinFile) -> Ready:
     if settings.potential.engine == "lammps":
         check_folder(file)
         check_script(file)
-        if isinstance(variable, Density) and variable.waves[2]:
+        if isinstance(variable, FourierMode) and variable.waves[2]:
             text = f"rhok: got a wave along z, {list(order.rhok)}, which LAMMPS cannot scale with"
             raise file.error("order_parameter", f'{text} L_z; expected 0, or engine = "i-pi"')
     elif "." in settings.potential.model and not file.place(settings.potential.model).exists():
@@ -82,17 +82,17 @@ def make_ready(file: PinFile) -> Ready:
 
 
 def _check_axes(file: PinFile, box: Box) -> None:
-    """Refuse FCCUBIC along the axes of a box in which the crystal is turned."""
+    """Refuse FCCUBIC without angles if the crystal is rotated against the box."""
     name = file.settings.order_parameter.plumed
-    given = PlumedInput(file.place(name))
-    for one in given.statements if box.angles and not given.needs_kernel else ():
-        turned = any(word.upper().startswith(("PHI=", "THETA=", "PSI=")) for word in one.words)
-        if one.action == "FCCUBIC" and not turned:
+    plumed = PlumedInput(file.place(name))
+    for entry in plumed.statements if box.angles and not plumed.needs_kernel else ():
+        turned = any(word.upper().startswith(("PHI=", "THETA=", "PSI=")) for word in entry.words)
+        if entry.action == "FCCUBIC" and not turned:
             phi, theta, psi = box.angles
             raise file.error(
                 "order_parameter",
-                f"plumed: {name}, line {one.line}: FCCUBIC takes the axes of the box for those of "
-                f"the crystal, which interface ({file.settings.crystal.interface}) turns; add "
+                f"plumed: {name}, line {entry.line}: FCCUBIC takes the axes of the box for those "
+                f"of the crystal, which interface ({file.settings.crystal.interface}) turns; add "
                 f"PHI={phi:.6f} THETA={theta:.6f} PSI={psi:.6f}",
             )
 
@@ -101,7 +101,7 @@ def _fixed(file: PinFile, box: Box, variable: PinnedVariable) -> dict[str, Any]:
     settings, potential = file.settings, file.settings.potential
     name = potential.script or potential.model
     place, shipped = file.place(name), DATA / f"{potential.model}.pt"
-    found = {
+    fixed = {
         "pressure_GPa": settings.state.pressure_GPa,
         "n_atoms": len(box.atoms),
         "order_parameter": variable.text,
@@ -111,61 +111,61 @@ def _fixed(file: PinFile, box: Box, variable: PinnedVariable) -> dict[str, Any]:
         "interval_steps": settings.run.interval_steps,
         "crystal": identity_of(file, box.atoms),
     }
-    if isinstance(variable, Named):
-        found["plumed"] = variable.digests()
+    if isinstance(variable, PlumedVariable):
+        fixed["plumed"] = variable.digests()
     if potential.engine == "lammps":
         lines = read_script(file.place, name, f"{file.path}: [potential]: script")
         files = named_files(file.place, lines)
-        found["potential_files"] = {one: digest[:16] for one, digest in files.items()}
+        fixed["potential_files"] = {path: digest[:16] for path, digest in files.items()}
     else:
-        found["timestep_fs"] = potential.timestep_fs
+        fixed["timestep_fs"] = potential.timestep_fs
         if shipped.is_file() and not file.place(potential.model).is_file():
-            found["potential_files"] = {shipped.name: sha256_of(shipped)[:16]}
-    return found
+            fixed["potential_files"] = {shipped.name: sha256_of(shipped)[:16]}
+    return fixed
 
 
 # --- Order parameter ------------------------------------------------------------------------------
 
-_SHAKEN = 0.35  # displacements that leave no order, in shortest distances
-_WARM = 0.07  # those of a crystal near melting
+_DISORDERED = 0.35  # random displacement that leaves no order, in nearest-neighbour distances
+_WARM = 0.07  # displacement in a crystal near melting
 _BETWEEN = (0.1, 0.15, 0.2, 0.25)
-# of the lengths in an input, tried to see whether others would tell the phases apart so much better
+# factors that are tried on the lengths of an input, and the gain in contrast that is reported
 _FACTORS, _BETTER = (0.5, 0.6, 0.7, 0.8, 0.9, 1.1, 1.25, 1.4, 1.6, 1.8), 5.0
 
 
 def check_variable(file: PinFile, box: Box, variable: PinnedVariable) -> tuple[float, float]:
-    """Values in a warm crystal and in one shaken to pieces; `QuorumError` if they are the same."""
+    """Q of a warm crystal and of a disordered copy; `QuorumError` if they hardly differ."""
 
     def sampled(part: float) -> tuple[float, float, Any]:
-        """Mean and deviation over a few random displacements, and which atoms it feels."""
-        found = [variable.evaluate(_shaken(box.atoms, part, k)) for k in range(4)]
-        values = [value for value, _ in found]
-        felt = np.any([gradient.any(axis=1) for _, gradient in found], axis=0)
+        """Mean and deviation of Q over a few random displacements, and the atoms Q depends on."""
+        samples = [variable.evaluate(_shaken(box.atoms, part, k)) for k in range(4)]
+        values = [value for value, _ in samples]
+        felt = np.any([gradient.any(axis=1) for _, gradient in samples], axis=0)
         return float(np.mean(values)), float(np.std(values, ddof=1)), felt
 
-    with warnings.catch_warnings():  # what they would say is said below
+    with warnings.catch_warnings():  # the checks below report the same problems
         warnings.simplefilter("ignore", QuorumWarning)
-        crystal, noise, some = sampled(_WARM / 2)
-        pieces, more, others = sampled(_SHAKEN)
-    scale = max(abs(crystal), abs(pieces), 1e-3)
-    apart = abs(crystal - pieces) > 0.05 * scale + 3 * (noise + more)
-    better = _better_lengths(box, variable) if isinstance(variable, Named) else ""
-    if better and apart:
+        crystal, std_s, felt_s = sampled(_WARM / 2)
+        disordered, std_l, felt_l = sampled(_DISORDERED)
+    scale = max(abs(crystal), abs(disordered), 1e-3)
+    distinct = abs(crystal - disordered) > 0.05 * scale + 3 * (std_s + std_l)
+    better = _better_lengths(box, variable) if isinstance(variable, PlumedVariable) else ""
+    if better and distinct:
         warn(f"{variable.text}: {better}")
-    if not apart:
+    if not distinct:
         advice = (
             "its lengths must be those of this crystal (PLUMED takes nm unless the input has UNITS "
             "LENGTH=A ENERGY=eV), its directions or waves those of this box"
         )
         raise file.error(
             "order_parameter",
-            f"{variable.text}: got {crystal:.4g} in the crystal and {pieces:.4g} with its atoms "
-            f"shaken to pieces, expected values that tell the phases apart; {better or advice}",
+            f"{variable.text}: got {crystal:.4g} in the crystal and {disordered:.4g} when "
+            f"disordered, expected values that tell the phases apart; {better or advice}",
         )
-    felt = some | others
+    felt = felt_s | felt_l
     for part in () if felt.all() else _BETWEEN:  # a counter is flat in both phases
         felt = felt | sampled(part)[2]
-    # a list of atoms that leaves out some of an element is that of another box
+    # a list of atoms that covers only part of an element was written for another box
     symbols = np.array(box.atoms.get_chemical_symbols())
     for element in dict.fromkeys(symbols):
         n, n_felt = int((symbols == element).sum()), int(felt[symbols == element].sum())
@@ -175,15 +175,15 @@ def check_variable(file: PinFile, box: Box, variable: PinnedVariable) -> tuple[f
                 f"{variable.text}: counts {n_felt} of {n} {element}, expected all of an element or "
                 f"none; write SPECIES=1-{len(symbols)}, or SPECIES=@mdatoms",
             )
-    return crystal, pieces
+    return crystal, disordered
 
 
 def _better_lengths(box: Box, variable: PinnedVariable) -> str:
-    """How the cutoffs of a variable would fit the crystal; "" if they do.
+    """Advice on how to scale the cutoffs of a variable to this crystal; "" if they fit.
 
-    A crystal that is larger by a factor is one for which all lengths in the input are smaller.
+    Scaling all lengths of the input up by a factor is the same as scaling the crystal down by it.
     """
-    phases = [_shaken(box.atoms, part) for part in (_WARM / 2, _SHAKEN)]
+    phases = [_shaken(box.atoms, part) for part in (_WARM / 2, _DISORDERED)]
 
     def difference(factor: float) -> float:
         values = []
@@ -198,19 +198,19 @@ def _better_lengths(box: Box, variable: PinnedVariable) -> str:
 
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", QuorumWarning)
-        found = {factor: difference(factor) for factor in (1.0, *_FACTORS)}
-    good = [factor for factor, one in found.items() if one > 0.9 * max(found.values())]
-    best = sorted(good)[len(good) // 2] if good else 1.0  # the middle of the range that does
-    if not found[best] > _BETTER * found[1.0]:
+        contrast = {factor: difference(factor) for factor in (1.0, *_FACTORS)}
+    good = [factor for factor, x in contrast.items() if x > 0.9 * max(contrast.values())]
+    best = sorted(good)[len(good) // 2] if good else 1.0  # the middle of the good range
+    if not contrast[best] > _BETTER * contrast[1.0]:
         return ""
     return (
         f"its cutoffs are those of another crystal: with all lengths times {best:g} crystal and "
-        f"melt would differ by {found[best]:.4g}, not by {found[1.0]:.4g}"
+        f"melt would differ by {contrast[best]:.4g}, not by {contrast[1.0]:.4g}"
     )
 
 
 def _shaken(atoms: Atoms, part: float | Array, seed: int = 0) -> Atoms:
-    """Displaced at random, by a part of the shortest distance, or by one for each atom."""
+    """Copy with random displacements of `part` nearest-neighbour distances; may be per atom."""
     shaken = atoms.copy()
     noise = np.random.default_rng(seed).normal(size=(len(atoms), 3))
     shaken.positions += noise * (np.reshape(part, (-1, 1)) * nearest_distance(atoms))
@@ -221,11 +221,11 @@ def _shaken(atoms: Atoms, part: float | Array, seed: int = 0) -> Atoms:
 
 # eV/(Å² Da) in fs⁻²
 _STIFFNESS_FS2 = BOHR_A**2 / (HARTREE_EV * DALTON_ELECTRON_MASSES * ATOMIC_TIME_FS**2)
-_SLOW = 0.3  # ω Δt of a κ that is chosen
-_STABLE = 1.0  # of one that is given
-_APART = 4.0  # difference of the means over the sum of both widths
-_BOILS = 1.6  # volume of a melt over that of its crystal
-_SAME = 0.2  # of the difference that a crystal has to one shaken to pieces
+_SLOW = 0.3  # largest ω Δt if κ is chosen automatically
+_STABLE = 1.0  # largest ω Δt if κ is given
+_APART = 4.0  # least difference of the mean Q of the phases, over the sum of their widths
+_BOILS = 1.6  # volume ratio of melt to crystal above which the melt boils
+_SAME = 0.2  # least Q_s − Q_l, relative to the difference of crystal and disordered copy
 HEAD = "#   T/K        Q_solid         Q_liquid          a        kappa/eV   width  omega*dt  why"
 
 
@@ -241,17 +241,17 @@ def mean_edges(solid: Job) -> list[float]:
 
 def two_phases(box: Box, bulk: list[Job]) -> Atoms:
     """The crystal as in the bulk solid, with room for the liquid in its upper half."""
-    solid, liquid = (skip_transient(one, "volume_A3").mean() for one in bulk)
+    solid, liquid = (skip_transient(job, "volume_A3").mean() for job in bulk)
     return scaled(box, mean_edges(bulk[0]), float(liquid / solid))
 
 
-def _level(bulk: Job) -> tuple[float, float]:
+def _q_and_std(bulk: Job) -> tuple[float, float]:
     q = skip_transient(bulk, "q")
     return float(q.mean()), float(q.std())
 
 
 def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[float, float, str]:
-    """κ (times a factor, for controls) and a, and their line for the table under `HEAD`.
+    """κ (times `factor`, for controls), a, and their row of the table under `HEAD`.
 
     Raises `QuorumError` if Q does not tell solid and liquid apart, or κ is too stiff.
     """
@@ -259,22 +259,22 @@ def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[flo
     kelvin, center = solid.temperature_K, file.settings.pin.center
     _check_melt(file, solid, liquid)
     _check_phases(ready, solid, liquid)
-    (q_s, wide_s), (q_l, wide_l) = _level(solid), _level(liquid)
+    (q_s, std_s), (q_l, std_l) = _q_and_std(solid), _q_and_std(liquid)
     center = 0.5 * (q_s + q_l) if center is None else center
     if not min(q_s, q_l) < center < max(q_s, q_l):
         raise file.error("pin", f"center: got {center:g}, expected {q_l:g} to {q_s:g}, as in bulk")
     # Σ |∇Q|²/m of two phases, roughly
-    parts = np.where(np.arange(len(ready.box.atoms)) < ready.box.n_held, _WARM, _SHAKEN)
+    parts = np.where(np.arange(len(ready.box.atoms)) < ready.box.n_held, _WARM, _DISORDERED)
     atoms = _shaken(scaled(ready.box, mean_edges(solid)), parts)
     gradient = ready.variable.evaluate(atoms)[1]
     inverse_mass = float(((gradient**2).sum(axis=1) / atoms.get_masses()).sum())
     timestep_fs = solid.interval_fs / file.settings.run.interval_steps
     inertia = inverse_mass * _STIFFNESS_FS2 * timestep_fs**2
-    kappa, why = _kappa(file, kelvin, q_s - q_l, inertia, factor)
+    kappa, origin = _kappa(file, kelvin, q_s - q_l, inertia, factor)
     width = 100 * (thermal_energy_eV(kelvin) / kappa) ** 0.5 / abs(q_s - q_l)
     row = (
-        f"{kelvin:8.1f} {q_s:9.3f} ± {wide_s:<6.3f}{q_l:9.3f} ± {wide_l:<6.3f}{center:9.3f}  "
-        f"{kappa:11.5g}  {width:4.1f} %  {(kappa * inertia) ** 0.5:8.3f}  {why}"
+        f"{kelvin:8.1f} {q_s:9.3f} ± {std_s:<6.3f}{q_l:9.3f} ± {std_l:<6.3f}{center:9.3f}  "
+        f"{kappa:11.5g}  {width:4.1f} %  {(kappa * inertia) ** 0.5:8.3f}  {origin}"
     )
     if liquid.liquid_fraction is not None:
         row += f" (melt x = {liquid.liquid_fraction:.3f})"
@@ -284,22 +284,22 @@ def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[flo
 def _kappa(
     file: PinFile, kelvin: float, difference: float, inertia: float, factor: float
 ) -> tuple[float, str]:
-    """κ, and how it came about; a control has a multiple of what the others have."""
+    """κ and a phrase that explains it. A control has `factor` times the usual κ."""
     pin = file.settings.pin
     if pin.kappa_eV is not None:
-        kappa, why = pin.kappa_eV, "kappa given"
+        kappa, origin = pin.kappa_eV, "kappa given"
     else:
         kappa = thermal_energy_eV(kelvin) / (pin.window * difference) ** 2
-        why = f"kappa from a width of {100 * pin.window:.1f} %"
+        origin = f"kappa from a width of {100 * pin.window:.1f} %"
         if kappa * inertia > _SLOW**2:
-            kappa, why = _SLOW**2 / inertia, "kappa as the time step allows"
+            kappa, origin = _SLOW**2 / inertia, "kappa as the time step allows"
     if factor != 1.0:
-        kappa, why = factor * kappa, f"{why}, times {factor:g}"
+        kappa, origin = factor * kappa, f"{origin}, times {factor:g}"
     if kappa * inertia > _STABLE**2:
-        most = _STABLE**2 / inertia
-        text = f"kappa_eV: got {kappa:g}, too stiff for a time step, expected at most {most:.2g}"
+        largest = _STABLE**2 / inertia
+        text = f"kappa_eV: got {kappa:g}, too stiff for a time step, expected at most {largest:.2g}"
         raise file.error("pin", text)
-    return kappa, why
+    return kappa, origin
 
 
 def _check_melt(file: PinFile, solid: Job, liquid: Job) -> None:
@@ -315,41 +315,41 @@ def _check_melt(file: PinFile, solid: Job, liquid: Job) -> None:
 
 
 def _check_phases(ready: Ready, solid: Job, liquid: Job) -> None:
-    """Refuse bulk runs of one phase, and a variable that does not tell them apart."""
-    (q_s, wide_s), (q_l, wide_l) = _level(solid), _level(liquid)
-    (crystal, pieces), difference = ready.values, q_s - q_l
-    order = crystal - pieces
+    """Refuse bulk runs that ended in the same phase, or that Q does not tell apart."""
+    (q_s, std_s), (q_l, std_l) = _q_and_std(solid), _q_and_std(liquid)
+    (crystal, disordered), difference = ready.values, q_s - q_l
+    order = crystal - disordered
     same_way = np.sign(difference) == np.sign(order) and abs(difference) >= _SAME * abs(order)
-    in_part = isinstance(ready.variable, Density) and q_l > _MOLTEN
-    if abs(difference) <= _APART * (wide_s + wide_l) or not same_way or in_part:
+    half_molten = isinstance(ready.variable, FourierMode) and q_l > _MOLTEN
+    if abs(difference) <= _APART * (std_s + std_l) or not same_way or half_molten:
         raise ready.file.error(
             "state",
-            f"temperatures_K: {ready.variable.text}: got {q_s:.4g} ± {wide_s:.2g} in the solid and "
-            f"{q_l:.4g} ± {wide_l:.2g} in the liquid at {solid.temperature_K:g} K, expected about "
-            f"{crystal:.4g} and {pieces:.4g}: one of them melted or froze, or Q does not see them; "
-            "take a temperature nearer to the melting point, another melt_K or another variable",
+            f"temperatures_K: {ready.variable.text}: got {q_s:.4g} ± {std_s:.2g} in the solid and "
+            f"{q_l:.4g} ± {std_l:.2g} in the liquid at {solid.temperature_K:g} K, expected about "
+            f"{crystal:.4g} and {disordered:.4g}: one of them melted or froze, or Q does not see "
+            "them; take a temperature nearer the melting point, another melt_K or another variable",
         )
 
 
 # --- Stages of a job ------------------------------------------------------------------------------
 
-_HELD_WARMTH = 0.5  # of melt_steps: the crystal gets warm before a half is held
-# what may be left of a perfect crystal's order after melting all of it, and its upper half
-_LEFT_OF_ALL, _LEFT_OF_HALF = 0.35, 0.6
-# of |ρ_k|/√N, whose mean square is S(k), 1 to 3 in any melt: what a part of a crystal is above
+_HELD_WARMTH = 0.5  # fraction of melt_steps for warming the crystal before one half is held
+# fraction of the crystal's order that may be left after melting all of it, or its upper half
+_LEFT_BULK, _LEFT_PINNED = 0.35, 0.6
+# largest |ρ_k|/√N of a melt: its mean square is S(k), which is 1 to 3 in any melt
 _MOLTEN = 4.0
 
 
 def stages(ready: Ready, job: Planned, kappa_eV: float = 0.0, center: float = 0.0) -> list[Stage]:
-    (crystal, pieces), box = ready.values, ready.box
+    (crystal, disordered), box = ready.values, ready.box
     run, kelvin = ready.file.settings.run, job.temperature_K
 
     def melting(part: float, held: int) -> Stage:
-        order, hot = pieces + part * (crystal - pieces), run.melt_K or 2 * kelvin
-        if isinstance(ready.variable, Density) and not held:
+        order, hot = disordered + part * (crystal - disordered), run.melt_K or 2 * kelvin
+        if isinstance(ready.variable, FourierMode) and not held:
             order = min(order, _MOLTEN)
-        wanted: dict[str, Any] = {"order": order, "order_from": crystal}
-        return Stage("melt", run.melt_steps, hot, "fixed", held, fresh=True, **wanted)
+        limits: dict[str, Any] = {"order": order, "order_from": crystal}
+        return Stage("melt", run.melt_steps, hot, "fixed", held, fresh=True, **limits)
 
     if job.kind == "pinned":
         every = run.interval_steps
@@ -357,7 +357,7 @@ def stages(ready: Ready, job: Planned, kappa_eV: float = 0.0, center: float = 0.
         last = Stage("produce", run.production_steps, kelvin, "z", 0, kappa_eV, center, True)
         return [
             Stage("warm", warm, kelvin, "fixed", fresh=True),
-            melting(_LEFT_OF_HALF, box.n_held),
+            melting(_LEFT_PINNED, box.n_held),
             Stage("cool", run.melt_steps, kelvin, "fixed", box.n_held),
             replace(last, name="equilibrate", steps=run.equilibration_steps, recorded=False,
                     fresh=True),
@@ -366,7 +366,7 @@ def stages(ready: Ready, job: Planned, kappa_eV: float = 0.0, center: float = 0.
     solid = job.kind == "solid"
     shape = "aniso" if solid and not box.cubic else "iso"
     # at the volume of the crystal a melt would freeze again
-    melt = [melting(_LEFT_OF_ALL, 0), Stage("cool", run.melt_steps, kelvin, shape)]
+    melt = [melting(_LEFT_BULK, 0), Stage("cool", run.melt_steps, kelvin, shape)]
     return [
         *([] if solid else melt),
         Stage("equilibrate", run.bulk_equilibration_steps, kelvin, shape, fresh=solid),
@@ -376,13 +376,13 @@ def stages(ready: Ready, job: Planned, kappa_eV: float = 0.0, center: float = 0.
 
 # --- Plan of a run --------------------------------------------------------------------------------
 
-_STEPS = 100  # of the measurement of `cost`
+_STEPS = 100  # steps that `cost` times
 
 
 def check_plugin(ready: Ready) -> None:
-    """Raises `QuorumError` if LAMMPS needs our plugin and has it not."""
+    """Raise `QuorumError` if LAMMPS needs the plugin and it is not built."""
     lammps = ready.file.settings.potential.engine == "lammps"
-    if lammps and isinstance(ready.variable, Named) and not is_built():
+    if lammps and isinstance(ready.variable, PlumedVariable) and not is_built():
         raise QuorumError("the LAMMPS plugin, for plumed, is not built; run `quorum lammps build`")
 
 
@@ -397,7 +397,7 @@ def describe(ready: Ready) -> str:
         f"box        {words(atoms.cell.lengths())} Å, {words(box.repeats)} cells of "
         f"{words(box.cell)} Å; atoms at {nearest_distance(atoms):.3f} Å; {box.n_held} stay solid",
         f"variable   {ready.variable.text}: {ready.values[0]:.4g} in the crystal, "
-        f"{ready.values[1]:.4g} shaken to pieces",
+        f"{ready.values[1]:.4g} when disordered",
         f"jobs       {len(jobs)}: {len(jobs) - n_pinned} bulk, {n_pinned} pinned at "
         f"{words(sorted({job.temperature_K for job in jobs}))} K; {_n_steps(ready)} steps\n",
     ])  # fmt: skip
@@ -408,20 +408,20 @@ def _n_steps(ready: Ready) -> int:
 
 
 def list_jobs(file: PinFile) -> str:
-    """A line for each job that is known: number, name, status, attempt; then what is left."""
-    lines, left = ["# number  job                                status    attempt"], 0
+    """A line for each planned job (number, name, status, attempt), and the next command to run."""
+    lines, n_left = ["# number  job                                status    attempt"], 0
     for number, job in enumerate(planned_jobs(file)):
         content = JobFolder(file.folder, job).content()
         status = content.get("status", "new")
-        left += status != "done"
+        n_left += status != "done"
         lines.append(f"{number:8d}  {job.name:34s} {status:8s}  {content.get('attempt', 0)}")
-    step = f"{left} {'job is' if left == 1 else 'jobs are'} left: quorum pin run {file.path}"
-    lines += ["", step if left else f"All jobs are done: quorum pin analyse {file.path}"]
+    step = f"{n_left} {'job is' if n_left == 1 else 'jobs are'} left: quorum pin run {file.path}"
+    lines += ["", step if n_left else f"All jobs are done: quorum pin analyse {file.path}"]
     return "\n".join(lines) + "\n"
 
 
 def cost(ready: Ready, world: Any) -> str:
-    """Time by some steps of the crystal on the ranks of one job; the same text on all ranks."""
+    """Estimate the run time from a few steps of the crystal; all ranks return the same text."""
     check_plugin(ready)
     ranks = ready.file.settings.potential.ranks_per_job
     group = world.Split(world.rank // ranks, world.rank) if world.size > 1 else world
@@ -436,8 +436,8 @@ def cost(ready: Ready, world: Any) -> str:
 
 def _step_s(ready: Ready, group: Any) -> float:
     job = Planned("solid", ready.file.settings.state.first_K[0])
-    made = tempfile.TemporaryDirectory(prefix="quorum-pin-") if group.rank == 0 else None
-    folder = Path(group.bcast(made and made.name))
+    scratch = tempfile.TemporaryDirectory(prefix="quorum-pin-") if group.rank == 0 else None
+    folder = Path(group.bcast(scratch and scratch.name))
     kind = ENGINES[ready.file.settings.potential.engine]
     engine = kind(ready.file, ready.variable, group, folder, job.name)
     state = folder / f"state{engine.suffix}"
@@ -451,5 +451,5 @@ def _step_s(ready: Ready, group: Any) -> float:
     finally:
         engine.close()
         group.Barrier()
-        if made:
-            made.cleanup()
+        if scratch:
+            scratch.cleanup()

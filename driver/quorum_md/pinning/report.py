@@ -30,7 +30,7 @@ from .melting import Branch, JudgedRun, Liquidus, Point
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
-# steps to the next temperature, as parts of it: at most, and where only the direction is known
+# relative steps to the next temperature: the largest, and the one if only the direction is known
 _TRUST, _STEP = 0.05, 0.03
 
 
@@ -40,15 +40,15 @@ class Report:
 
     folder: str
     branches: list[Branch]  # one for each melt; a melting point has one, a phase diagram several
-    n_members: int  # of the committee; 0 without
-    elements: tuple[str, ...]  # of the system; fractions are those of the first
+    n_members: int  # size of the committee; 0 without one
+    elements: tuple[str, ...]  # compositions are fractions of the first element
     solid_fraction: float  # composition of the crystal
-    liquidus: Liquidus | None  # from three or more melts
-    controls: list[tuple[Point, float | None]]  # with another κ, and `compare` with the usual one
+    liquidus: Liquidus | None  # needs three or more melts
+    controls: list[tuple[Point, float | None]]  # runs with another κ, and their `compare`
 
     @property
     def points(self) -> list[Point]:
-        return [p for one in self.branches for p in one.points]
+        return [p for branch in self.branches for p in branch.points]
 
     @property
     def melting(self) -> MeltingPoint | None:
@@ -62,30 +62,30 @@ class Report:
         return [s for p in (*self.points, *(p for p, _ in self.controls)) for s in p.refused]
 
     def next_temperature_K(self) -> float | None:
-        """Where to run next: the root by Newton, no further than 5 % from what was run.
+        """Temperature to run next: Newton's root, at most 5 % beyond the temperatures so far.
 
-        Where every run was refused, 3 % up if boxes froze, down if they melted; None for neither.
+        If all runs were refused: 3 % up if boxes froze, 3 % down if they melted, otherwise None.
         """
-        one = next((b for b in self.branches if b.liquid_fraction is None), None)
-        if one is None:
+        branch = next((b for b in self.branches if b.liquid_fraction is None), None)
+        if branch is None:
             return None
-        if not one.used:
-            return _away_from_refused(one.points)
-        nearest = min(one.used, key=lambda p: abs(p.delta_mu_eV or 0.0))
+        if not branch.used:
+            return _away_from_refused(branch.points)
+        nearest = min(branch.used, key=lambda p: abs(p.delta_mu_eV or 0.0))
         T, mu = nearest.temperature_K, nearest.delta_mu_eV or 0.0
-        if one.melting is not None:
-            wanted = one.melting.temperature_K
+        if branch.melting is not None:
+            root_K = branch.melting.temperature_K
         elif nearest.fusion is not None and nearest.fusion.enthalpy_eV.value > max(0.0, -mu):
-            wanted = T - mu / ((nearest.fusion.enthalpy_eV.value + mu) / T)
+            root_K = T - mu / ((nearest.fusion.enthalpy_eV.value + mu) / T)
         else:
             return None
-        kelvin = [p.temperature_K for p in one.used]
-        return min(max(wanted, min(kelvin) * (1 - _TRUST)), max(kelvin) * (1 + _TRUST))
+        kelvin = [p.temperature_K for p in branch.used]
+        return min(max(root_K, min(kelvin) * (1 - _TRUST)), max(kelvin) * (1 + _TRUST))
 
 
 def _away_from_refused(points: list[Point]) -> float | None:
-    """Up from boxes that froze, down from those that melted, between the two."""
-    kinds = {p.temperature_K: {one.kind for r in p.runs for one in r.refused} for p in points}
+    """A temperature above those at which boxes froze, and below those at which they melted."""
+    kinds = {p.temperature_K: {x.kind for r in p.runs for x in r.refused} for p in points}
     froze = max((T for T, k in kinds.items() if k & {"froze", "registry"}), default=0.0)
     melted = min((T for T, k in kinds.items() if "melted" in k), default=math.inf)
     if melted == math.inf:
@@ -94,9 +94,9 @@ def _away_from_refused(points: list[Point]) -> float | None:
     return between if froze else melted * (1 - _STEP)
 
 
-def _of_crystal(one: Branch, x_s: float) -> bool:
-    """Whether the melt has the crystal's composition, asked for or as it comes."""
-    return one.liquid_fraction is None or abs(one.liquid_fraction - x_s) < SAME
+def _of_crystal(branch: Branch, x_s: float) -> bool:
+    """True if the melt has the crystal's composition, by request or by default."""
+    return branch.liquid_fraction is None or abs(branch.liquid_fraction - x_s) < SAME
 
 
 @former.arguments(lambda limits: {"stress_GPa": limits and limits.lateral_GPa})
@@ -106,11 +106,11 @@ def analyse(
     """Analyse the output folder of pinned runs and of their bulk phases.
 
     Args:
-        discard: "auto", or rows (a fraction of them) to leave out at the start of every run.
-        stress_GPa: largest lateral stress of a pinned run; by default what shifts T_m by 1/400.
+        discard: "auto", or the number or fraction of rows to drop at the start of every run.
+        stress_GPa: largest lateral stress of a pinned run; by default it may shift T_m by 1/400.
 
     Raises:
-        QuorumError: no jobs, or none that is pinned.
+        QuorumError: the folder has no pinned run.
     """
     good = stress_GPa is None or 0 < stress_GPa < np.inf
     expect(good, "lateral stress", stress_GPa, "a positive finite number of GPa")
@@ -128,22 +128,23 @@ def analyse(
     groups: dict[tuple[float | None, float, str], list[Job]] = defaultdict(list)
     for job in pinned:
         groups[job.liquid_fraction, job.temperature_K, job.control].append(job)
-    every = {}
+    points = {}
     for key in sorted(groups, key=lambda key: (-1.0 if key[0] is None else key[0], *key[1:])):
         x, T, _ = key
-        melts = [one for (kind, t, _), one in bulks.items() if (kind, t) == ("liquid", T)]
+        melts = [run for (kind, t, _), run in bulks.items() if (kind, t) == ("liquid", T)]
         solid, liquid = bulks.get(("solid", T, None)), bulks.get(("liquid", T, x))
-        how: dict[str, Any] = {"discard": discard, "stress_GPa": stress_GPa}
-        every[key] = melting.point(groups[key], solid, liquid, melts, **how)
-    common = melting.scatter(p for (_, _, control), p in every.items() if not control)
-    every = {key: melting.widened(p, common) for key, p in every.items()}
-    usual = {(x, T): p for (x, T, control), p in every.items() if not control}
+        points[key] = melting.point(
+            groups[key], solid, liquid, melts, discard=discard, stress_GPa=stress_GPa
+        )
+    common = melting.scatter(p for (_, _, control), p in points.items() if not control)
+    points = {key: melting.widened(p, common) for key, p in points.items()}
+    usual = {(x, T): p for (x, T, control), p in points.items() if not control}
     branches = [
         melting.branch([p for (x, _), p in usual.items() if x == melt])
         for melt in dict.fromkeys(x for x, _ in usual)
     ]
     x_s = first_fraction(next((job for job in jobs if job.kind == "solid"), pinned[0]))
-    # of the crystal in its own melt, where that is not pinned
+    # Δh of the crystal in its own melt, at temperatures without a pinned run in that melt
     known = {p.temperature_K for b in branches if _of_crystal(b, x_s) for p in b.points}
     fusions = []
     for (kind, T, _), melt in bulks.items():
@@ -160,40 +161,40 @@ def analyse(
         elements=pinned[0].elements,
         solid_fraction=x_s,
         liquidus=melting.liquidus(branches, x_s, fusions),
-        controls=[(p, melting.compare(p, usual.get(k[:2]))) for k, p in every.items() if k[2]],
+        controls=[(p, melting.compare(p, usual.get(k[:2]))) for k, p in points.items() if k[2]],
     )
 
 
 # --- Text -----------------------------------------------------------------------------------------
 
-_NEAR = 0.005  # relative distance of a melting point from the runs that is no extrapolation
-_FEW_ATOMS = 2000  # of which the size of the box may show in a melting point
+_NEAR = 0.005  # a T_m within this relative distance of the runs does not count as extrapolated
+_FEW_ATOMS = 2000  # below this number, the size of the box may shift T_m
 _AGREES = 2.5  # standard errors between slopes of the points and the enthalpies
-_EVERY = 6  # points of the liquidus, of which so many are one in table and figure
+_EVERY = 6  # table and figure show every sixth point of the liquidus
 _NUMBER = re.compile(r"\d+(?:\.\d+)?")
 
 
 def lines(report: Report) -> list[str]:
     """The text of `quorum pin analyse`."""
-    found: list[str] = []
-    for one in report.branches:
-        found += [*_table(report, one), *_melting_lines(report, one), ""]
+    text: list[str] = []
+    for branch in report.branches:
+        text += [*_table(report, branch), *_melting_lines(report, branch), ""]
     if report.liquidus is not None:
-        found += [*_liquidus_lines(report, report.liquidus), ""]
+        text += [*_liquidus_lines(report, report.liquidus), ""]
     if report.controls:
         head = "# controls: T/K    κ/eV    Δμ/meV per atom  ± sampling   against the usual runs"
-        found.append(head)
+        text.append(head)
         for p, z in report.controls:
             against = "" if z is None else f"   {z:+.1f} standard errors"
             kappa = p.runs[0].job.kappa_eV
-            found.append(f"{p.temperature_K:16.1f} {kappa:10.4g} {_delta_mu(p)}{against}")
-        found.append("")
+            text.append(f"{p.temperature_K:16.1f} {kappa:10.4g} {_delta_mu(p)}{against}")
+        text.append("")
     for sentence in report.refused:
-        found += _wrapped(sentence, "", "  ")
+        text += _wrapped(sentence, "", "  ")
     running = [r.job.name for p in report.points for r in p.runs if r.job.status == "running"]
     if running:
-        found.append(f"still running: {', '.join(running)}")
-    return found[:-1] if found and not found[-1] else found
+        text.append(f"still running: {', '.join(running)}")
+    return text[:-1] if text and not text[-1] else text
 
 
 def _wrapped(text: str, first: str = "  ", others: str = "    ") -> list[str]:
@@ -205,82 +206,82 @@ def _with_error(value: float, error: float) -> str:
 
 
 def _delta_mu(p: Point) -> str:
-    """Two columns, in meV."""
+    """Δμ and its error as two columns, in meV."""
     if p.delta_mu_eV is None or p.error_eV is None:
         return f"{'refused':>14}"
     mu, error, _ = rounded(1e3 * p.delta_mu_eV, 1e3 * p.error_eV, math.nan, 0.0)
     return f"{mu:>14} {error:>12}"
 
 
-def _table(report: Report, one: Branch) -> list[str]:
+def _table(report: Report, branch: Branch) -> list[str]:
     rows = ["# T/K    Δμ/meV per atom  ± sampling   by bulk runs   runs   independent values of Q"]
-    if one.liquid_fraction is not None:
-        melt = f"# melt: {one.melt_fraction:.3f} {report.elements[0]}"
+    if branch.liquid_fraction is not None:
+        melt = f"# melt: {branch.melt_fraction:.3f} {report.elements[0]}"
         rows.insert(0, f"{melt} (crystal: {report.solid_fraction:.3f})")
-    for p, by_bulk in zip(one.points, one.by_bulk_eV, strict=True):
+    for p, by_bulk in zip(branch.points, branch.by_bulk_eV, strict=True):
         bulk = f"{1e3 * by_bulk:.3f}" if np.isfinite(by_bulk) else "-"
         count = f"{len(p.good)} of {len(p.runs)}"
         row = f"{p.temperature_K:8.1f} {_delta_mu(p):27} {bulk:>12} {count:>9}"
         if p.delta_mu_eV is not None:
-            row += f" {sum(m.q.independent for m in p.good):12.0f}"
+            row += f" {sum(run.q.independent for run in p.good):12.0f}"
         rows.append(row)
     return rows
 
 
-def _melting_lines(report: Report, one: Branch) -> list[str]:
-    found, at = one.melting, one.at_melting
-    if found is None:
-        return _wrapped(f"no melting point: {one.reason}", "", "  ")
-    name = "T_m" if one.liquid_fraction is None else "T_liquidus"
-    text = [f"{name} = {both_errors(found)}"]
+def _melting_lines(report: Report, branch: Branch) -> list[str]:
+    fit, at = branch.melting, branch.at_melting
+    if fit is None:
+        return _wrapped(f"no melting point: {branch.reason}", "", "  ")
+    name = "T_m" if branch.liquid_fraction is None else "T_liquidus"
+    text = [f"{name} = {both_errors(fit)}"]
     if at is not None:
-        known = (at.enthalpy_eV, at.volume_A3, at.dT_dP_K_GPa)
-        h, v, steep = (_with_error(x.value, x.error) for x in known)
+        means = (at.enthalpy_eV, at.volume_A3, at.dT_dP_K_GPa)
+        h, v, dT_dP = (_with_error(x.value, x.error) for x in means)
         text[0] += f"     Δh = {h} eV/atom   Δs = {at.entropy_eV_K.value / BOLTZMANN_EV_K:.2f} k_B"
-        text.append(f"  Δv = {v} Å³/atom   dT/dP = {steep} K/GPa")
-    if len(found.members_K):
-        text.append(f"  members {found.members_K.min():.5g} … {found.members_K.max():.5g} K")
-    if one.slope_z is not None:
-        word = "agrees with" if abs(one.slope_z) <= _AGREES else "differs from"
-        how = f"{word} the enthalpies of the bulk runs: {one.slope_z:+.1f} standard errors"
-        text.append(f"  slope of the points {how}")
-    for sentence in _unsaid(one, found):
+        text.append(f"  Δv = {v} Å³/atom   dT/dP = {dT_dP} K/GPa")
+    if len(fit.members_K):
+        text.append(f"  members {fit.members_K.min():.5g} … {fit.members_K.max():.5g} K")
+    if branch.slope_z is not None:
+        word = "agrees with" if abs(branch.slope_z) <= _AGREES else "differs from"
+        relation = f"{word} the enthalpies of the bulk runs: {branch.slope_z:+.1f} standard errors"
+        text.append(f"  slope of the points {relation}")
+    for sentence in _caveats(branch, fit):
         text += _wrapped(sentence, "  ")
-    if found.verdict != "ok" or found.reasons:
-        text.append(f"  {found.verdict}:")
-    return text + [line for reason in _collapsed(found.reasons) for line in _wrapped(reason)]
+    if fit.verdict != "ok" or fit.reasons:
+        text.append(f"  {fit.verdict}:")
+    return text + [line for reason in _collapsed(fit.reasons) for line in _wrapped(reason)]
 
 
-def _unsaid(one: Branch, found: MeltingPoint) -> list[str]:
-    """What no error bar holds: the way to other temperatures, and the size of the box."""
-    said, kelvins, T = [], [p.temperature_K for p in one.used], found.temperature_K
+def _caveats(branch: Branch, fit: MeltingPoint) -> list[str]:
+    """Sentences on errors that no error bar includes: extrapolation, and the size of the box."""
+    caveats, kelvins, T = [], [p.temperature_K for p in branch.used], fit.temperature_K
     low, high = min(kelvins), max(kelvins)
-    if max(low - T, T - high) > max(2 * found.statistical_error_K, _NEAR * T):
-        at = f"{low:g} K" if low == high else f"{low:g} to {high:g} K"
-        said.append(f"extrapolated from pinned runs at {at}; add one at {T:.0f} K")
-    n_atoms = one.used[0].runs[0].job.n_atoms
+    if max(low - T, T - high) > max(2 * fit.statistical_error_K, _NEAR * T):
+        span = f"{low:g} K" if low == high else f"{low:g} to {high:g} K"
+        caveats.append(f"extrapolated from pinned runs at {span}; add one at {T:.0f} K")
+    n_atoms = branch.used[0].runs[0].job.n_atoms
     if n_atoms < _FEW_ATOMS:
-        said.append(
+        caveats.append(
             f"from {n_atoms} atoms: T_m still depends on the size of the box (the shift falls as "
             "1/N), which none of these errors includes; repeat it in a larger box and folder"
         )
-    return said
+    return caveats
 
 
 def _collapsed(reasons: list[str]) -> list[str]:
-    """Of sentences that differ by numbers only, as of several melts, the one of the largest."""
+    """Merge sentences that differ only in their numbers into the one with the largest numbers."""
     alike: dict[str, list[str]] = {}
-    for one in reasons:
-        alike.setdefault(_NUMBER.sub("#", one), []).append(one)
-    found = []
+    for text in reasons:
+        alike.setdefault(_NUMBER.sub("#", text), []).append(text)
+    merged = []
     for same in alike.values():
-        worst = max(same, key=lambda one: [float(x) for x in _NUMBER.findall(one)])
-        found.append(worst + (f" ({len(same)} of this kind)" if len(same) > 1 else ""))
-    return found
+        worst = max(same, key=lambda text: [float(x) for x in _NUMBER.findall(text)])
+        merged.append(worst + (f" ({len(same)} of this kind)" if len(same) > 1 else ""))
+    return merged
 
 
 def both_errors(found: MeltingPoint) -> str:
-    """ "1941 ± 12 (sampling) ± 38 (model) K", or without a model error, and why."""
+    """T_m as in "1941 ± 12 (sampling) ± 38 (model) K"; says so if there is no model error."""
     if not len(found.members_K):
         value = _with_error(found.temperature_K, found.statistical_error_K)
         return f"{value} (sampling) K, no committee: no model error"
@@ -297,7 +298,7 @@ def _liquidus_lines(report: Report, fit: Liquidus) -> list[str]:
         f"# liquidus of {crystal}: melt, T/K, ± sampling, ± model",
         *(
             f"{x:8.3f} {T:10.1f} {a:10.1f} {f'{b:.1f}' if math.isfinite(b) else '-':>10}"
-            for x, T, a, b in zip(*(one[::_EVERY] for one in curve), strict=True)
+            for x, T, a, b in zip(*(column[::_EVERY] for column in curve), strict=True)
         ),
         f"regular solution: Ω = {_with_error(fit.omega_eV, fit.omega_error_eV)} eV per atom, "
         f"χ² = {fit.chi2:.1f} for {fit.freedom} degrees of freedom",
@@ -309,22 +310,22 @@ def numbers(report: Report) -> dict[str, Any]:
     """All results, for `write_report`; energies per atom, Δμ = μ_solid − μ_liquid."""
     return _named(report, "folder elements solid_fraction n_members refused") | {
         "melting": report.melting and for_json(report.melting),
-        "branches": [_branch(one) for one in report.branches],
+        "branches": [_branch(branch) for branch in report.branches],
         "liquidus": report.liquidus and asdict(report.liquidus),
         "controls": [{"z": z, "point": _point(p)} for p, z in report.controls],
     }
 
 
-def _named(one: Any, names: str) -> dict[str, Any]:
-    return {name: getattr(one, name) for name in names.split()}
+def _named(source: Any, names: str) -> dict[str, Any]:
+    return {name: getattr(source, name) for name in names.split()}
 
 
-def _branch(one: Branch) -> dict[str, Any]:
-    points = zip(one.points, one.by_bulk_eV, strict=True)
-    return _named(one, "liquid_fraction melt_fraction slope_z") | {
-        "melting": one.melting and for_json(one.melting),
-        "no_melting_point": one.reason,
-        "at_melting": one.at_melting and asdict(one.at_melting),
+def _branch(branch: Branch) -> dict[str, Any]:
+    points = zip(branch.points, branch.by_bulk_eV, strict=True)
+    return _named(branch, "liquid_fraction melt_fraction slope_z") | {
+        "melting": branch.melting and for_json(branch.melting),
+        "no_melting_point": branch.reason,
+        "at_melting": branch.at_melting and asdict(branch.at_melting),
         "points": [_point(p) | {"delta_mu_by_bulk_eV": by_bulk} for p, by_bulk in points],
     }
 
@@ -335,28 +336,28 @@ def _point(p: Point) -> dict[str, Any]:
         "fusion": p.fusion and asdict(p.fusion),
         "members": p.shift and asdict(p.shift),
         "members_by_covariance": p.covariance and asdict(p.covariance),
-        "runs": [_run(one) for one in p.runs],
+        "runs": [_run(run) for run in p.runs],
     }
 
 
-def _run(one: JudgedRun) -> dict[str, Any]:
-    job, m = one.job, one.mean
+def _run(run: JudgedRun) -> dict[str, Any]:
+    job, mean = run.job, run.mean
     content = _named(job, "name seed status kappa_eV center n_atoms n_frames interval_fs")
-    content["refused"] = [asdict(refusal) for refusal in one.refused]
-    if m is not None:
+    content["refused"] = [asdict(refusal) for refusal in run.refused]
+    if mean is not None:
         content |= {
-            "n_discarded": m.run.start,
-            "q": m.q.value,
-            "q_error": m.q.error,
-            "q_independent": m.q.independent,
-            "q_tau_fs": m.run.n_frames / (2 * m.q.independent) * job.interval_fs,
-            "q_variance_over_kT_kappa": m.variance_ratio,
-            "q_solid_minus_liquid": m.delta_q,
-            "q_solid_minus_liquid_error": m.delta_q_error,
-            "solid_fraction_q": m.solid_fraction,
-            "delta_mu_eV": None if one.refused else m.delta_mu_eV,
-            "delta_mu_if_believed_eV": m.delta_mu_eV,
-            "error_eV": m.error_eV,
+            "n_discarded": mean.run.start,
+            "q": mean.q.value,
+            "q_error": mean.q.error,
+            "q_independent": mean.q.independent,
+            "q_tau_fs": mean.run.n_frames / (2 * mean.q.independent) * job.interval_fs,
+            "q_variance_over_kT_kappa": mean.variance_ratio,
+            "q_solid_minus_liquid": mean.delta_q,
+            "q_solid_minus_liquid_error": mean.delta_q_error,
+            "solid_fraction_q": mean.solid_fraction,
+            "delta_mu_eV": None if run.refused else mean.delta_mu_eV,
+            "delta_mu_if_believed_eV": mean.delta_mu_eV,
+            "error_eV": mean.error_eV,
         }
     return content
 
@@ -366,57 +367,57 @@ def draw(report: Report, path: str | Path) -> None:
     melts = report.branches
     with style():
         figure, panels = new_panels(max(1, len(melts) + (len(melts) > 1)))
-        for ax, one in zip(panels, melts, strict=False):
-            _draw_branch(ax, report, one)
+        for ax, branch in zip(panels, melts, strict=False):
+            _draw_branch(ax, report, branch)
         if len(melts) > 1:
             _draw_liquidus(panels[-1], report)
         legend(figure, panels)
         save(figure, path)
 
 
-def _draw_branch(ax: Axes, report: Report, one: Branch) -> None:
+def _draw_branch(ax: Axes, report: Report, branch: Branch) -> None:
     ax.axhline(0.0, color=GREY, lw=0.6, ls=":")
-    T, mu, error = melting.columns(one.points, "temperature_K", "delta_mu_eV", "error_eV")
+    T, mu, error = melting.columns(branch.points, "temperature_K", "delta_mu_eV", "error_eV")
     ax.errorbar(T, 1e3 * mu, 1e3 * error, fmt="s", color=DARK, label="pinned runs ± sampling")
     refused = T[np.isnan(mu)]
     if len(refused):
         ax.plot(refused, 0 * refused, "x", color=DARK, ms=5, label="refused")
-    if found := one.melting:
-        T_m, slope, members = found.temperature_K, found.slope_eV_K, found.members_K
+    if fit := branch.melting:
+        T_m, slope, members = fit.temperature_K, fit.slope_eV_K, fit.members_K
         t = np.array([min(*T, T_m, *members), max(*T, T_m, *members)])
         for member in members:
             ax.plot(t, 1e3 * slope * (t - member), color=GREY, lw=0.5, alpha=0.6, zorder=1)
         ax.plot([], [], color=GREY, lw=0.5, label="members" if len(members) else None)
         ax.plot(t, 1e3 * slope * (t - T_m), color=BLUE)
-        both = [found.statistical_error_K], [_model_error(found)]
+        both = [fit.statistical_error_K], [_model_error(fit)]
         name = r"$T_\mathrm{m}$ ± sampling"
-        bound = not found.model_error_K > 0
-        draw_across(ax, [T_m], [0.0], *both, label=name, verdicts=[found.verdict], at_most=bound)
-    if one.liquid_fraction is not None:
-        ax.set_title(f"melt with {one.melt_fraction:.3g} {report.elements[0]}")
+        bound = not fit.model_error_K > 0
+        draw_across(ax, [T_m], [0.0], *both, label=name, verdicts=[fit.verdict], at_most=bound)
+    if branch.liquid_fraction is not None:
+        ax.set_title(f"melt with {branch.melt_fraction:.3g} {report.elements[0]}")
     ax.set(xlabel="$T$ / K", ylabel=r"$\mu_\mathrm{s}-\mu_\mathrm{l}$ / meV per atom")
 
 
-def _model_error(found: MeltingPoint) -> float:
-    """In K, or its upper bound where the runs do not resolve it; NaN without a committee."""
-    n = len(found.members_K)
-    if found.model_error_K > 0 or not n:
-        return found.model_error_K if n else math.nan
-    return float(upper_bound(found.model_error_uncorrected_K, found.noise_K, n))
+def _model_error(fit: MeltingPoint) -> float:
+    """Model error in K, or its upper bound if it is not resolved; NaN without a committee."""
+    n = len(fit.members_K)
+    if fit.model_error_K > 0 or not n:
+        return fit.model_error_K if n else math.nan
+    return float(upper_bound(fit.model_error_uncorrected_K, fit.noise_K, n))
 
 
 def _draw_liquidus(ax: Axes, report: Report) -> None:
     fit = report.liquidus
     if fit is not None:
         curve = fit.fractions, fit.temperatures_K, fit.statistical_errors_K, fit.model_errors_K
-        x, T, sampling, model = (one[::_EVERY] for one in curve)
+        x, T, sampling, model = (column[::_EVERY] for column in curve)
         members = fit.members_K.T[::_EVERY] if len(fit.members_K) else None
         draw_errors(ax, x, T, sampling, model, members, label="regular solution ± sampling")
-    for one in report.branches:
-        if found := one.melting:
-            at = [one.melt_fraction], [found.temperature_K], [found.statistical_error_K]
-            how: dict[str, Any] = {"color": DARK, "label": "one melt ± sampling"}
-            own = None if fit else [_model_error(found)]  # which the curve shows
-            draw_errors(ax, *at, own, verdicts=[found.verdict], **how)
+    for branch in report.branches:
+        if root := branch.melting:
+            at = [branch.melt_fraction], [root.temperature_K], [root.statistical_error_K]
+            look: dict[str, Any] = {"color": DARK, "label": "one melt ± sampling"}
+            model_K = None if fit else [_model_error(root)]  # otherwise the curve shows it
+            draw_errors(ax, *at, model_K, verdicts=[root.verdict], **look)
     ax.axvline(report.solid_fraction, color=GREY, ls=":", label="crystal")
     ax.set(xlabel=f"fraction of {report.elements[0]} in the melt", ylabel="$T$ / K")

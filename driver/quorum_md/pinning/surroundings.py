@@ -1,4 +1,4 @@
-"""An order parameter for any crystal: atoms that have the neighbours of its sites."""
+"""An order parameter for any crystal: the count of atoms with crystal-like neighbours."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from ..neighbours import NeighborList, periodic_box
 from .crystal import nearest_distance
 
 INPUT = "crystal.dat"
-_SHELL = 1.2  # longest distance of the neighbours of a site over the shortest
-_SIGMA = 0.17  # width of a neighbour's place, over the shortest distance in the crystal
+_SHELL = 1.2  # neighbours of a site lie within this multiple of its shortest distance
+_SIGMA = 0.17  # Gaussian width of a neighbour's position, in nearest-neighbour distances
 
 
 def sites(atoms: Atoms) -> list[Array]:
-    """Vectors (n, 3) to the nearest neighbours, in Å, of each site that differs from the others."""
+    """Vectors (n, 3) in Å to the nearest neighbours, for each distinct site of a crystal."""
     reach_A = 2.0 * (atoms.get_volume() / len(atoms)) ** (1 / 3)
     finder = NeighborList(cutoff=reach_A, full_list=True)
     first, vectors = finder.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "iD")
@@ -33,8 +33,8 @@ def sites(atoms: Atoms) -> list[Array]:
 
 
 def write_input(atoms: Atoms, folder: Path) -> Path:
-    """Write an input of PLUMED that counts the atoms with surroundings as in this perfect crystal,
-    in a box with the same axes, and the files that it names."""
+    """Write a PLUMED input, and its reference files, that counts atoms surrounded as in this
+    perfect crystal. The simulated box must have the same axes."""
     references = []
     for number, vectors_A in enumerate(sites(atoms), 1):
         name = f"site-{number}.pdb"

@@ -1,6 +1,6 @@
 """Execution of `quorum pin prepare | run`: jobs, shared out among groups of MPI ranks.
 
-What is done is on disk and is not done again: a run that was stopped, killed or extended goes on.
+Finished work is on disk and is not repeated: a run that was stopped, killed or extended continues.
 """
 
 from __future__ import annotations
@@ -42,17 +42,17 @@ from .melting import point
 from .prepare import HEAD, Ready, check_plugin, choose_bias, make_ready, stages, two_phases
 
 PREPARED = "prepared.dat"
-_NEAR = 0.005  # of a temperature: "find" ends there if nothing else is said
-# a crystal that withstands its superheating is heated by this factor, so often
-_HOTTER, _AT_MOST = 1.3, 4
+_NEAR = 0.005  # default relative tolerance of "find"
+# a crystal that does not melt is heated further by this factor, at most so many times
+_HOTTER, _MOST_REHEATS = 1.3, 4
 Tell = Callable[[str], None]
-_AGAIN = {"froze", "melted", "registry", "collapse"}  # what another molten half may mend
+_RETRIED = {"froze", "melted", "registry", "collapse"}  # refusals that a new melt may cure
 
 
 class _JobRun:
     """A job on the ranks of a group, from a checkpoint on.
 
-    Every block begins from the file of the one before it, so that interruptions change nothing.
+    Every block starts from the file of the previous one, so that interruptions change nothing.
     """
 
     def __init__(self, workflow: Workflow, folder: JobFolder, at: Checkpoint) -> None:
@@ -60,15 +60,15 @@ class _JobRun:
         job, settings = folder.job, workflow.settings
         bulk, kappa, center = workflow.bulk(job), None, None
         if job.kind == "pinned":
-            known = folder.content() if workflow.root else {}
-            kappa, center = known.get("kappa_eV"), known.get("center")
+            stored = folder.content() if workflow.root else {}
+            kappa, center = stored.get("kappa_eV"), stored.get("center")
             if workflow.root and center is None:
                 kappa, center, _ = choose_bias(workflow.ready, bulk, job.factor)
             kappa, center = workflow.group.bcast((kappa, center))
         self.stages = stages(workflow.ready, job, kappa or 0.0, center or 0.0)
         self.atoms = self._start(bulk)
         symbols = np.array(self.atoms.symbols)
-        self.about = {  # of job.json, but for what the engine knows
+        self.about = {  # content of job.json, except for what the engine reports
             **workflow.fixed(job),
             "kind": job.kind,
             "temperature_K": job.temperature_K,
@@ -95,10 +95,10 @@ class _JobRun:
         return atoms
 
     def run(self) -> bool:
-        """Go on to the end; False if it was stopped before."""
+        """Run to the end; return False if stopped earlier."""
         at, job, root = self.at, self.folder.job, self.workflow.root
         if root:
-            GrowingFile(self.folder.path / SERIES, at.bytes)  # without rows that came later
+            GrowingFile(self.folder.path / SERIES, at.bytes)  # cuts off rows after the checkpoint
         if not at.state:
             at.state = f"state-000000{self.engine.suffix}"
             path = self.folder.path / at.state
@@ -120,10 +120,10 @@ class _JobRun:
         return True
 
     def _seed(self, number: int) -> int:
-        """Seed of velocities and noise, another one for each job, attempt and block."""
+        """Seed of velocities and noise; it differs for each job, attempt and block."""
         name = zlib.crc32(self.folder.job.name.encode())
-        words = np.random.SeedSequence([self.about["seed"], name, self.at.attempt, number])
-        return int(words.generate_state(1)[0] % 900_000_000) + 1
+        sequence = np.random.SeedSequence([self.about["seed"], name, self.at.attempt, number])
+        return int(sequence.generate_state(1)[0] % 900_000_000) + 1
 
     def _block(self) -> bool:
         """Run some steps of a stage, and write a checkpoint."""
@@ -145,10 +145,10 @@ class _JobRun:
             }
             if content != self.folder.content():
                 self.folder.write(content)
-        wanted = min(run.block_steps, stage.steps - at.done)
+        n_steps = min(run.block_steps, stage.steps - at.done)
         self.bar.update(sum(s.steps for s in self.stages[: at.stage]) + at.done - self.bar.n)
         rows, done, stopped = [], 0, False
-        while done < wanted and not stopped:
+        while done < n_steps and not stopped:
             start = time.monotonic()
             self.engine.advance(run.interval_steps)
             done += run.interval_steps
@@ -156,7 +156,7 @@ class _JobRun:
                 time_fs = (at.done + done) * timestep_fs
                 rows.append(f"{time_fs:.10g} {' '.join(f'{x:.12g}' for x in self.engine.row())}\n")
             self.bar.update(run.interval_steps)
-            # no time for more than a checkpoint
+            # stop when only the time for a checkpoint is left
             workflow.slowest_s = max(workflow.slowest_s, time.monotonic() - start)
             stopped = workflow.stop.due(workflow.group, 3 * workflow.slowest_s + 5.0)
         at.block += 1
@@ -178,7 +178,7 @@ class _JobRun:
         return not stopped or at.stage == len(self.stages)
 
     def _end_stage(self, stage: Stage) -> None:
-        """Go to the next stage, or to this one again, hotter."""
+        """Go to the next stage, or repeat this one hotter if the crystal has not melted."""
         at, order, q = self.at, stage.order, 0.0
         at.done = 0
         if order is not None:
@@ -187,7 +187,7 @@ class _JobRun:
             at.stage, at.hotter = at.stage + 1, 0
             return
         at.hotter += 1
-        if at.hotter > _AT_MOST:
+        if at.hotter > _MOST_REHEATS:
             raise QuorumError(
                 f"{self.folder.job.name}: not molten at {stage.temperature_K:.0f} K: Q is {q:.4g}, "
                 f"expected beyond {order:.4g}; give a higher melt_K or more melt_steps"
@@ -195,13 +195,13 @@ class _JobRun:
 
 
 class Workflow:
-    """The jobs of a run.toml on the ranks of `world`, shared out among groups; see `run`."""
+    """The jobs of a pin.toml on the ranks of `world`, shared out among groups; see `run`."""
 
     def __init__(self, ready: Ready, world: Any, report: Tell, began: float | None = None) -> None:
         self.ready, self.world, self.report = ready, world, report
         self.file, self.settings = ready.file, ready.file.settings
         self.stop = Stop(duration_s("time_limit", self.settings.output.time_limit), began)
-        self.slowest_s = 0.0  # of all rows
+        self.slowest_s = 0.0  # longest time that one interval has taken
         check_plugin(ready)
         same_files(world, ready.files())
         ranks = self.settings.potential.ranks_per_job
@@ -215,9 +215,9 @@ class Workflow:
             self.file.folder.mkdir(parents=True, exist_ok=True)
 
     def run_job(self, job: Planned) -> bool:
-        """Run a job, again if the analysis refuses it and there are attempts left."""
+        """Run a job, and repeat it while the analysis refuses it and attempts are left."""
         folder = JobFolder(self.file.folder, job)
-        # before anything is looked at, which another run might be changing
+        # lock before reading anything: another run might be changing the files
         with folder.lock() if self.root else contextlib.nullcontext():
             status, at = self.group.bcast(self._look(folder) if self.root else None)
             if status == "done":
@@ -230,19 +230,19 @@ class Workflow:
                     return True
 
     def _look(self, folder: JobFolder) -> tuple[str, Checkpoint | None]:
-        """Status of a job, and where it goes on: also one that is done, if it is to be longer."""
+        """Status and checkpoint of a job. A finished job continues if more steps are requested."""
         content = folder.content()
-        for key, asked in self.fixed(folder.job).items():
-            known = content.get(key, asked)
-            if isinstance(known, dict) and isinstance(asked, dict):
-                asked = {name: asked.get(name) for name in known}  # an earlier version kept fewer
-            if known != asked:
+        for key, current in self.fixed(folder.job).items():
+            stored = content.get(key, current)
+            if isinstance(stored, dict) and isinstance(current, dict):
+                current = {name: current.get(name) for name in stored}  # job.json may list fewer
+            if stored != current:
                 raise QuorumError(
-                    f"{folder.path}: was run with {key} {known}, but {self.file.path} says "
-                    f"{asked}; change it back, or give another folder in [output]"
+                    f"{folder.path}: was run with {key} {stored}, but {self.file.path} says "
+                    f"{current}; change it back, or give another folder in [output]"
                 )
         at, plan = folder.checkpoint(), stages(self.ready, folder.job)
-        # by the checkpoint, whatever the status: an extension may have ended in its first block
+        # trust the checkpoint, not the status: an extension may have been killed in its first block
         if at is not None and at.stage == len(plan):
             done = folder.n_rows(at) * self.settings.run.interval_steps
             if done < plan[-1].steps:
@@ -251,7 +251,7 @@ class Workflow:
         return folder.status(), at
 
     def fixed(self, job: Planned) -> dict[str, Any]:
-        """What a job cannot change on its way."""
+        """Settings that must not change during a job."""
         if job.kind != "pinned":
             return self.ready.fixed
         pin = self.settings.pin
@@ -259,22 +259,22 @@ class Workflow:
         return self.ready.fixed | {name: x for name, x in given.items() if x is not None}
 
     def _judge(self, folder: JobFolder) -> Checkpoint | None:
-        """Judge a job that has ended: None if it is done, else where it begins again."""
+        """Judge a job that has ended: None if it is done, else the checkpoint of a new attempt."""
         content, job = folder.content(), folder.job
         attempt, refused = int(content["attempt"]), list(content["refused"])
         if job.kind == "pinned":
             fractions = (None, *self.settings.liquid.fractions)
             melts = [Planned("liquid", job.temperature_K, fraction=x) for x in fractions]
-            places = [JobFolder(self.file.folder, one) for one in melts]
-            done = [bulk(read_job(one.path)) for one in places if one.status() == "done"]
+            places = [JobFolder(self.file.folder, x) for x in melts]
+            done = [bulk(read_job(x.path)) for x in places if x.status() == "done"]
             solid, liquid = map(bulk, self.bulk(job))
-            found = point([read_job(folder.path)], solid, liquid, done).runs[0].refused
-            if found:
-                reasons = "; ".join(one.evidence for one in found)
+            refusals = point([read_job(folder.path)], solid, liquid, done).runs[0].refused
+            if refusals:
+                reasons = "; ".join(refusal.evidence for refusal in refusals)
                 self.report(f"{job.name}: refused: {reasons}")
-                kinds = [one.kind for one in found]
+                kinds = [refusal.kind for refusal in refusals]
                 refused.append({"attempt": attempt, "kinds": kinds, "evidence": reasons})
-                if _AGAIN & set(kinds) and attempt + 1 < self.settings.run.attempts:
+                if _RETRIED & set(kinds) and attempt + 1 < self.settings.run.attempts:
                     folder.write({**content, "status": "failed", "reason": reasons})
                     at = Checkpoint(attempt=attempt + 1, refused=refused)
                     folder.begin_again(at)
@@ -284,16 +284,16 @@ class Workflow:
         return None
 
     def bulk(self, job: Planned) -> list[Job]:
-        """Solid and liquid that a pinned job needs, both done."""
+        """Read the solid and the liquid that a pinned job needs; both must be done."""
         if job.kind != "pinned":
             return []
         solid = Planned("solid", job.temperature_K)
         liquid = Planned("liquid", job.temperature_K, fraction=job.fraction)
-        folders = [JobFolder(self.file.folder, one) for one in (solid, liquid)]
-        for one in folders:
-            if (status := one.status()) != "done":
-                raise QuorumError(f"{job.name}: needs {one.job.name}, which is {status}; run it")
-        return [read_job(one.path) for one in folders]
+        folders = [JobFolder(self.file.folder, x) for x in (solid, liquid)]
+        for folder in folders:
+            if (status := folder.status()) != "done":
+                raise QuorumError(f"{job.name}: needs {folder.job.name}, which is {status}; run it")
+        return [read_job(folder.path) for folder in folders]
 
     def run(self, prepare: bool = False) -> int:
         """Run all unfinished jobs and return the exit code.
@@ -307,14 +307,14 @@ class Workflow:
                 pinned = [job for job in jobs if job.kind == "pinned"]
                 if not self._phase([job for job in jobs if job.kind != "pinned"]):
                     return STOPPED
-                first = self.world.rank == 0
-                refused = self.world.bcast(self._choose(pinned) if first else None)
+                is_root = self.world.rank == 0
+                refused = self.world.bcast(self._choose(pinned) if is_root else None)
                 if prepare:
                     return 0
                 if not self._phase([j for j in pinned if replace(j, number=0) not in refused]):
                     return STOPPED
-                finds = self.settings.state.temperatures_K == "find" and first and self._newton()
-                if not self.world.bcast(finds):
+                more = self.settings.state.temperatures_K == "find" and is_root and self._newton()
+                if not self.world.bcast(more):
                     return 0
 
     def only(self, name: str) -> int:
@@ -328,24 +328,24 @@ class Workflow:
             return 0 if self._phase([known[name]]) else STOPPED
 
     def _phase(self, jobs: list[Planned]) -> bool:
-        """Run jobs, shared out; False if a signal or the time limit came first."""
-        # equal jobs in turn: solids and liquids of one temperature go to different groups
-        whole = all(self.run_job(job) for job in jobs[self.number :: self.n_groups])
-        return bool(self.world.allreduce(int(not whole)) == 0)
+        """Share jobs out and run them; False if a signal or the time limit came first."""
+        # round robin: solids and liquids of one temperature go to different groups
+        finished = all(self.run_job(job) for job in jobs[self.number :: self.n_groups])
+        return bool(self.world.allreduce(int(not finished)) == 0)
 
     def _choose(self, pinned: list[Planned]) -> list[Planned]:
-        """Write the table of biases; jobs of the first seed for which none can be chosen."""
+        """Write the table of biases; return the jobs of the first seed that cannot have one."""
         lines = [f"# {self.ready.variable.text}", HEAD]
         refused: dict[Planned, QuorumError] = {}
-        wanted = [job for job in pinned if not job.number]
-        for job in wanted:
+        jobs = [job for job in pinned if not job.number]
+        for job in jobs:
             try:
                 lines.append(choose_bias(self.ready, self.bulk(job), job.factor)[2])
             except QuorumError as error:
                 refused[job] = error
                 lines.append(f"# left out: {job.name}: {error}")
-        if refused and len(refused) == len(wanted):
-            raise refused[wanted[0]]
+        if refused and len(refused) == len(jobs):
+            raise refused[jobs[0]]
         text = "\n".join(lines) + "\n"
         path = self.file.folder / PREPARED
         if not path.exists() or path.read_text(encoding="utf-8") != text:
@@ -354,7 +354,7 @@ class Workflow:
         return list(refused)
 
     def _newton(self) -> bool:
-        """Choose another temperature; False if the melting point is found, or cannot be."""
+        """Add the next temperature; False if the melting point is found, or cannot be found."""
         from .report import analyse
 
         state, known = self.settings.state, temperatures(self.file)
@@ -363,7 +363,7 @@ class Workflow:
             self.report("no further temperature can be chosen; see pin analyse")
             return False
         kelvin = round(kelvin, 1)
-        near = min(abs(kelvin - one) for one in known) <= (state.tolerance_K or _NEAR * kelvin)
+        near = min(abs(kelvin - T) for T in known) <= (state.tolerance_K or _NEAR * kelvin)
         if near and min(known) <= kelvin <= max(known):
             return False
         if len(known) >= state.at_most:
@@ -387,11 +387,11 @@ def run(
     """`quorum pin run` (or `prepare`) from Python.
 
     Args:
-        path: of run.toml.
+        path: the input file, pin.toml.
         world: mpi4py communicator, `MPI.COMM_WORLD`; all its ranks call this.
         only: name of the one job to run, or its number.
-        report: called with sentences about jobs.
-        began: when the batch job began, by time.monotonic; now by default.
+        report: called with a sentence whenever there is news of a job.
+        began: start of the batch job, by time.monotonic; by default now.
 
     Returns:
         0 if all is done, `STOPPED` if a signal or the time limit came first.
@@ -400,6 +400,6 @@ def run(
         QuorumError: on one rank or several; the caller must end the others (MPI_Abort).
     """
     file = read_pin(path)
-    with contextlib.chdir(file.root):  # scripts have paths of their own
+    with contextlib.chdir(file.root):  # paths in scripts are relative to pin.toml
         workflow = Workflow(make_ready(file), world, report, began)
         return workflow.run(prepare) if only is None else workflow.only(only)
