@@ -130,7 +130,7 @@ def test_curie_temperature_of_the_simple_cubic_lattice(tmp_path, sign):
 
 
 def test_pairs_given_from_one_end_and_atoms_without_spins(tmp_path):
-    """Each pair counts twice all the same; what has no couplings is no spin."""
+    """Each pair still counts twice; an atom without couplings has no spin."""
     atoms = Atoms("OFeFe", [[1, 1, 1], [0, 0, 0], [2, 0, 0]], cell=[4, 4, 4], pbc=True)
     pairs = np.array([[1, 2, 0, 0, 0], [1, 1, 0, 1, 0], [2, 1, 0, 0, 0]])
     found = []
@@ -200,7 +200,7 @@ def test_a_layer_orders_with_an_easy_axis_only():
 
 
 def test_one_anisotropy_is_stated_once():
-    """That of the couplings does the same as the option, and both together are refused."""
+    """An anisotropy in the couplings acts as the option does; both together are refused."""
     own = replace(layer(), anisotropy_eV=0.01 * UP)
     found = curie_temperature(own, n_spins=64, n=100)
     other = curie_temperature(layer(), n_spins=64, n=100, easy_axis_eV=0.01 * UP)
@@ -232,7 +232,7 @@ def test_couplings_that_cannot_be_used(tmp_path):
 
 
 def test_command(tmp_path, monkeypatch, capsys):
-    """Figure, columns and numbers; what cannot be is said before the run."""
+    """Figure, columns and numbers; impossible requests are refused before the run."""
     monkeypatch.chdir(tmp_path)
     write("cell.cif", Atoms("Fe", cell=[3, 3, 3], pbc=True))
     Path("j.dat").write_text("3.0 41 43\n")

@@ -19,7 +19,7 @@ from .tb2j import read_tb2j
 if TYPE_CHECKING:
     from ase import Atoms
 
-_SAME_DISTANCE_A = 0.05  # within which a pair belongs to a row of a table
+_SAME_DISTANCE_A = 0.05  # tolerance for matching a pair to a row of a table
 
 
 @dataclass(frozen=True)
@@ -29,9 +29,9 @@ class Couplings:
     Attributes:
         atoms: `ase.Atoms` (N).
         pairs: (P, 5) atoms i and j, and the cell in which j lies; each pair from both ends.
-        tensors_eV: (K, P, 3, 3) J + A + D of each member, by which S_i·T S_j enters the energy.
-        anisotropy_eV: (K, N, 3, 3) of each member and atom, by which −S_i·A S_i enters the energy;
-            an array that lacks the first axes holds for all.
+        tensors_eV: (K, P, 3, 3) T = J + A + D of each member and pair; the energy has −S_i·T S_j.
+        anisotropy_eV: (K, N, 3, 3) A of each member and atom; the energy has −S_i·A S_i. An array
+            without the first axes applies to all.
     """
 
     atoms: Atoms
@@ -49,7 +49,7 @@ class Couplings:
 
     @cached_property
     def isotropic(self) -> bool:
-        """Whether all tensors are J times the unit matrix."""
+        """True if all tensors are J times the unit matrix."""
         parts = np.einsum("kpaa->kp", self.tensors_eV) / 3
         return np.allclose(self.tensors_eV, parts[:, :, None, None] * np.eye(3), atol=1e-9)
 
@@ -57,18 +57,18 @@ class Couplings:
 def read_couplings(
     paths: Sequence[str], atoms: Atoms | None = None, magnetic: Sequence[str] = ()
 ) -> Couplings:
-    """Couplings of a committee.
+    """Read the couplings of a committee.
 
     Args:
-        paths: files of one member or several: ``exchange.out`` of TB2J; a table whose rows are a
-            distance in Å and the coupling in meV of each member; extended XYZ with ``exchange`` in
-            meV for the ``exchange_pairs`` i j a b c; a model that `quorum fit --property exchange`
-            fitted to such data.
+        paths: files with one member or several each. A file is an ``exchange.out`` of TB2J; a table
+            with rows of a distance in Å and each member's coupling in meV; extended XYZ with
+            ``exchange`` in meV for the ``exchange_pairs`` i j a b c; or a model from `quorum fit
+            --property exchange`.
         atoms: the cell that a table or a model is for.
-        magnetic: elements whose atoms have spins; all that have couplings, if left out.
+        magnetic: elements whose atoms have spins; by default all that have couplings.
 
     Raises:
-        QuorumError: none of these; members of different crystals; nothing magnetic.
+        QuorumError: an unknown kind of file, members of different crystals, or no magnetic atom.
     """
     if atoms is not None and not (atoms.cell.rank == 3 and atoms.pbc.any()):
         raise QuorumError("--structure: has no periodic cell; give that of a crystal")
@@ -84,48 +84,48 @@ def read_couplings(
             parts.append(Couplings(*read_tb2j(path, text)))
         else:
             parts.append(_table(path, text, atoms, magnetic))
-    parts = [_from_both_ends(one) for one in parts]
+    parts = [_from_both_ends(part) for part in parts]
     first = parts[0].atoms
-    for path, one in zip(paths, parts, strict=True):
-        if one.atoms.numbers.tolist() != first.numbers.tolist() or not (
-            np.allclose(one.atoms.cell, first.cell, atol=0.05)
-            and np.allclose(one.atoms.positions, first.positions, atol=0.1)
+    for path, part in zip(paths, parts, strict=True):
+        if part.atoms.numbers.tolist() != first.numbers.tolist() or not (
+            np.allclose(part.atoms.cell, first.cell, atol=0.05)
+            and np.allclose(part.atoms.positions, first.positions, atol=0.1)
         ):
             raise QuorumError(f"{path}: has other atoms than {paths[0]}; members need the same")
-    both = np.concatenate([one.pairs for one in parts])
-    pairs, place = np.unique(both, axis=0, return_inverse=True)
-    places = np.split(place.ravel(), np.cumsum([len(one.pairs) for one in parts])[:-1])
-    tensors = [np.zeros((one.n_members, len(pairs), 3, 3)) for one in parts]
-    for of_part, one, here in zip(tensors, parts, places, strict=True):
-        of_part[:, here] = one.tensors_eV
-    anisotropy = np.concatenate([one.anisotropy_eV for one in parts])
+    all_pairs = np.concatenate([part.pairs for part in parts])
+    pairs, place = np.unique(all_pairs, axis=0, return_inverse=True)
+    places = np.split(place.ravel(), np.cumsum([len(part.pairs) for part in parts])[:-1])
+    tensors = [np.zeros((part.n_members, len(pairs), 3, 3)) for part in parts]
+    for tensor, part, columns in zip(tensors, parts, places, strict=True):
+        tensor[:, columns] = part.tensors_eV
+    anisotropy = np.concatenate([part.anisotropy_eV for part in parts])
     return _magnetic(Couplings(first, pairs, np.concatenate(tensors), anisotropy), magnetic)
 
 
-def _from_both_ends(one: Couplings) -> Couplings:
-    """With every pair from i to j and from j to i, one of which some files leave out."""
-    there = set(map(tuple, one.pairs.tolist()))
-    back = np.column_stack([one.pairs[:, 1], one.pairs[:, 0], -one.pairs[:, 2:]])
-    missing = [k for k, pair in enumerate(map(tuple, back.tolist())) if pair not in there]
-    turned = one.tensors_eV[:, missing].transpose(0, 1, 3, 2)
-    pairs = np.concatenate([one.pairs, back[missing]])
-    return replace(one, pairs=pairs, tensors_eV=np.concatenate([one.tensors_eV, turned], axis=1))
+def _from_both_ends(part: Couplings) -> Couplings:
+    """Add the pair j to i wherever a file lists only i to j."""
+    listed = set(map(tuple, part.pairs.tolist()))
+    back = np.column_stack([part.pairs[:, 1], part.pairs[:, 0], -part.pairs[:, 2:]])
+    missing = [k for k, pair in enumerate(map(tuple, back.tolist())) if pair not in listed]
+    turned = part.tensors_eV[:, missing].transpose(0, 1, 3, 2)
+    pairs = np.concatenate([part.pairs, back[missing]])
+    return replace(part, pairs=pairs, tensors_eV=np.concatenate([part.tensors_eV, turned], axis=1))
 
 
-def _magnetic(one: Couplings, elements: Sequence[str]) -> Couplings:
-    """Without atoms that have no couplings, or are of other elements."""
-    unknown = [name for name in elements if name not in one.atoms.symbols]
+def _magnetic(full: Couplings, elements: Sequence[str]) -> Couplings:
+    """Drop atoms that have no couplings or are not among `elements`."""
+    unknown = [name for name in elements if name not in full.atoms.symbols]
     if unknown:
-        raise QuorumError(f"--magnetic: there is no {unknown[0]} among {one.atoms.symbols}")
-    spin = np.isin(one.atoms.symbols, elements or one.atoms.symbols)
-    i, j = one.pairs[:, 0], one.pairs[:, 1]
-    used = spin[i] & spin[j] & (one.tensors_eV != 0).any(axis=(0, 2, 3))
+        raise QuorumError(f"--magnetic: there is no {unknown[0]} among {full.atoms.symbols}")
+    spin = np.isin(full.atoms.symbols, elements or full.atoms.symbols)
+    i, j = full.pairs[:, 0], full.pairs[:, 1]
+    used = spin[i] & spin[j] & (full.tensors_eV != 0).any(axis=(0, 2, 3))
     if not used.any():
         raise QuorumError("couplings: all are 0, so that nothing orders")
     kept = np.unique(i[used])
-    pairs = one.pairs[used]
+    pairs = full.pairs[used]
     pairs[:, :2] = np.searchsorted(kept, pairs[:, :2])
-    return Couplings(one.atoms[kept], pairs, one.tensors_eV[:, used], one.anisotropy_eV[:, kept])
+    return Couplings(full.atoms[kept], pairs, full.tensors_eV[:, used], full.anisotropy_eV[:, kept])
 
 
 def _scalar(atoms: Atoms, pairs: Integers, values_meV: Array) -> Couplings:
@@ -161,7 +161,7 @@ def _frame(path: str) -> Couplings:
 
 
 def _table(path: str, text: str, atoms: Atoms | None, magnetic: Sequence[str]) -> Couplings:
-    """A table of distances, and a column of J for each member."""
+    """Couplings from a table of distances with a column of J for each member."""
     try:
         table = np.loadtxt(text.splitlines(), ndmin=2)
         if table.shape[1] < 2 or not np.isfinite(table).all():

@@ -19,35 +19,35 @@ from .order import highest_K, refuse_disorder, repeats_for
 from .spins import Lattice, Sampled, Spins, directions
 
 _RANGE = 0.5, 1.2  # lowest and highest temperature, in Curie temperatures
-_SEARCH = 24  # temperatures of the short runs that find the range
+_SEARCH = 24  # number of temperatures in the short runs that find the range
 _SHORT = 100  # measurements at each of them
-_LOWEST = 0.1  # the first of these temperatures, in Curie temperatures of mean-field theory
+_LOWEST = 0.1  # the lowest of them, in units of the mean-field Curie temperature
 _ACCEPTANCE = 0.3
 _CURVE_POINTS = 40
-_FEW = 0.1  # of the effective samples of the mean, which a member needs at every temperature
+_LEAST_SAMPLES = 0.1  # a member's effective samples at any temperature, relative to the mean's
 # At the Curie temperature, ⟨m²⟩ falls as L^(2 − d − η) with the length L of d-dimensional lattices.
-# In three, η hardly depends on the number of components of a spin (arXiv:cond-mat/0110336).
+# For d = 3, η hardly depends on the number of components of a spin (arXiv:cond-mat/0110336).
 _ETA = {2: 0.25, 3: 0.0375}
-# The crossings of ⟨m²⟩ and of ⟨m⁴⟩/⟨m²⟩² differ on finite lattices. In three dimensions they err to
-# opposite sides, and the result is their mean; in two it is the first, which errs less. The error
-# is about this part of the difference, for Heisenberg's model on sc, bcc and fcc lattices, Ising's
-# on sc and square lattices, layers with a weak easy axis, and crystals of weakly coupled layers.
+# The crossings of ⟨m²⟩ and of ⟨m⁴⟩/⟨m²⟩² differ on finite lattices. For d = 3 they err to opposite
+# sides, and the result is their mean; for d = 2 it is the first, which errs less. The error is
+# about this fraction of their difference, as measured for the Heisenberg model (sc, bcc, fcc), the
+# Ising model (sc, square), layers with a weak easy axis, and weakly coupled layers.
 _SIZE_ERROR = {2: 0.5, 3: 0.25}
 
 
 @dataclass(frozen=True)
 class Magnet:
-    """Magnetic order against temperature, by `curie_temperature`.
+    """Magnetic order against temperature: the result of `curie_temperature`.
 
     Attributes:
-        curie_K: where the order ends; of an antiferromagnet the Néel temperature. Its sampling
-            error includes `size_error_K`.
-        mean_field_K: (K,) the same in mean-field theory, without anisotropy an upper bound.
-        temperatures_K: (T,) of the curves.
-        curves: (T, 3) order m, susceptibility N var(m)/kT in 1/eV, heat capacity in k_B a spin.
+        curie_K: Curie temperature, or Néel temperature of an antiferromagnet. Its sampling error
+            includes `size_error_K`.
+        mean_field_K: (K,) mean-field Curie temperatures; upper bounds if there is no anisotropy.
+        temperatures_K: (T,) temperatures of the curves.
+        curves: (T, 3) order m, susceptibility N var(m)/kT in 1/eV, heat capacity in k_B per spin.
         alone: members too far from the mean to be reweighted, which had runs of their own.
-        n_spins: of the smaller and the larger lattice. The mean is from the latter; members differ
-            from it by as much as they do on the smaller one.
+        n_spins: sizes of the small and the large lattice. The mean comes from the large one, the
+            members' differences from the mean come from the small one.
         size_error_K: error of the Curie temperature because the lattices are finite.
     """
 
@@ -72,13 +72,13 @@ def curie_temperature(
     """Curie temperature, magnetisation, susceptibility and heat capacity, with both errors.
 
     Args:
-        n_spins: about as many in the larger of two lattices; the other has half its edges.
+        n_spins: approximate size of the larger of two lattices; the other has half its edges.
         n: measurements at each temperature, each after three sweeps.
-        range_K: lowest and highest temperature; else from short runs of both lattices.
+        range_K: lowest and highest temperature; by default found by short runs of both lattices.
         easy_axis_eV: (3, 3) K e eᵀ, for couplings without a single-ion anisotropy of their own.
 
     Raises:
-        QuorumError: nothing orders, or not in the range.
+        QuorumError: the spins do not order, or the transition is outside the range.
     """
     if easy_axis_eV is not None:
         if couplings.anisotropy_eV.any():
@@ -106,11 +106,11 @@ def curie_temperature(
 
 @dataclass(frozen=True)
 class _Runs:
-    """Runs that a Curie temperature is from.
+    """The runs behind one Curie temperature.
 
     Attributes:
-        small, large: of the two lattices, under the mean; the small one has energies of members.
-        alone: runs of the small lattice under one member, for members far from the mean.
+        small, large: runs of the two lattices, driven by the mean; `small` has member energies.
+        alone: runs of the small lattice driven by one member, for members far from the mean.
         grid_K: temperatures of the curves.
         d: number of dimensions.
     """
@@ -124,16 +124,16 @@ class _Runs:
     def far_members(self) -> list[int]:
         """Members that have few effective samples in the run of the mean."""
         pool, everyone = Pooled(self.small), range(-1, self.small.energies_eV.shape[2])
-        left = np.array(
+        n_eff = np.array(
             [[1 / np.sum(pool.weights(k, T) ** 2) for T in self.grid_K] for k in everyone]
         )
-        return np.flatnonzero((left[1:] < _FEW * left[0]).any(axis=1)).tolist()
+        return np.flatnonzero((n_eff[1:] < _LEAST_SAMPLES * n_eff[0]).any(axis=1)).tolist()
 
     def _members(self, kept: NDArray[np.bool_]) -> tuple[Pooled, list[tuple[int, Pooled]]]:
-        """The small lattice of the mean; and for every member its number in a pool."""
-        first = Pooled(self.small, kept)
+        """The pool of the small lattice, and for every member its index in a pool and that pool."""
+        shared = Pooled(self.small, kept)
         own = {k: (0, Pooled(run, kept)) for k, run in self.alone.items()}
-        return first, [own.get(k, (k, first)) for k in range(self.small.energies_eV.shape[2])]
+        return shared, [own.get(k, (k, shared)) for k in range(self.small.energies_eV.shape[2])]
 
     def crossings_K(self, small: Pooled, large: Pooled) -> tuple[float, float]:
         """Curie temperatures of the mean, by ⟨m²⟩ and by ⟨m⁴⟩/⟨m²⟩² of both lattices."""
@@ -147,11 +147,11 @@ class _Runs:
         return self._end(second), self._end(fourth)
 
     def curie_K(self, kept: NDArray[np.bool_]) -> Array:
-        """(K + 1,) Curie temperatures of the members and of their mean, from some measurements.
+        """Curie temperatures (K + 1,) of the members and their mean, from the measurements `kept`.
 
-        On the small lattice, members have the same ⟨m⁴⟩/⟨m²⟩² at theirs as the mean at its own.
+        A member's is where its ⟨m⁴⟩/⟨m²⟩² on the small lattice equals the mean's at its transition.
         """
-        small, each = self._members(kept)
+        small, members = self._members(kept)
         crossings = self.crossings_K(small, Pooled(self.large, kept))
         mean = float(np.mean(crossings[: self.d - 1]))
         level = small.moments(-1, mean)[1]
@@ -159,39 +159,39 @@ class _Runs:
         def end(k: int, pool: Pooled) -> float:
             return self._end(lambda T: level / pool.moments(k, T)[1])
 
-        ends = np.array([*(end(k, pool) for k, pool in each), *crossings[: self.d - 1]])
+        ends = np.array([*(end(k, pool) for k, pool in members), *crossings[: self.d - 1]])
         outside = np.flatnonzero((ends <= self.grid_K[0]) | (ends >= self.grid_K[-1]))
         if len(outside):
-            who = f"member {outside[0]}" if outside[0] < len(each) else "the mean"
+            which = f"member {outside[0]}" if outside[0] < len(members) else "the mean"
             raise QuorumError(
-                f"Curie temperature: by {who}, the order does not end between "
+                f"Curie temperature: by {which}, the order does not end between "
                 f"{self.grid_K[0]:.0f} and {self.grid_K[-1]:.0f} K; state another --range, or take "
                 "more --measurements"
             )
-        return np.array([*ends[: len(each)], mean])
+        return np.array([*ends[: len(members)], mean])
 
     def _end(self, order: Callable[[float], float]) -> float:
-        """Temperature where `order`, a noisy ratio, falls below 1; if nowhere, one of the ends."""
+        """Temperature where the noisy ratio `order` falls below 1, or else an end of the grid."""
         k = _above_1(np.array([order(T) for T in self.grid_K]))
         if k in (0, len(self.grid_K)):
             return float(self.grid_K[min(k, len(self.grid_K) - 1)])
         return float(brentq(lambda T: order(T) - 1, self.grid_K[k - 1], self.grid_K[k]))
 
     def curves(self, kept: NDArray[np.bool_], curie: Estimate) -> Array:
-        """(K + 1, T, 3) curves of the members and of their mean, from some measurements."""
-        (first, each), second = self._members(kept), Pooled(self.large, kept)
-        # where the mean is as far from its Curie temperature as a member from its own
-        alike = np.outer(curie.value / curie.members, self.grid_K)
-        alike = np.clip(alike, self.grid_K[0], self.grid_K[-1])
-        of_members = [
-            pool.curves(k, self.grid_K) + second.curves(-1, T) - first.curves(-1, T)
-            for (k, pool), T in zip(each, alike, strict=True)
+        """Curves (K + 1, T, 3) of the members and their mean, from the measurements `kept`."""
+        (small, members), large = self._members(kept), Pooled(self.large, kept)
+        # temperatures at which the mean is as far from its transition as a member is from its own
+        scaled_K = np.outer(curie.value / curie.members, self.grid_K)
+        scaled_K = np.clip(scaled_K, self.grid_K[0], self.grid_K[-1])
+        curves = [
+            pool.curves(k, self.grid_K) + large.curves(-1, T) - small.curves(-1, T)
+            for (k, pool), T in zip(members, scaled_K, strict=True)
         ]
-        return np.array([*of_members, second.curves(-1, self.grid_K)])
+        return np.array([*curves, large.curves(-1, self.grid_K)])
 
 
 def _above_1(ratios: Array) -> int:
-    """Number of noisy ratios before they fall below 1: the product of so many is the largest."""
+    """Count the noisy ratios before they fall below 1, as the count with the largest product."""
     return int(np.cumsum([0.0, *np.log(np.maximum(ratios, 1e-3))]).argmax())
 
 
@@ -201,7 +201,7 @@ def _growth(d: int) -> float:
 
 
 def _mean(couplings: Couplings, members: Sequence[int]) -> Couplings:
-    """Couplings with a single member, the mean of some."""
+    """Couplings with a single member: the mean of `members`."""
     chosen = list(members)
     return replace(
         couplings,
@@ -228,7 +228,7 @@ def _sample(
     large = Lattice(_mean(couplings, range(couplings.n_members)), twice)
 
     def moves(range_K: tuple[float, float], *lattices: Lattice) -> float:
-        return sum((1.2 * n * one.n * len(_ladder(one, range_K)) for one in lattices), 0.0)
+        return sum((1.2 * n * x.n * len(_ladder(x, range_K)) for x in lattices), 0.0)
 
     with progress(100, "Curie temperature", "%") as bar:
         work = _Work(bar)
@@ -236,16 +236,16 @@ def _sample(
             search = 1.2 * _SHORT * _SEARCH * (small.n + large.n)
             work.plan(search + moves(_RANGE, small, large))
             range_K = _search(small, large, len(along), seed, work.add)
-        between = range_K
+        limits_K = range_K
 
         def run(lattice: Lattice, number: int) -> Sampled:
-            return Spins(lattice, _ladder(lattice, between), seed + number).run(n, done=work.add)
+            return Spins(lattice, _ladder(lattice, limits_K), seed + number).run(n, done=work.add)
 
-        work.plan(moves(between, small, large))
-        grid_K = np.linspace(*between, _CURVE_POINTS)
+        work.plan(moves(limits_K, small, large))
+        grid_K = np.linspace(*limits_K, _CURVE_POINTS)
         runs = _Runs(run(small, 1), run(large, 2), {}, grid_K, len(along))
         alone = {k: Lattice(_mean(couplings, [k]), repeats) for k in runs.far_members()}
-        work.plan(moves(between, *alone.values()))
+        work.plan(moves(limits_K, *alone.values()))
         for k, lattice in alone.items():
             runs.alone[k] = run(lattice, 3 + k)
     return runs
@@ -277,11 +277,11 @@ def _search(
     """Range of temperatures around the Curie temperatures of all members, from short runs."""
     bound = float(small.mean_field_K.mean())
     kelvin = np.geomspace(_LOWEST * bound, highest_K(small), _SEARCH)
-    first, second = (
+    m2_small, m2_large = (
         Spins(lattice, kelvin, seed).run(_SHORT, done=done).order2.mean(axis=0)
         for lattice in (small, large)
     )
-    ratios = _growth(d) * second / first
+    ratios = _growth(d) * m2_large / m2_small
     k = _above_1(ratios)
     if k in (0, _SEARCH):
         raise QuorumError(

@@ -1,4 +1,4 @@
-"""Whether couplings order at all, up to which temperature, and on which lattice it shows."""
+"""Checks that couplings can order, a bound on the temperature, and the size of the lattice."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from ..units import BOLTZMANN_EV_K
 from .couplings import Couplings
 from .spins import Lattice, directions, largest
 
-_FEW_ATOMS = 8  # in a cell that is repeated at least twice
-# Edge of a lattice over the reach of its order, against the shortest edge. Layers with J′/J = 0.01
-# are right at 1.7, and 7 % off at 2.5.
+_FEW_ATOMS = 8  # a cell with fewer atoms is repeated at least twice
+# Largest ratio of two edges of a lattice, each in units of the reach of the couplings along it.
+# Layers with J′/J = 0.01 are right at 1.7, and 7 % off at 2.5.
 _LONG, _TOO_LONG = 1.6, 2.0
-_ROUNDING_EV = 1e-9  # up to which couplings count as isotropic
-_ALIKE = 0.02  # part of the anisotropy, up to which directions count as equivalent
+_ROUNDING_EV = 1e-9  # tolerance within which couplings count as isotropic
+_ALIKE = 0.02  # fraction of the anisotropy within which directions count as equivalent
 
 
 def highest_K(lattice: Lattice) -> float:
@@ -50,7 +50,7 @@ def refuse_disorder(couplings: Couplings, lattice: Lattice) -> None:
 
 
 def _turn_freely(couplings: Couplings, lattice: Lattice) -> bool:
-    """Whether all spins can turn together at no cost, at least in a plane."""
+    """True if all spins can turn together at no cost, at least in a plane."""
     tensors = np.concatenate([couplings.tensors_eV, couplings.anisotropy_eV], axis=1).mean(axis=0)
     turns = np.cross(np.eye(3)[:, None], np.eye(3))  # generators of the three rotations
     changes = np.array([(tensors @ turn - turn @ tensors).ravel() for turn in turns])
@@ -64,9 +64,9 @@ def _turn_freely(couplings: Couplings, lattice: Lattice) -> bool:
 
 
 def repeats_for(couplings: Couplings, n_spins: int) -> Integers:
-    """Cells of the small lattice, which has half the edges of a lattice of `n_spins`.
+    """Repeats of the cell in the small lattice, which has half the edges of one of `n_spins`.
 
-    Edges are as long as the order reaches, which is further where couplings are strong.
+    Each edge is proportional to the reach of the order, which is longer where couplings are strong.
     """
     free = directions(couplings)
     if not free:
@@ -81,7 +81,7 @@ def repeats_for(couplings: Couplings, n_spins: int) -> Integers:
         if ideal.min() >= 2:  # an antiferromagnet needs even numbers
             repeats[free] = 2 * np.rint(ideal / 2)
             break
-        # a large cell has both directions of an antiferromagnet
+        # a large cell can hold both sublattices of an antiferromagnet
         shortest = free.pop(int(ideal.argmin()))
         repeats[shortest] = 1 if len(atoms) >= _FEW_ATOMS and ideal.min() < 1.5 else 2
         n_cells /= repeats[shortest]

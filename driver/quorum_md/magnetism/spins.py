@@ -23,20 +23,20 @@ Directions = NDArray[Any]  # in single or double precision
 
 _DEGENERATE = 1e-3  # relative difference of eigenvalues: couplings are printed with few digits
 _MOST_PATTERNS = 12
-_SMALL = 1000  # spins, up to which all eigenvalues are found quickly
+_SMALL = 1000  # up to this many spins, all eigenvalues are found quickly
 
 
 class Lattice:
-    """A cell repeated, with couplings as sparse matrices; i and its own images do not interact.
+    """A repeated cell, with couplings as sparse matrices. No spin interacts with its own images.
 
     Attributes:
-        field: (N, N), or (3N, 3N) of tensors: what acts on the spins, under the mean, in eV.
-        modes: r such matrices, one below the other, of which `members` (K, r) are combinations.
-        anisotropy_eV: (K, A, 3, 3) of each member and atom of the cell.
-        patterns: (N, d) of the order that the couplings favour, each of norm 1.
+        field: (N, N), or (3N, 3N) for tensors: maps spins to their fields under the mean, in eV.
+        modes: r such matrices, stacked; `members` (K, r) combines them into each member's matrix.
+        anisotropy_eV: (K, A, 3, 3) single-ion anisotropy of each member and atom of the cell.
+        patterns: (N, d) the ordering patterns that the couplings favour, each of norm 1.
         mean_field_K: (K,) Curie temperature in mean-field theory: an upper bound.
-        preference_eV: (3, 3) of which e·P e is the energy that a spin gains if all point along e.
-        axes: (c, 3) directions in which order counts: all three, and in layers the easiest.
+        preference_eV: (3, 3) P, where e·P e is the energy that a spin gains if all point along e.
+        axes: (c, 3) directions in which order is measured: all three, or a layer's easiest.
     """
 
     def __init__(self, couplings: Couplings, repeats: Sequence[int] | Integers) -> None:
@@ -53,7 +53,7 @@ class Lattice:
         self.field = self._matrix(table.mean(axis=0))
         self.modes = vstack([self._matrix(row) for row in rows[:rank]], format="csr")
         self.patterns = largest(self._matrix(parts.mean(axis=0)))[1]
-        if self.patterns.shape[1] == 1:  # spins count alike, however weak their couplings
+        if self.patterns.shape[1] == 1:  # all spins count equally, however weak their couplings
             signs = np.sign(np.round(self.patterns, 9))
             self.patterns = signs / np.linalg.norm(signs)
         strongest_eV = np.array([largest(self._matrix(part))[0] for part in parts])
@@ -83,20 +83,19 @@ def _places(
     """Rows, columns and pairs of the elements of a matrix of the whole lattice."""
     cells = np.indices(tuple(repeats)).reshape(3, -1)
     i, j, *shift = couplings.pairs.T
-    there = [(c[:, None] + s) % n for c, s, n in zip(cells, shift, repeats, strict=True)]
+    targets = [(c[:, None] + s) % n for c, s, n in zip(cells, shift, repeats, strict=True)]
     n_atoms = len(couplings.atoms)
     row = np.arange(cells.shape[1])[:, None] * n_atoms + i
-    column = np.ravel_multi_index(tuple(there), tuple(repeats)) * n_atoms + j
+    column = np.ravel_multi_index(tuple(targets), tuple(repeats)) * n_atoms + j
     pair = np.broadcast_to(np.arange(len(i)), row.shape)
-    apart = row != column
-    if not apart.any():
+    distinct = row != column
+    if not distinct.any():
         raise QuorumError("couplings: reach images of the same atom only; take more --spins")
-    return row[apart], column[apart], pair[apart]
+    return row[distinct], column[distinct], pair[distinct]
 
 
 def directions(couplings: Couplings) -> list[int]:
-    """Cell vectors along which couplings reach other cells: all three in a crystal, two in a
-    layer."""
+    """Cell vectors along which couplings reach other cells: three in a crystal, two in a layer."""
     return [k for k in range(3) if couplings.pairs[:, 2 + k].any()]
 
 
@@ -116,7 +115,7 @@ def largest(matrix: csr_matrix) -> tuple[float, Array]:
 
 
 def _colours(matrix: csr_matrix) -> list[Integers]:
-    """Groups of spins that do not interact with each other, which can be drawn at once."""
+    """Groups of spins that do not interact with each other, and so can be updated at once."""
     colour = np.full(matrix.shape[0], -1)
     for i in range(len(colour)):
         taken = set(colour[matrix.indices[matrix.indptr[i] : matrix.indptr[i + 1]]].tolist())
@@ -130,10 +129,10 @@ class Sampled:
 
     Attributes:
         temperatures_K: (S,).
-        energies_eV: (n, S, K) of the members, whose mean drove the run.
-        order2: (n, S) m², which is 1 where all spins are as the couplings favour; in a ferromagnet
-            the squared magnetisation.
-        n_spins: of the lattice.
+        energies_eV: (n, S, K) energies of the members, whose mean is the driving potential.
+        order2: (n, S) squared order m², 1 in the favoured pattern; in a ferromagnet the squared
+            magnetisation.
+        n_spins: size of the lattice.
     """
 
     temperatures_K: Array
@@ -146,42 +145,41 @@ class Spins:
     """Replicas of a lattice, one at each temperature.
 
     Args:
-        lattice: of N spins.
+        lattice: the N spins and their couplings.
         temperatures_K: (S,) rising.
-        easy_axis_eV: (3, 3) K e eᵀ of an anisotropy that all atoms and members share, beside that
-            of the lattice.
+        easy_axis_eV: (3, 3) K e eᵀ, added to the lattice's anisotropy for all atoms and members.
     """
 
     def __init__(
         self, lattice: Lattice, temperatures_K: Array, seed: int, easy_axis_eV: Array | None = None
     ) -> None:
         self.lattice, self.temperatures_K = lattice, temperatures_K
-        # of replicas; single precision is enough for directions, but not for energies
+        # β of each replica; single precision is enough for directions, but not for energies
         self._beta = (1 / (BOLTZMANN_EV_K * temperatures_K)).astype(np.float32)
         self._rng = np.random.default_rng(seed)
         self._exchange = Exchange(len(temperatures_K), seed)
         extra = np.zeros((3, 3)) if easy_axis_eV is None else easy_axis_eV
         tensors = lattice.anisotropy_eV + extra  # (K, A, 3, 3)
         self._anisotropy = (tensors + tensors.transpose(0, 1, 3, 2)) / 2
-        of_atoms = self._anisotropy.mean(axis=0)
-        # as the couplings favour, which every temperature forgets
+        per_atom = self._anisotropy.mean(axis=0)
+        # start in the favoured pattern, which equilibration forgets at every temperature
         start = np.where(lattice.patterns[:, 0] < 0, -1.0, 1.0)
-        direction = np.linalg.eigh(of_atoms.sum(axis=0))[1][:, 2]
+        direction = np.linalg.eigh(per_atom.sum(axis=0))[1][:, 2]
         spins = np.repeat((start[:, None] * direction)[:, :, None], len(self._beta), axis=2)
         self._spins = spins.astype(np.float32)
         width = lattice.field.shape[0] // lattice.n
         self._parts = []
         for colour in lattice.colours:
             rows = (width * colour[:, None] + np.arange(width)).ravel()
-            of_spins = of_atoms[colour % len(of_atoms)].astype(np.float32)
-            self._parts.append((colour, lattice.field[rows].astype(np.float32), of_spins))
+            per_spin = per_atom[colour % len(per_atom)].astype(np.float32)
+            self._parts.append((colour, lattice.field[rows].astype(np.float32), per_spin))
 
     def _acting(self, matrix: csr_matrix, spins: Directions) -> Directions:
-        """Fields (…, 3, R) by a matrix on spins (N, 3, R)."""
+        """Fields (…, 3, R) that a matrix produces from spins (N, 3, R)."""
         return (matrix @ spins.reshape(matrix.shape[1], -1)).reshape(-1, *spins.shape[1:])
 
     def sweep(self, heat_bath: bool) -> None:
-        """New directions for all spins: by the heat bath, or turned half round their fields."""
+        """Update all spins: by the heat bath, or by half a turn about their fields."""
         for colour, matrix, tensors in self._parts:
             field = self._acting(matrix, self._spins)
             strength = np.maximum(np.sqrt(np.einsum("nar,nar->nr", field, field)), 1e-12)
@@ -195,17 +193,17 @@ class Spins:
                 across -= np.einsum("nar,nar->nr", across, along)[:, None] * along
                 size = np.sqrt(np.einsum("nar,nar->nr", across, across))
                 across *= (np.sqrt(1 - cosine**2) / size)[:, None]
-                now = across + cosine[:, None] * along
+                after = across + cosine[:, None] * along
             else:
-                now = 2 * np.einsum("nar,nar->nr", before, along)[:, None] * along - before
-            if tensors.any():  # the anisotropy, which the field does not hold, decides afterwards
+                after = 2 * np.einsum("nar,nar->nr", before, along)[:, None] * along - before
+            if tensors.any():  # the field omits the anisotropy: a Metropolis step accounts for it
                 # S′·A S′ − S·A S, where A is symmetric
-                gain = np.einsum("nar,nar->nr", now + before, tensors @ (now - before))
-                now = np.where(self._accepted(gain)[:, None], now, before)
-                # a strong one allows no other way from one end of an easy axis to the other
-                gain = -2 * np.einsum("nar,nar->nr", field, now)
-                now = np.where(self._accepted(gain)[:, None], -now, now)
-            self._spins[colour] = now
+                gain = np.einsum("nar,nar->nr", after + before, tensors @ (after - before))
+                after = np.where(self._accepted(gain)[:, None], after, before)
+                # try a flip: a strong anisotropy blocks all other ways between the ends of its axis
+                gain = -2 * np.einsum("nar,nar->nr", field, after)
+                after = np.where(self._accepted(gain)[:, None], -after, after)
+            self._spins[colour] = after
 
     def _accepted(self, gain_eV: Directions) -> NDArray[np.bool_]:
         """Metropolis decisions on changes (n, R) that lower the energy by `gain_eV`."""
@@ -213,22 +211,22 @@ class Spins:
         return np.asarray(self._rng.random(chance.shape) < chance)
 
     def energies_eV(self) -> Array:
-        """(K, R) of every member and replica."""
+        """Energies (K, R) of every member and replica."""
         spins = self._spins.astype(np.float64)
         acting = self._acting(self.lattice.modes, spins).reshape(-1, *spins.shape)
         energies: Array = self.lattice.members @ (-0.5 * np.einsum("mnar,nar->mr", acting, spins))
         if self._anisotropy.any():
-            of_cells = spins.reshape(-1, self._anisotropy.shape[1], *spins.shape[1:])
-            squares = np.einsum("ciar,cibr->iabr", of_cells, of_cells)
+            by_cell = spins.reshape(-1, self._anisotropy.shape[1], *spins.shape[1:])
+            squares = np.einsum("ciar,cibr->iabr", by_cell, by_cell)
             energies -= np.einsum("kiab,iabr->kr", self._anisotropy, squares)
         return energies
 
     def run(
         self, n: int, what: str = "spins", done: Callable[[int], None] | None = None
     ) -> Sampled:
-        """Move, exchange and measure n times, after a fifth as many to forget the start.
+        """Move, exchange and measure n times, after n/5 rounds of equilibration.
 
-        `done` is told the number of moves after each measurement, in place of a progress bar.
+        `done` is called with the number of moves after each round, in place of a progress bar.
         """
         lattice, k = self.lattice, len(self._beta)
         energies, order2 = np.empty((n, k, len(lattice.members))), np.empty((n, k))

@@ -20,7 +20,7 @@ _PAIR = re.compile(
     re.MULTILINE,
 )
 _NUMBERS = re.compile(r"-?\d+\.?\d*(?:[eE][-+]?\d+)?")
-_ROUNDING_MEV = 0.002  # of the sum of three numbers with three decimals
+_ROUNDING_MEV = 0.002  # rounding error of a sum of three numbers with three decimals
 
 
 def read_tb2j(path: str, text: str) -> tuple[Atoms, Integers, Array, Array]:
@@ -72,22 +72,22 @@ def _numbers(text: str) -> list[float]:
 
 def _vector(block: str) -> Array:
     """Tensor of the Dzyaloshinskii-Moriya vector D of a pair: S_i·T S_j = D·(S_i × S_j)."""
-    _, there, text = block.partition("DMI:")
-    x, y, z = _numbers(text)[:3] if there else (0.0, 0.0, 0.0)
+    _, marker, text = block.partition("DMI:")
+    x, y, z = _numbers(text)[:3] if marker else (0.0, 0.0, 0.0)
     return np.array([[0, z, -y], [-z, 0, x], [y, -x, 0]])
 
 
 def _matrix(block: str) -> Array:
     """Anisotropic coupling of a pair."""
-    _, there, text = block.partition("J_ani:")
-    return np.array(_numbers(text)[:9]).reshape(3, 3) if there else np.zeros((3, 3))
+    _, marker, text = block.partition("J_ani:")
+    return np.array(_numbers(text)[:9]).reshape(3, 3) if marker else np.zeros((3, 3))
 
 
 def _merged(head: str, anisotropic_meV: Array) -> bool:
-    """Whether several directions of the spins were merged; some elements are noise otherwise.
+    """True if several spin directions were merged; otherwise some matrix elements are noise.
 
-    Files of TB2J_merge.py say so, except those of versions 0.9.0 to 0.9.12 and those that TB2J_edit
-    wrote anew. Since version 0.9.10 their matrices have no trace; those of one direction have one.
+    Files of TB2J_merge.py say so, except those of versions 0.9.0 to 0.9.12 and those rewritten by
+    TB2J_edit. Since version 0.9.10 merged matrices are traceless; those of one direction are not.
     """
     if "Merged from" in head or re.search(r"TB2J_merge(\.py)?\s", head):
         return True
@@ -98,7 +98,7 @@ def _merged(head: str, anisotropic_meV: Array) -> bool:
 def _anisotropies(head: str) -> dict[str, Array]:
     """Single-ion anisotropy in meV of every atom that has one.
 
-    TB2J writes k1 and its direction, a tensor, or both; the tensor counts then.
+    TB2J writes k1 and its direction, a tensor, or both. If it writes both, the tensor is used.
     """
     tensors = {}
     for section in re.findall("Single Ion Anisotropy[^=]*", head):
