@@ -30,7 +30,7 @@ def whole_of(frames):
 
 
 def neighbours_of(frames, row, cutoff_A):
-    """Of one frame: i, j and vectors."""
+    """Neighbours in one frame: i, j and vectors."""
     return neighbours_within(frames.positions[[row]], frames.cells[[row]], frames.pbc, cutoff_A)
 
 

@@ -218,7 +218,7 @@ def test_what_cannot_be_followed():
     rng = np.random.default_rng(6)
     frames = walk(rng, 200, {"H": 3, "O": 2}, 0.3)
     fast = walk(rng, 200, {"H": 3}, 3.0, wrap=True)
-    with pytest.raises(QuorumError, match="its way is not known"):
+    with pytest.raises(QuorumError, match="its path is not known"):
         msd(fast)
     with pytest.raises(QuorumError, match="atoms cannot be followed"):
         msd(replace(frames, tracked=False))

@@ -156,13 +156,13 @@ def test_sites_where_vibrations_blur_the_shells(exchange, drift, tmp_path):
 
 
 def test_a_melt_has_no_shells():
-    """It is said once, of a trajectory in two chunks."""
+    """The warning comes once, although the trajectory has two chunks."""
     folder = Path(__file__).parents[1] / "order_parameters" / "reference"
     images = [read(folder / f"lj_{phase}.extxyz") for phase in ("solid", "liquid", "liquid")]
     frames = frames_of([with_symbols(atoms, ["Ar", "Kr"] * 54) for atoms in images])
     made = short_range_order(frames, lattice="fcc")
     made.evaluate(frames.part(slice(0, 1)))
-    with pytest.warns(QuorumWarning, match="at step 1 the structure is no fcc crystal") as found:
+    with pytest.warns(QuorumWarning, match="at step 1 the structure is not fcc") as found:
         made.evaluate(frames.part(slice(0, 2)))
         made.evaluate(frames.part(slice(2, 3)))
     assert len(found) == 1

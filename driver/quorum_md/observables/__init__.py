@@ -4,9 +4,9 @@ series = compute("rdf:Nb-Mo,cutoff_A=8", "simulation.pos_0.xyz")
 rows, values = series.match(run.steps)
 result = reweight(values, run.energies_eV[rows], kT_eV=run.kT_eV)
 
-After the name and a colon follow its main argument and options. "my.py:function" and
-"package.module:function" call a function of `ase.Atoms` that returns a number or an array, in the
-unit that its attribute `unit` names. If it has the attribute `committee`, its first axis runs over
+A name may be followed by a colon, its main argument and options. "my.py:function" and
+"package.module:function" call a function of `ase.Atoms` that returns a number or an array. Its
+attribute `unit` names the unit. If it has the attribute `committee`, its first axis runs over
 members: "independent" ones, or "paired" with those of the potential.
 """
 
@@ -40,7 +40,7 @@ __all__ = ["RECIPES", "Axis", "Series", "Trajectory", "compute", "compute_many",
 
 Function = Callable[..., Any]
 Request = str | Function | tuple[str | Function, dict[str, Any]]
-Resolved = tuple[str, Function, dict[str, Any]]  # name, what makes it, and options
+Resolved = tuple[str, Function, dict[str, Any]]  # name, recipe and options
 
 
 def _spectrum(
@@ -53,15 +53,15 @@ def _spectrum(
     """Power spectrum of a function of atoms, or of another observable."""
     name, build, options = _resolve(of)
     if build in _WHOLE:
-        raise QuorumError(f"spectrum: {name} is of the whole run; expected something of each frame")
+        raise QuorumError(f"spectrum: {name} needs the whole run; expected a value for each frame")
     finish = partial(
         diffusion.power_spectrum, timestep_fs=timestep_fs, resolution_THz=resolution_THz
     )
     return replace(build(first, **options), finish=finish)
 
 
-# (first frames, options) -> `PerFrame`, or (`Whole` trajectory, options) -> `Series`; the first
-# option may be given without its name
+# A recipe maps (first frames, options) to a `PerFrame`, or (`Whole` trajectory, options) to a
+# `Series`. Its first option may be given without a name.
 RECIPES: dict[str, Function] = {
     "rdf": structure.rdf,
     "coordination": structure.coordination,
@@ -107,10 +107,7 @@ def parse(text: str) -> tuple[str, dict[str, Any]]:
 
 
 def _literal(text: str, typed: bool) -> Any:
-    """A text as Python reads it, or as it is.
-
-    A `typed` option is converted later, where 4,5 may be a number.
-    """
+    """A Python literal, or else the text. A `typed` option keeps "4,5", which may be a number."""
     with suppress(ValueError, SyntaxError):
         value = ast.literal_eval(text)
         return text if typed and isinstance(value, tuple) and text[0] != "(" else value
@@ -118,7 +115,7 @@ def _literal(text: str, typed: bool) -> Any:
 
 
 def _options_of(name: str) -> dict[str, inspect.Parameter]:
-    """Options of a recipe; none of a function."""
+    """Options of a recipe; empty for a user's function."""
     recipe = RECIPES.get(name)
     return dict([*inspect.signature(recipe).parameters.items()][1:]) if recipe else {}
 
@@ -129,9 +126,9 @@ def _main_option(name: str) -> str | None:
 
 
 def _option_of(name: str, written: str, value: Any) -> str | None:
-    """The option of a recipe that a name means, in any letter case.
+    """The option of a recipe that `written` stands for, in any letter case.
 
-    Its unit may be left out where the value has one, and for lengths, which everybody has in Å.
+    The unit may be left out of the name if the value has one, or if it is Å.
     """
     options = _options_of(name)
     if known := meant(written, options):
@@ -152,10 +149,10 @@ def compute(
     """Compute one observable along a trajectory.
 
     Args:
-        name: of an observable (`RECIPES`), with options or without; a function of `ase.Atoms`, or
-            its place, "my.py:function".
-        trajectory: a file, or one per bead, over which the mean is taken.
-        options: of the observable.
+        name: a name in `RECIPES`, with or without options; a function of `ase.Atoms`; or the place
+            of one, "my.py:function".
+        trajectory: a file, or one file per bead; values are then averaged over the beads.
+        options: keyword options of the observable.
 
     Raises:
         QuorumError: unreadable files, unknown observables or options, values that are not finite.
@@ -170,48 +167,48 @@ def compute_many(
     """Compute several observables in one pass over the files; see `compute`."""
     if isinstance(trajectory, str | os.PathLike | Trajectory):
         trajectory = [trajectory]
-    beads = [one if isinstance(one, Trajectory) else Trajectory(one) for one in trajectory]
-    wanted = [_resolve(request) for request in requests]
-    followed = [name for name, build, _ in wanted if build in MOVING]
-    if followed and len(beads) > 1:
-        raise QuorumError(f"{followed[0]}: needs the trajectory of the centroid (x_centroid)")
-    by_bead = [_one_pass(wanted, bead) for bead in beads]
+    beads = [x if isinstance(x, Trajectory) else Trajectory(x) for x in trajectory]
+    resolved = [_resolve(request) for request in requests]
+    dynamic = [name for name, build, _ in resolved if build in MOVING]
+    if dynamic and len(beads) > 1:
+        raise QuorumError(f"{dynamic[0]}: needs the trajectory of the centroid (x_centroid)")
+    by_bead = [_one_pass(resolved, bead) for bead in beads]
     if len(beads) == 1:
         return by_bead[0]
     means = []
     for series in zip(*by_bead, strict=True):
-        named = ((f"{one.name}: bead {k}", one.steps) for k, one in enumerate(series))
+        named = ((f"{bead.name}: bead {k}", bead.steps) for k, bead in enumerate(series))
         rows = match_steps(*named, least=1)
-        values = np.mean([one.values[here] for one, here in zip(series, rows, strict=True)], axis=0)
+        values = np.mean([bead.values[at] for bead, at in zip(series, rows, strict=True)], axis=0)
         notes = (
-            *dict.fromkeys(x for one in series for x in one.notes),
+            *dict.fromkeys(x for bead in series for x in bead.notes),
             f"mean over {len(beads)} beads",
         )
         means.append(replace(series[0], steps=series[0].steps[rows[0]], values=values, notes=notes))
     return means
 
 
-def _one_pass(wanted: list[Resolved], trajectory: Trajectory) -> list[Series]:
+def _one_pass(resolved: list[Resolved], trajectory: Trajectory) -> list[Series]:
     first = trajectory.first()
-    made: dict[int, PerFrame] = {}
-    for k, (_, build, options) in enumerate(wanted):
+    per_frame: dict[int, PerFrame] = {}
+    for k, (_, build, options) in enumerate(resolved):
         if build not in _WHOLE:
-            made[k] = build(first, **options)
-    whole = diffusion.Whole() if len(made) < len(wanted) else None
+            per_frame[k] = build(first, **options)
+    whole = diffusion.Whole() if len(per_frame) < len(resolved) else None
     if whole is not None:
         diffusion.refuse_exchanges(trajectory.path)
     all_steps = []
-    parts: dict[int, list[Array]] = {k: [] for k in made}
+    parts: dict[int, list[Array]] = {k: [] for k in per_frame}
     for frames in trajectory.chunks():
         all_steps.append(frames.steps)
         if whole is not None:
             whole.add(frames)
-        for k, observable in made.items():
+        for k, observable in per_frame.items():
             values = np.asarray(observable.evaluate(frames), dtype=float)
             good = np.isfinite(values.reshape(len(values), -1)).all(axis=1)
             if not good.all():
                 step = frames.steps[int(good.argmin())]
-                raise QuorumError(f"{wanted[k][0]}: is not finite at step {step}")
+                raise QuorumError(f"{resolved[k][0]}: is not finite at step {step}")
             parts[k].append(values)
     steps = np.concatenate(all_steps)
     rows = in_order(steps)
@@ -220,18 +217,18 @@ def _one_pass(wanted: list[Resolved], trajectory: Trajectory) -> list[Series]:
         left_out = f"{len(steps) - len(rows)} frames of a branch that a restart replaced"
         notes += (f"{trajectory.path}: {left_out} were left out",)
     results = []
-    for k, (name, build, options) in enumerate(wanted):
-        if k not in made:
+    for k, (name, build, options) in enumerate(resolved):
+        if k not in per_frame:
             series = build(whole, **options)
         else:
-            values, one = np.concatenate(parts[k])[rows], made[k]
-            about = one.unit, one.axes, one.notes, one.committee
+            values, recipe = np.concatenate(parts[k])[rows], per_frame[k]
+            about = recipe.unit, recipe.axes, recipe.notes, recipe.committee
             series = Series(name, steps[rows], values, *about)
-            if first.centroid and wanted[k][1] not in (*_OF_CELL, _spectrum):
+            if first.centroid and resolved[k][1] not in (*_OF_CELL, _spectrum):
                 sentence = "of centroids; with several beads atoms spread more: give these"
                 series = replace(series, notes=(*series.notes, sentence))
-            if one.finish is not None:
-                series = one.finish(series)
+            if recipe.finish is not None:
+                series = recipe.finish(series)
         main = options.get(_main_option(name) or "")
         label = name if main is None else f"{name}:{getattr(main, '__name__', main)}"
         results.append(replace(series, name=label, notes=series.notes + notes))
@@ -249,8 +246,8 @@ def _resolve(request: Request) -> Resolved:
 
 
 def _converted(name: str, options: dict[str, Any]) -> dict[str, Any]:
-    """Options of a recipe by their names in it, as the types that it wants; `QuorumError` for those
-    that it does not have or lacks, and for values of another type."""
+    """Options of a recipe under their proper names, converted to its types. Raises `QuorumError`
+    for an unknown or missing option, and for a value of another type."""
     known = _options_of(name)
     hints = typing.get_type_hints(RECIPES[name], include_extras=True)
     converted: dict[str, Any] = {}
@@ -279,20 +276,20 @@ def _user(function: Function) -> Function:
         shapes: set[tuple[int, ...]] = set()
 
         def evaluate(frames: Frames) -> Array:
-            found = []
+            values = []
             for row, step in enumerate(frames.steps):
                 try:
                     atoms = former.frame(frames.atoms(row), int(step))
-                    found.append(np.asarray(function(atoms, **options), dtype=float))
+                    values.append(np.asarray(function(atoms, **options), dtype=float))
                 except Exception as error:
                     raise QuorumError(
                         f"{name}: failed at step {step} with {type(error).__name__}: {error}"
                     ) from error
-            shapes.update(one.shape for one in found)
+            shapes.update(value.shape for value in values)
             if len(shapes) > 1:
                 both = " and ".join(map(str, sorted(shapes)))
                 raise QuorumError(f"{name}: gives arrays of shapes {both}, expected one shape")
-            return np.stack(found)
+            return np.stack(values)
 
         unit = str(getattr(function, "unit", ""))
         return PerFrame(evaluate, unit, committee=getattr(function, "committee", None))

@@ -2,7 +2,7 @@
 
 They are kept per time origin: a_t(τ) = |r(t + τ) − r(t)|², averaged over atoms, is reweighted with
 the energies of frame t. Weights change the distribution of initial conditions only; from t to t + τ
-atoms move under the potential that drove the run. Spectra are kept per segment in the same way.
+atoms move under the driving potential. Spectra are kept per segment in the same way.
 """
 
 import os
@@ -26,7 +26,7 @@ from ..tables import in_order
 from ..values import meant
 from .frames import Axis, Series
 
-BLOCK_BYTES = 1 << 25  # of the positions in a block of atoms
+BLOCK_BYTES = 1 << 25  # size of the positions of one block of atoms
 
 
 class Whole:
@@ -56,22 +56,22 @@ class Whole:
         return join(self._pieces).part(self._keep)
 
     def blocks(self) -> Iterator[tuple[slice, Frames]]:
-        """All frames for one block of atoms after another, and which atoms these are."""
+        """Yield a slice of the atoms and all its frames, for one block of atoms after another."""
         frames = self.frames
         size = max(1, BLOCK_BYTES // (3 * 8 * len(frames)))
         for begin in range(0, frames.n_atoms, size):
             atoms = slice(begin, begin + size)
-            positions = np.concatenate([one[atoms] for one in self._positions], axis=1)
+            positions = np.concatenate([piece[atoms] for piece in self._positions], axis=1)
             positions = positions.swapaxes(0, 1)[self._keep]
             yield atoms, frames.of_atoms(atoms, positions)
 
 
 # --- Unwrapped positions --------------------------------------------------------------------------
-# By the shortest displacement between frames in the current cell, which is correct for a
+# Atoms take the shortest displacement between frames in the current cell, which is correct for a
 # fluctuating cell: von Bülow, Bullerjahn & Hummer, J. Chem. Phys. 153, 021101 (2020),
 # doi:10.1063/5.0008316.
 
-_LARGEST_JUMP = 1 / 3  # of the cell between frames: beyond it the shortest way may be wrong
+_LARGEST_JUMP = 1 / 3  # fraction of the cell per frame beyond which unwrapping may be wrong
 _SWAPS = b"# atom swaps counted from the start of the chain"  # header written by `quorum i-pi`
 _OUTPUT = re.compile(rb"""<output[^>]*\bprefix\s*=\s*["']\s*([^"']*?)\s*["']""")
 
@@ -94,7 +94,7 @@ def unwrapped(frames: Frames) -> Array:
         row = int(longest.argmax())
         raise QuorumError(
             f"displacement: an atom moves by {longest[row]:.2f} of the cell after step "
-            f"{frames.steps[row]}: its way is not known; write frames more often, or unwrapped"
+            f"{frames.steps[row]}: its path is not known; write frames more often, or unwrapped"
         )
     return np.cumsum(np.concatenate([frames.positions[:1], jumps @ cells[1:]]), axis=0)
 
@@ -102,8 +102,8 @@ def unwrapped(frames: Frames) -> Array:
 class Followed:
     """`unwrapped` positions (F, n, 3) Å of one element, or of all atoms, in blocks of atoms.
 
-    The drift of the centre of mass is subtracted, unless the file has a group of the atoms alone:
-    the centre of n atoms moves by itself, and without it displacements are 1/n too small.
+    The drift of the centre of mass is subtracted, unless the file holds only a group of the atoms.
+    The centre of a group of n atoms diffuses too: subtracting it would lower the result by 1/n.
     """
 
     def __init__(self, whole: Whole, element: str | None = None) -> None:
@@ -135,7 +135,7 @@ class Followed:
             largest = max(largest, float(np.abs(jumps * block.pbc).max(initial=0.0)))
         self.dimension = max(1, int(moves.sum()))  # axes along which atoms move
         if frames.group:
-            self.notes = ("of a group of the atoms: a drift of the whole system counts as motion",)
+            self.notes = ("only a group of the atoms: a drift of the system counts as motion",)
         if largest > _LARGEST_JUMP:
             self.notes += (
                 f"an atom moves by {largest:.2f} of the cell from one frame to the next: if the "
@@ -166,34 +166,34 @@ def refuse_exchanges(trajectory: str) -> None:
         # the prefix of a system comes before that of the output
         if exchanges and (not prefix or f"_{prefix}." in f"_{path.name}"):
             raise QuorumError(
-                f"displacement: {other} says that the run exchanges atoms (atomswap), which is no "
+                f"displacement: {other} says that the run exchanges atoms (atomswap), which is not "
                 "motion; use a run without swaps"
             )
 
 
 # --- Mean-square displacement and diffusion -------------------------------------------------------
 
-_LAST_LAG = 0.04  # of the run
+_LAST_LAG = 0.04  # default largest lag, as a fraction of the run
 _FIT_POINTS = 16
-# parts of a run at which windows end: the shorter they are, the more independent displacements
+# ends of fit windows, as fractions of the run; short windows have more independent displacements
 _SHORT_ENDS, _WINDOW_END = (0.01, 0.02, 0.05, 0.1), 0.2
-_SHORT_START = 0.25  # of the end of a short window
-_WINDOW_STARTS = (0.02, 0.05, 0.1, 0.2, 0.3, 0.5)  # of the end of the longest
-# standard errors of the curvature in a straight window; a short one must leave less doubt
+_SHORT_START = 0.25  # start of a short window, as a fraction of its end
+_WINDOW_STARTS = (0.02, 0.05, 0.1, 0.2, 0.3, 0.5)  # the same for the longest windows
+# largest curvature of a straight window, in standard errors; stricter for short windows
 _SHORT_CURVATURE, _CURVATURE = 1.0, 2.0
 _NEGLIGIBLE = 0.02  # relative curvature that does not matter
 _PS_FS = 1e3
 DYNAMICS = (
     "reweighting changes the distribution of initial conditions only: the motion from there on "
-    "remains that of the potential that drove the run, so this model error leaves out how members "
-    "differ in their dynamics"
+    "remains that of the driving potential, so this model error leaves out how members differ in "
+    "their dynamics"
 )
 
 
 def per_origin(blocks: Iterable[Array], lags: Integers) -> Array:
     """Mean of |r(t + τ) − r(t)|² over atoms for every origin t: (F − max lag, m) Å².
 
-    From positions in blocks of atoms, (F, n, 3) Å, and lags (m,) in frames.
+    `blocks` are positions (F, n, 3) in Å of blocks of atoms; `lags` (m,) are in frames.
     """
     total, n_atoms = np.zeros(()), 0
     for positions in blocks:
@@ -224,11 +224,10 @@ def msd(
     """Mean-square displacement per origin: (origins, lags) Å².
 
     Args:
-        element: atoms of one element; all if left out.
-        lags: how many, equally spaced up to `max_lag`; or the lags themselves, in frames.
-        max_lag: in frames; by default a 25th of the run, which then holds independent displacements
-            enough.
-        timestep_fs: of the run, to give lags in ps and not in steps.
+        element: use only the atoms of this element; by default all.
+        lags: number of lags, equally spaced up to `max_lag`; or the lags themselves, in frames.
+        max_lag: in frames; by default 1/25 of the run, for enough independent displacements.
+        timestep_fs: time step of the run, to give lags in ps instead of steps.
     """
     steps = whole.frames.steps
     stride = stride_of(steps)
@@ -258,9 +257,9 @@ def diffusion(
 ) -> Series:
     """Diffusion coefficient per origin: (origins,) Å²/ps (1 Å²/ps = 10⁻⁴ cm²/s).
 
-    A sixth of the slope of a straight line through a_t(τ) in a window of τ; a quarter where atoms
-    move in a plane. It is linear in a_t: the mean over origins and its sampling error are those of
-    the mean-square displacement.
+    It is a sixth of the slope of a line fitted to a_t(τ) in a window of τ, or a quarter if atoms
+    move in a plane. It is linear in a_t, so its mean over origins and its sampling error follow
+    from those of the mean-square displacement.
 
     Args:
         element: as in `msd`.
@@ -292,7 +291,7 @@ def diffusion(
     for low, high, curvature in windows:
         lags = _spread(low, high, _FIT_POINTS)
         tau, origins, half = lags * unit_ps, per_origin(followed, lags), len(lags) // 2
-        # of all, the early and the late lags
+        # fits to all, the early and the late lags
         values, early, late = (
             np.polyfit(tau[part], origins[:, part].T, 1)[0] / slopes
             for part in (slice(None), slice(half + 1), slice(half, None))
@@ -306,16 +305,16 @@ def diffusion(
             break
     mean = origins.mean(axis=0)
     power = np.polyfit(np.log(tau), np.log(mean), 1)[0] if (mean > 0).all() else np.nan
-    found = (
+    summary = (
         f"between {tau[0]:g} and {tau[-1]:g} ps the displacement grows as τ^{power:.2f} and its "
         f"slope changes by {slopes * bend:.2g} ± {slopes * error:.2g} Å²/ps from the first half to "
         "the second"
     )
     if not straight and window_ps is None:
         raise QuorumError(
-            f"diffusion: {found}, expected a straight line; run longer, or state window_ps"
+            f"diffusion: {summary}, expected a straight line; run longer, or state window_ps"
         )
-    notes = (found if straight else f"not diffusive: {found}", DYNAMICS, *followed.notes)
+    notes = (summary if straight else f"not diffusive: {summary}", DYNAMICS, *followed.notes)
     span = stride_of(steps) * high
     return Series("diffusion", steps[: len(values)], values, "Å²/ps", (), notes, span=span)
 
@@ -333,7 +332,7 @@ def stride_of(steps: Integers) -> int:
     """Steps between frames; raises `QuorumError` if it varies, or there is one frame."""
     strides = np.diff(steps)
     if len(strides) == 0 or (strides != strides[0]).any():
-        raise QuorumError("displacement: expected several, equally spaced frames, as of one run")
+        raise QuorumError("displacement: expected several, equally spaced frames, as from one run")
     return int(strides[0])
 
 
@@ -341,10 +340,10 @@ def stride_of(steps: Integers) -> int:
 # A run is cut into segments. Each has a power spectrum, which belongs to its first frame. The
 # factor (x/sin x)² with x = πνΔt corrects for derivatives that are differences between frames.
 
-_SEGMENTS = 40  # if no resolution is stated
-_FEWEST_FRAMES = 16  # of a segment
-_FASTEST = 0.9  # of the Nyquist frequency, beyond which there should be little
-_LITTLE = 0.02  # of the spectrum
+_SEGMENTS = 40  # number of segments if no resolution is given
+_FEWEST_FRAMES = 16  # shortest segment
+_FASTEST = 0.9  # start of the end of the spectrum, as a fraction of the Nyquist frequency
+_MOST_AT_END = 0.02  # fraction of the power that may lie there
 
 
 class _Segments:
@@ -369,20 +368,20 @@ class _Segments:
         self.axis = Axis("frequency", "THz", tuple(self.frequencies.tolist()))
 
     def powers(self, values: Array) -> Array:
-        """Power spectra (n, …, ν) of the time derivative of (F, …), with ∫ dν its mean square."""
+        """Power spectra (n, …, ν) of the time derivative of (F, …); ∫ dν gives its mean square."""
         rates = np.diff(values, axis=0)[: self.n * self.length] / self.step_ps
         window = np.hanning(self.length + 2)[1:-1]
         cut = np.moveaxis(rates.reshape(self.n, self.length, *rates.shape[1:]), 1, -1) * window
-        found = np.abs(np.fft.rfft(cut, axis=-1)) ** 2 * (2 * self.step_ps / (window @ window))
-        found[..., 0] /= 2
-        return np.asarray(found / np.sinc(np.fft.rfftfreq(self.length)) ** 2)
+        powers = np.abs(np.fft.rfft(cut, axis=-1)) ** 2 * (2 * self.step_ps / (window @ window))
+        powers[..., 0] /= 2
+        return np.asarray(powers / np.sinc(np.fft.rfftfreq(self.length)) ** 2)
 
     def notes(self, powers: Array) -> tuple[str, ...]:
-        """Add a caution if the frames are too far apart for the vibrations."""
+        """Notes on a spectrum, with a caution if frames are too far apart for the vibrations."""
         total = powers.reshape(-1, len(self.frequencies)).mean(axis=0)
         highest = self.frequencies[-1]
         fast = total[self.frequencies > _FASTEST * highest].sum() / max(total.sum(), 1e-300)
-        if fast < _LITTLE:
+        if fast < _MOST_AT_END:
             return (DYNAMICS,)
         return (
             f"{100 * fast:.0f} % of the spectrum lies at its end, {highest:.3g} THz: atoms vibrate "
@@ -404,7 +403,7 @@ def vibrations(
 
     Args:
         element: as in `msd`.
-        resolution_THz: of 40 segments if left out.
+        resolution_THz: spacing of the frequencies; by default that of 40 segments.
     """
     cut = _Segments(whole.frames.steps, timestep_fs, resolution_THz)
     followed = Followed(whole, element)
@@ -435,8 +434,8 @@ def power_spectrum(
         trace = np.trace(values, axis1=-2, axis2=-1)[..., None, None] / 3
         parts = [trace, values - trace * np.eye(3)]
         axes = Axis("part", "", ("isotropic", "anisotropic")), *axes
-    found = [cut.powers(one.reshape(*one.shape[:kept], -1)).sum(axis=-2) for one in parts]
-    powers = np.stack(found, axis=-2) if len(found) > 1 else found[0]
+    spectra = [cut.powers(part.reshape(*part.shape[:kept], -1)).sum(axis=-2) for part in parts]
+    powers = np.stack(spectra, axis=-2) if len(spectra) > 1 else spectra[0]
     return replace(
         series,
         steps=cut.steps,

@@ -21,12 +21,12 @@ class Axis:
     """Labels along one dimension of an observable."""
 
     name: str  # "r", "shell", "pair"
-    unit: str  # of numbers ("Å"), empty for names
+    unit: str  # unit of numerical values ("Å"); empty for names
     values: tuple[float, ...] | tuple[str, ...]  # centres of bins, or names
 
     @property
     def labels(self) -> tuple[str, ...]:
-        """Names, "shell 2" of a name that is a number; "r = 2.5 Å" of numbers."""
+        """A label for each value: "Nb-Mo" for a name, "shell 2" for a numeral, or "r = 2.5 Å"."""
         if not isinstance(self.values[0], str):
             return tuple(f"{self.name} = {x:g} {self.unit}".rstrip() for x in self.values)
         return tuple(f"{self.name} {x}" if str(x).isdigit() else str(x) for x in self.values)
@@ -34,7 +34,7 @@ class Axis:
 
 @dataclass(frozen=True)
 class PerFrame:
-    """An observable that is computed frame by frame; the rest as in `Series`."""
+    """An observable that is computed frame by frame. The other fields are as in `Series`."""
 
     evaluate: Callable[[Frames], Array]  # F frames -> (F, …)
     unit: str
@@ -48,32 +48,32 @@ class PerFrame:
 class Series:
     """An observable along a trajectory."""
 
-    name: str  # as asked for
+    name: str  # as requested
     steps: Integers  # (n,) increasing
     values: Array  # (n, …)
-    unit: str  # of the values, "1" for a pure number
+    unit: str  # "1" for a pure number
     axes: tuple[Axis, ...] = ()  # one per dimension after the first
     notes: tuple[str, ...] = ()  # conventions, assumptions, frames that were left out
     committee: str | None = None  # as in `tables.Column`; members are the second axis
-    span: int = 0  # steps of the run that a value follows the atoms for, from its own
+    span: int = 0  # number of steps after its own over which a value follows the atoms
 
     def match(self, steps: ArrayLike) -> tuple[NDArray[np.intp], Array]:
-        """Find the frames that this series shares with a run, from the steps (N,) of that.
+        """Find the frames that this series shares with a run, given the run's steps (N,).
 
         Returns:
             rows (m,) of the run and values (m, …) of the observable, both in the order of steps:
             ``rows, a = series.match(run.steps)``, then ``reweight(a, run.energies_eV[rows], …)``.
 
         Raises:
-            QuorumError: fewer than two steps in common, or one twice.
+            QuorumError: fewer than two steps are shared, or a step is repeated.
         """
-        wanted = np.asarray(steps, dtype=np.int64)
-        if len(np.unique(wanted)) != len(wanted):
+        run_steps = np.asarray(steps, dtype=np.int64)
+        if len(np.unique(run_steps)) != len(run_steps):
             raise QuorumError("steps: some are repeated; drop rows that a restart replaced")
-        mine, rows = match_steps(
-            (f"{self.name}: the trajectory", self.steps), ("the member energies", wanted)
+        own_rows, rows = match_steps(
+            (f"{self.name}: the trajectory", self.steps), ("the member energies", run_steps)
         )
-        return rows, self.values[mine]
+        return rows, self.values[own_rows]
 
 
 # --- Neighbours -----------------------------------------------------------------------------------

@@ -40,7 +40,7 @@ _SHELLS: dict[str, tuple[float, tuple[float, ...]]] = {
 _ROUNDS = 3  # iterations of assigning atoms and removing the drift of the crystal
 # q̄_6 of 12 neighbours: 0.37 or more in bcc and fcc however hot, 0.1 to 0.2 in melts and glasses
 _LEAST_ORDER = 0.25
-_MARGIN = 1.5  # images of sites around the cell, in units of their nearest distance
+_MARGIN = 1.5  # width of the layer of periodic images around the cell, in site spacings
 
 
 def short_range_order(
@@ -51,14 +51,14 @@ def short_range_order(
     windows_A: Sequence[Sequence[float]] | None = None,
     sites: FilePath | None = None,
 ) -> PerFrame:
-    """α per frame: (F, shells, pairs), pairs i ≤ j of all elements.
+    """Warren–Cowley α per frame: (F, shells, pairs), for all pairs i ≤ j of elements.
 
     Args:
         lattice: "bcc", "fcc", "sc" or "diamond": windows end half way between its shells, and scale
             with the volume.
         shells: number of shells.
-        windows_A: (shells, 2) instead of the lattice, smallest and largest distance in the first
-            frame.
+        windows_A: (shells, 2) smallest and largest distance of each shell in the first frame, in
+            place of `lattice`.
         sites: count on the sites of an ideal structure: "first" (the first frame) or a file.
     """
     check_cell(first, "short-range order")
@@ -72,17 +72,17 @@ def short_range_order(
     edges = np.unique(windows)
     columns = np.searchsorted(edges, windows[:, 0])
     a, b, labels = pairs_of(first.elements, "all")
-    crystal = assignment is None and lattice in ("bcc", "fcc")  # as far as known
+    crystal = assignment is None and lattice in ("bcc", "fcc")  # True until a frame has melted
 
     def evaluate(frames: Frames) -> Array:
         nonlocal crystal
         crystal = crystal and _is_crystal(frames, str(lattice))
         if assignment is None:
-            found = pair_counts(frames, edges, np.cbrt(frames.volumes_A3 / ideal.volumes_A3))
+            histograms = pair_counts(frames, edges, np.cbrt(frames.volumes_A3 / ideal.volumes_A3))
         else:
             frames = replace(frames, species=assignment.species(frames))
-            found = pair_counts(frames, edges, ideal=ideal)
-        counts = np.stack([one[..., columns] for one in found])
+            histograms = pair_counts(frames, edges, ideal=ideal)
+        counts = np.stack([x[..., columns] for x in histograms])
         total, c = counts.sum(axis=(1, 2), keepdims=True), frames.counts / frames.n_atoms
         if not total.all() or not (0 < c).all():
             raise QuorumError(
@@ -94,7 +94,7 @@ def short_range_order(
         alpha = (fractions - c) / (np.eye(len(frames.elements))[:, :, None] - c)
         return alpha[:, a, b].swapaxes(1, 2)
 
-    (number,) = (one.sum(axis=(0, 1))[columns] for one in pair_counts(ideal, edges))
+    (number,) = (x.sum(axis=(0, 1))[columns] for x in pair_counts(ideal, edges))
     per_atom_A3 = float(ideal.volumes_A3[0]) / first.n_atoms
     notes = [
         f"shell {k}: {low:.3f} to {high:.3f} Å at {per_atom_A3:.3f} Å³ per atom, "
@@ -110,13 +110,13 @@ def short_range_order(
 
 
 def _is_crystal(frames: Frames, lattice: str) -> bool:
-    """Whether the last frame is in order; warns if not."""
+    """True if the last frame is crystalline; warns if it is not."""
     last = frames.part(slice(-1, None))
     bonds = nearest_neighbours(last.positions, last.cells, last.pbc, 12)
     order = float(bond_order(bonds, last.n_atoms, 6, averaged=True).mean())
     if order < _LEAST_ORDER:
         warn(
-            f"short-range order: at step {last.steps[0]} the structure is no {lattice} crystal "
+            f"short-range order: at step {last.steps[0]} the structure is not {lattice} "
             f"(q̄6 is {order:.2f}, expected {_LEAST_ORDER} or more), so its shells mean nothing; "
             "leave out what has melted, or give windows_A"
         )
@@ -144,7 +144,7 @@ def _windows(
     constant = np.cbrt(float(ideal.volumes_A3[0]) / ideal.n_atoms / per_atom)
     radii = constant * np.sqrt(squares)
     cuts = (radii[1:] + radii[:-1]) / 2
-    # below the first shell there is nothing but the closest of its neighbours
+    # anything closer than the first shell is one of its neighbours, displaced
     lows = np.concatenate([[radii[0] / 2], cuts])
     return np.stack([lows[:shells], cuts[:shells]], axis=1)
 
@@ -158,7 +158,7 @@ class _Sites:
             raise QuorumError(
                 f"{source}: has {frames.n_atoms} sites, expected a crystal of {first.n_atoms}"
             )
-        self.frames = frames  # one
+        self.frames = frames  # a single frame
         fractions = (frames.positions @ np.linalg.inv(frames.cells))[0]
         self._fractions = fractions - np.floor(fractions)
         *_, vectors = nearest_neighbours(frames.positions, frames.cells, frames.pbc, 1)
@@ -174,22 +174,22 @@ class _Sites:
         self._images, self._sites = np.concatenate(images), np.concatenate(sites)
 
     def species(self, frames: Frames) -> NDArray[np.int16]:
-        """(F, N) of the atom on each site; raises `QuorumError` for two atoms on one."""
+        """Species (F, N) on each site; raises `QuorumError` if two atoms share a site."""
         species = np.empty_like(frames.species)
         fractions = frames.positions @ np.linalg.inv(frames.cells)
         site = np.arange(frames.n_atoms)
-        offset = np.zeros(3)  # of the crystal as a whole, which may drift
+        offset = np.zeros(3)  # drift of the whole crystal
         for row, cell in enumerate(frames.cells):
-            # its origin may not be the ideal one, nor that of the frame before (replica exchange)
+            # the crystal may be shifted from the ideal one, or the last frame (replica exchange)
             starts = (offset, *(fractions[row][0] - self._fractions[:8]))
             tried = (self._assign(fractions[row], cell, start, site) for start in starts)
-            found = next(filter(None, tried), None)
-            if found is None:
+            assigned = next(filter(None, tried), None)
+            if assigned is None:
                 raise QuorumError(
                     f"short-range order: step {frames.steps[row]} has more than one atom on a "
                     "site; for crystals with defects and for melts leave out sites"
                 )
-            site, offset = found
+            site, offset = assigned
             species[row, site] = frames.species[row]
         return species
 
@@ -210,7 +210,7 @@ class _Sites:
         return residual - np.rint(residual)
 
     def _nearest(self, placed: Array, cell: Array, before: Integers) -> Integers:
-        """Nearest site of each atom (N,), which for most is the one before."""
+        """Nearest site (N,) of each atom; for most atoms it is the same as `before`."""
         site = before.copy()
         # within half the distance of two sites no other site is nearer
         distance = np.linalg.norm(self._residual(placed, before) @ cell, axis=1)
@@ -218,8 +218,8 @@ class _Sites:
         if len(moved):
             from scipy.spatial import cKDTree
 
-            wanted = (placed[moved] - np.floor(placed[moved])) @ cell
-            site[moved] = self._sites[cKDTree(self._images @ cell).query(wanted)[1]]
+            points = (placed[moved] - np.floor(placed[moved])) @ cell
+            site[moved] = self._sites[cKDTree(self._images @ cell).query(points)[1]]
         return site
 
 
@@ -231,7 +231,7 @@ class _Sites:
 
 _ATOMS_AT_ONCE = 1 << 14
 _LARGEST_L = 32
-_MOST = 1000  # neighbours of an atom
+_MOST_BONDS = 1000  # per atom
 
 
 def steinhardt(
@@ -245,15 +245,15 @@ def steinhardt(
     over: Literal["atoms", "bonds"] = "atoms",
     per_atom: bool = False,
 ) -> PerFrame:
-    """Mean of q_l over the atoms, per frame: (F, l); `per_atom` of every atom: (F, N, l).
+    """Mean of q_l over the atoms, per frame: (F, l). With `per_atom`, all values: (F, N, l).
 
     Args:
         l: degrees.
         cutoff_A: largest length of a bond; or
         neighbours: number of nearest neighbours with a bond.
-        averaged: Lechner & Dellago's q̄_l.
-        element: mean over its atoms only; bonds go to all.
-        over: "bonds" is the global Q_l, of the mean over all bonds.
+        averaged: compute Lechner & Dellago's q̄_l.
+        element: average over its atoms only; their bonds go to all elements.
+        over: "bonds" gives the global Q_l, from the mean of Y_lm over all bonds.
     """
     degrees = np.atleast_1d(np.asarray(l)).tolist()
     good = degrees and all(d in range(_LARGEST_L + 1) for d in degrees)
@@ -265,10 +265,10 @@ def steinhardt(
         )
     if cutoff_A is not None:
         check_cutoff(first, "cutoff_A", cutoff_A)
-    good = neighbours is None or (isinstance(neighbours, int) and 0 < neighbours <= _MOST)
-    expect(good, "neighbours", neighbours, f"a whole number from 1 to {_MOST}")
-    alone = over == "atoms" or not (averaged or per_atom or element)
-    expect(alone, "over", over, '"atoms" with averaged, per_atom or element')
+    good = neighbours is None or (isinstance(neighbours, int) and 0 < neighbours <= _MOST_BONDS)
+    expect(good, "neighbours", neighbours, f"a whole number from 1 to {_MOST_BONDS}")
+    fits = over == "atoms" or not (averaged or per_atom or element)
+    expect(fits, "over", over, '"atoms" with averaged, per_atom or element')
     known = element is None or element in first.elements
     expect(known, "element", element, f"one of {', '.join(first.elements)}")
 
@@ -276,14 +276,14 @@ def steinhardt(
         per_block = max(1, _ATOMS_AT_ONCE // frames.n_atoms)
         blocks = []
         for start in range(0, len(frames), per_block):
-            some = slice(start, start + per_block)
-            place = frames.positions[some], frames.cells[some], frames.pbc
+            rows = slice(start, start + per_block)
+            place = frames.positions[rows], frames.cells[rows], frames.pbc
             if neighbours is None:
                 bonds = neighbours_within(*place, float(cutoff_A or 0.0))
             else:
                 bonds = nearest_neighbours(*place, neighbours)
             n_owners, n_frames = len(place[0]) * frames.n_atoms, len(place[0])
-            if over == "bonds":  # a frame has them as if it were one atom
+            if over == "bonds":  # treat a frame as one atom that has all the bonds
                 bonds, n_owners = (bonds[0] // frames.n_atoms, *bonds[1:]), n_frames
             q = [bond_order(bonds, n_owners, int(d), averaged) for d in degrees]
             blocks.append(np.stack(q, axis=-1).reshape(n_frames, -1, len(q)))
@@ -295,19 +295,19 @@ def steinhardt(
         chosen = frames.species == frames.elements.index(element)
         return np.asarray(np.einsum("fn,fnl->fl", chosen / chosen.sum(axis=1)[:, None], values))
 
-    who = f"{neighbours} nearest neighbours" if neighbours else f"neighbours within {cutoff_A:g} Å"
-    how = "averaged q̄_l of Lechner and Dellago" if averaged else "q_l"
-    how = "global Q_l" if over == "bonds" else how
+    rule = f"{neighbours} nearest neighbours" if neighbours else f"neighbours within {cutoff_A:g} Å"
+    kind = "averaged q̄_l of Lechner and Dellago" if averaged else "q_l"
+    kind = "global Q_l" if over == "bonds" else kind
     axes: tuple[Axis, ...] = (Axis("l", "", tuple(map(float, degrees))),)
     if per_atom:
         axes = (Axis("atom", "", tuple(map(float, range(first.n_atoms)))), *axes)
-    return PerFrame(evaluate, "1", axes, (f"{how}, {who}",))
+    return PerFrame(evaluate, "1", axes, (f"{kind}, {rule}",))
 
 
 def spherical_harmonics(degree: int, vectors: Array) -> NDArray[np.complex128]:
     """Y_lm of directions for m = 0 … l: (n, 3) -> (n, l + 1); Y_l,−m = (−1)^m conj Y_lm.
 
-    By the recursion of Legendre functions in Cartesian coordinates, also right at the poles.
+    It uses the recursion of Legendre functions in Cartesian coordinates, which holds at the poles.
     """
     x, y, z = (vectors / np.linalg.norm(vectors, axis=1)[:, None]).T
     result = np.empty((degree + 1, len(vectors)), dtype=complex)

@@ -48,12 +48,12 @@ def lattice_parameter(
     """Lattice parameter of a cubic crystal in Å, from the volume of a unit cell: (F,).
 
     Args:
-        lattice: its name; or
+        lattice: name of the lattice; or
         atoms_per_cell: the atoms in its cubic cell.
     """
     check_cell(first, "lattice_parameter")
-    whole = atoms_per_cell is None or (atoms_per_cell > 0 and lattice is None)
-    expect(whole, "atoms_per_cell", atoms_per_cell, "a number above 0, without a lattice")
+    good = atoms_per_cell is None or (atoms_per_cell > 0 and lattice is None)
+    expect(good, "atoms_per_cell", atoms_per_cell, "a number above 0, without a lattice")
     atoms = atoms_per_cell if lattice is None else _ATOMS.get(lattice)
     if not atoms or first.n_atoms % atoms:
         raise QuorumError(
@@ -69,7 +69,7 @@ def cell(first: Frames, *, repeat: int | Sequence[int] = 1) -> PerFrame:
     """a, b, c in Å and α, β, γ in degrees: (F, 6).
 
     Args:
-        repeat: unit cells along each vector of the box, to give the parameters of one.
+        repeat: number of unit cells along each vector of the box; the result is for one cell.
     """
     from ase.geometry import cell_to_cellpar
 
@@ -89,7 +89,7 @@ def composition(
 ) -> PerFrame:
     """Fractions of the elements by layer, from one surface of a slab to the other: (F, S, L).
 
-    Layers have equally many atoms, by height, and begin after the largest gap, which is the vacuum.
+    Atoms are sorted by height from the largest gap, the vacuum, and cut into layers of equal count.
 
     Args:
         layers: L; the number of atomic planes gives one plane per layer.
@@ -135,13 +135,13 @@ def composition(
 # when the cell is repeated. Allen & Tildesley, Computer Simulation of Liquids (2017), section 2.6,
 # doi:10.1093/oso/9780198803195.001.0001.
 #
-# All images count: beyond the shortest lattice vector an atom is a neighbour of its own.
+# All images count: beyond the shortest lattice vector an atom is its own neighbour.
 
 Pair = Annotated[str, either(["all"])]  # "Nb-Mo", or every pair
 _LARGEST_DEFAULT_A = 10.0
 _NORMALISATIONS = ("pairs", "density")
 _MOST_BINS = 100_000
-_PAIR_BYTES = 300  # of a pair in the list of neighbours, and in what is made of it
+_PAIR_BYTES = 300  # memory per pair, in the neighbour list and the arrays derived from it
 
 
 def check_cutoff(first: Frames, name: str, cutoff_A: float) -> None:
@@ -158,17 +158,17 @@ def check_cutoff(first: Frames, name: str, cutoff_A: float) -> None:
 def pair_counts(
     frames: Frames, edges_A: Array, scale: Array | None = None, ideal: Frames | None = None
 ) -> Iterator[Integers]:
-    """Neighbours of the second species around the first by distance, in each frame: (S, S, B).
+    """Histograms (S, S, B) of the distances between each two species, one for each frame.
 
-    `edges_A` (B + 1,) increase; an interval includes its lower one. `scale` (F,) multiplies them.
-    All frames have the pairs of `ideal`, if it is given. An atom is a neighbour of its own images.
+    `edges_A` (B + 1,) increase, and a bin includes its lower edge. `scale` (F,) multiplies them.
+    With `ideal`, all frames use its pairs. An atom is a neighbour of its own images.
     """
     n, n_bins = len(frames.elements), len(edges_A) - 1
     scale = np.ones(len(frames)) if scale is None else scale
-    one = frames if ideal is None else ideal
-    pairs = pairs_within(one.positions, one.cells, one.pbc, float(edges_A[-1] * scale.max()))
-    found = pairs if ideal is None else repeat(next(pairs), len(frames))
-    for codes, factor, (i, j, distance, _) in zip(frames.species, scale, found, strict=True):
+    base = frames if ideal is None else ideal
+    pairs = pairs_within(base.positions, base.cells, base.pbc, float(edges_A[-1] * scale.max()))
+    by_frame = pairs if ideal is None else repeat(next(pairs), len(frames))
+    for codes, factor, (i, j, distance, _) in zip(frames.species, scale, by_frame, strict=True):
         interval = np.searchsorted(edges_A, distance / factor, side="right") - 1
         inside = (interval >= 0) & (interval < n_bins)
         place = np.ravel_multi_index(
@@ -181,8 +181,8 @@ def pair_counts(
 def pairs_of(
     names: Sequence[str], pair: str | None, ordered: bool = False
 ) -> tuple[Integers, Integers, tuple[str, ...]]:
-    """Indices of the elements in pairs, and labels, for "Nb-Mo", None (all atoms alike) or "all"
-    (every pair once, or in both orders if ordered)."""
+    """Indices of the two elements, and a label, for each pair. `pair` is "Nb-Mo", None (all atoms
+    alike) or "all" (every pair once, or in both orders if `ordered`)."""
     n = len(names)
     if pair is None:
         return np.zeros(1, dtype=int), np.zeros(1, dtype=int), ("all",)
@@ -190,13 +190,13 @@ def pairs_of(
         a, b = np.indices((n, n)).reshape(2, -1) if ordered else np.triu_indices(n)
         return a, b, tuple(f"{names[i]}-{names[j]}" for i, j in zip(a, b, strict=True))
     given = [meant(word, names) for word in re.split(r"\s*[-–−]\s*|\s+", pair.strip())]
-    found = [names.index(name) for name in given if name]
-    if len(found) != 2 or len(given) != 2:
+    indices = [names.index(name) for name in given if name]
+    if len(indices) != 2 or len(given) != 2:
         raise QuorumError(
             f"pair: got {pair!r}, expected two of the elements {', '.join(names)} joined by a "
             f"hyphen, such as {names[0]}-{names[-1]}, or all"
         )
-    return np.array(found[:1]), np.array(found[1:]), ("-".join(names[k] for k in found),)
+    return np.array(indices[:1]), np.array(indices[1:]), ("-".join(names[k] for k in indices),)
 
 
 def _alike(frames: Frames) -> Frames:
@@ -236,7 +236,7 @@ def rdf(
 
     def evaluate(frames: Frames) -> Array:
         frames = _alike(frames) if pair is None else frames
-        counts = np.stack([one[a, b] for one in pair_counts(frames, edges)])
+        counts = np.stack([x[a, b] for x in pair_counts(frames, edges)])
         ideal = frames.counts[:, a] * (frames.counts[:, b] - own) / frames.volumes_A3[:, None]
         if not ideal.all():
             row, column = np.argwhere(ideal == 0)[0]
@@ -248,10 +248,10 @@ def rdf(
         return g if pair == "all" else g[:, 0]
 
     middles = tuple(((edges[1:] + edges[:-1]) / 2).tolist())
-    of_pairs = (Axis("pair", "", labels),) if pair == "all" else ()
-    axes = *of_pairs, Axis("r", "Å", middles)
-    what = "N_b − 1 others of its own species" if normalisation == "pairs" else "N_b"
-    return PerFrame(evaluate, "1", axes, (f"g(r) relative to the density of {what}",))
+    pair_axis = (Axis("pair", "", labels),) if pair == "all" else ()
+    axes = *pair_axis, Axis("r", "Å", middles)
+    partners = "N_b − 1 others of its own species" if normalisation == "pairs" else "N_b"
+    return PerFrame(evaluate, "1", axes, (f"g(r) relative to the density of {partners}",))
 
 
 def coordination(first: Frames, pair: Pair | None = None, *, cutoff_A: float) -> PerFrame:
@@ -264,7 +264,7 @@ def coordination(first: Frames, pair: Pair | None = None, *, cutoff_A: float) ->
 
     def evaluate(frames: Frames) -> Array:
         frames = _alike(frames) if pair is None else frames
-        counts = np.stack([one[a, b, 0] for one in pair_counts(frames, np.array([0.0, cutoff_A]))])
+        counts = np.stack([x[a, b, 0] for x in pair_counts(frames, np.array([0.0, cutoff_A]))])
         around = frames.counts[:, a]
         if not around.all():
             raise QuorumError("coordination: a frame has no atom of one of the elements")
