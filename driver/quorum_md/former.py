@@ -95,6 +95,12 @@ RENAMED = {  # module of today: former names of things in it, and their names of
     "models.frozen": {"Index": "Integers"},
     "models.probe": {"Facts": "ModelFacts"},
     "models.systems": {"Batch": "SystemBatch"},
+    "order_parameters": {"Answer": "PlumedResult"},
+    "order_parameters.pinned": {
+        "Density": "FourierMode",
+        "Named": "PlumedVariable",
+        "Pull": "BiasResult",
+    },
     "pinning.input": {
         "Box": "BoxTable",
         "Potential": "PotentialTable",

@@ -16,7 +16,7 @@ from ..errors import QuorumError
 from ..files import read_json, sha256_of
 from ..lammps import scripts
 from ..order_parameters import PlumedInput
-from ..order_parameters.pinned import Named
+from ..order_parameters.pinned import PlumedVariable
 from ..runs.lammps_script import NOISE, POTENTIALS, after
 from ..runs.lammps_script import Script as Settings
 from ..toml_input import InputFile, read_file
@@ -299,7 +299,7 @@ def script_identity(file: RemdFile) -> dict[str, str]:
                 files.pop(name, None)
         for name in script.bias_inputs(line):
             files.pop(name, None)
-            files |= Named(str(file.place(name)), "").digests()
+            files |= PlumedVariable(str(file.place(name)), "").digests()
     own = hashlib.sha256(law.encode()).hexdigest()
     return files | {file.settings.lammps.script: own}
 
@@ -480,7 +480,9 @@ class _Script:
     def differs(self, line: scripts.Line) -> bool:
         """True if a command gives the states different potentials or biases."""
         if names := self.bias_inputs(line):
-            laws = [list(Named(str(self.file.place(x)), "").digests().values()) for x in names]
+            laws = [
+                list(PlumedVariable(str(self.file.place(x)), "").digests().values()) for x in names
+            ]
             return any(law != laws[0] for law in laws)
         spring = line.words[0] == "fix" and _SPRINGS & set(line.words[3:4])
         if spring or _POTENTIAL.match(line.words[0]):

@@ -11,7 +11,7 @@ from typing import Any
 from ipi.pes.dummy import Dummy_driver
 
 from quorum_md.ipi.model import IpiStructures, Reply, to_reply
-from quorum_md.order_parameters.pinned import Density, Restraint
+from quorum_md.order_parameters.pinned import FourierMode, Restraint
 
 __DRIVER_NAME__ = "quorum-density"
 __DRIVER_CLASS__ = "DensityDriver"
@@ -23,7 +23,7 @@ class DensityDriver(Dummy_driver):
     def __init__(self, file: str, *args: Any, **kwargs: Any) -> None:
         bias = json.loads(Path(file).read_text(encoding="utf-8"))
         self._template = IpiStructures(bias["template"], pbc=True)
-        variable = Density(tuple(bias["waves"]))
+        variable = FourierMode(tuple(bias["waves"]))
         self._restraint = Restraint(variable, bias["kappa_eV"], bias["center"], Path(file).parent)
         super().__init__()
 
