@@ -53,6 +53,12 @@ NAMES = {  # module, which may be gone: former names in it, and the modules of t
     "runs.lammps_log": dict.fromkeys(
         ("CONDUCTIVITY", "VISCOSITY", "coefficient", "runs_at_constant_energy"), "runs.transport"
     ),
+    "runs.read": {
+        **dict.fromkeys(("at_steps", "read_colvar"), "runs.colvar"),
+        **dict.fromkeys(
+            ("FORMAT", "VERSION", "open_record", "write_dataset", "write_records"), "runs.records"
+        ),
+    },
     "observables.frames": {
         **dict.fromkeys(("Codes", "join", "check_cell"), "structures.frames"),
         "mass_Da": "elements",

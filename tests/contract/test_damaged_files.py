@@ -35,7 +35,8 @@ from quorum_md.models.potential import DATA
 from quorum_md.pinning.crystal import build_box
 from quorum_md.pinning.input import read_pin
 from quorum_md.pinning.jobs import COLUMNS, JOB, SERIES, Checkpoint, JobFolder, Planned, read_job
-from quorum_md.runs.read import Request, read_colvar, read_runs
+from quorum_md.runs.colvar import read_colvar
+from quorum_md.runs.read import Request, read_runs
 from quorum_md.structures.read import read_frames
 from quorum_md.structures.trajectory import Trajectory
 

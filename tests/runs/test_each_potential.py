@@ -9,7 +9,7 @@ import pytest
 import lammps_like as like
 from quorum_md.cli import main
 from quorum_md.runs.lammps import load_runs
-from quorum_md.runs.potentials import of_each_potential
+from quorum_md.runs.potentials import potential_sources
 
 KT = 8.617333262145179e-05 * 300
 STEPS = range(0, 20000, 10)
@@ -79,7 +79,7 @@ def test_a_run_of_its_own_is_taken(logs, capsys):
     assert far[0]["mean"] == pytest.approx(812, abs=4 * far[0]["sampling_error"])
     runs = load_runs(logs, "potential")
     assert [run.potentials[-1] for run in runs] == ["far.eam", "far.eam"]
-    assert [one.run is runs[1] for one in of_each_potential(runs)] == [False, False, True]
+    assert [one.run is runs[1] for one in potential_sources(runs)] == [False, False, True]
 
 
 def test_members_of_a_python_file_have_names(tmp_path, monkeypatch, capsys):

@@ -8,10 +8,11 @@ import pytest
 from ipi_like import INPUT, write_run
 from quorum_md.averages import reweight
 from quorum_md.errors import QuorumError, QuorumWarning
+from quorum_md.runs.colvar import at_steps, read_colvar
 from quorum_md.runs.extxyz import load_run as load_extxyz
 from quorum_md.runs.ipi import load_run
 from quorum_md.runs.pool import pooled, without_bias
-from quorum_md.runs.read import Request, at_steps, kind_of, read_colvar, read_runs
+from quorum_md.runs.read import Request, kind_of, read_runs
 from quorum_md.tables import Column
 from quorum_md.units import BOLTZMANN_EV_K, KJ_MOL_EV
 

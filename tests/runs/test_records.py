@@ -11,7 +11,8 @@ from test_pool import folder_of, read
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.runs.pool import pooled, without_bias
-from quorum_md.runs.read import Request, kind_of, read_records, read_runs, write_records
+from quorum_md.runs.read import Request, kind_of, read_runs
+from quorum_md.runs.records import read_records, write_records
 from quorum_md.tables import Column
 
 h5py = pytest.importorskip("h5py")
@@ -120,7 +121,7 @@ def test_bad_records_are_a_sentence(runs, tmp_path, monkeypatch):
 
 
 def test_importing_averages_needs_no_hdf5():
-    assert "quorum_md.runs.read" in sys.modules  # imported above, and yet lazily
-    import quorum_md.runs.read as module
+    assert "quorum_md.runs.records" in sys.modules  # imported above, and yet lazily
+    import quorum_md.runs.records as module
 
     assert "h5py" not in vars(module)

@@ -2,12 +2,12 @@
 
 import argparse
 import contextlib
-import io
 import os
 import sys
-import tempfile
 from collections.abc import Sequence
+from copy import copy
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -21,79 +21,54 @@ from ..exchange.records import read_exchange
 from ..exchange.report import figure as exchange_figure
 from ..figures import draw, save, series
 from ..figures.average import figure, unit_symbol
-from ..files import read_json
 from ..observables import RECIPES, Trajectory, load_function
 from ..outputs import FigureFile, TableFile
-from ..runs import read
+from ..runs.colvar import own_timestep_fs, read_bias
 from ..runs.find import find_run
+from ..runs.lammps_select import LeftOutRuns
 from ..runs.pool import Along, pooled, without_bias
-from ..runs.potentials import OfPotential, of_each_potential
+from ..runs.potentials import PotentialSource, potential_sources
+from ..runs.read import Request, kind_of, read_pool
+from ..runs.records import read_records, write_records
 from ..runs.run import Observable, Run
 from ..tables import energy_unit_eV
-from . import parser_of, write_report
+from . import as_json, write_report
 from .table import Section, columns, footer, notes_on, table
 
 
+class _Options(argparse.Namespace):
+    """The options of `quorum reweight` that `_sections` and `_report` read, with defaults."""
+
+    observable = trajectory = at_temperature = each = order = units = None
+    input = timestep = elements = lammps_units = cell = every = None
+    direct, committee_unit = False, "hartree"
+
+
 def run_reweight(args: argparse.Namespace) -> int:
-    """Read, reweight, and only then print or write; returns the exit code."""
+    """Read and average runs, and only then print or write; returns the exit code."""
     good = args.require is None or args.require > 0
     expect(good, "--require", args.require, "an error in the unit of the table")
     figures = _figures(args.plot, [f"{kelvin:g}K" for kelvin in args.at_temperature or ()])
     function = None if args.function is None else load_function(args.function)
     runs = runs_of(args)
-    method = "direct" if args.direct else "auto" if args.order is None else "cumulant"
-
-    def averages(of: _Asked, target: float | None = None) -> Section:
-        """Average over pooled runs, at one temperature."""
-        frames, along, how, name = pooled(of.runs, target), of.along, method, ""
-        if of.potential is not None:
-            name, frames = of.potential.name, of.potential.alone(frames)
-            along = along and along.changed(of.potential.observable)
-            # an expansion is one in differences between members
-            how = "direct" if frames.energies_eV.shape[1] == 1 else method
-        chosen = observables_of(frames, along, target, args)
-        options: dict[str, Any] = {"method": how, "order": args.order or 1}
-        results = []
-        for part, one in chosen:
-            if function is None:
-                results.append((one, part.average(one, **options)))
-            else:
-                results.append(part.function(function, one, **options))
-            if of.potential is not None:
-                results[-1] = one, of.potential.judged(part, one, results[-1][1])
-        return Section(frames, [part for part, _ in chosen], results, name)
-
     if args.each:
         expect(not args.at_temperature, "--at-temperature", args.at_temperature, "no --each")
         if args.trajectory:
             args.trajectory = _trajectory_of_each(runs, args.trajectory)
-        sections = [averages(one) for one in _one_by_one(runs, args)]
-        figures = _figures(args.plot, [one.name.replace(" ", "") for one in sections])
-    else:
-        along = along_trajectories(runs, args)
-        if args.trajectory and along is None:
-            raise QuorumError("--trajectory: no observable needs it; name one with --observable")
-        asked = _Asked(runs, along)
-        sections = [averages(asked, target) for target in args.at_temperature or [None]]
+    sections = _sections(runs, args, function)
+    if args.each:
+        figures = _figures(args.plot, [section.name.replace(" ", "") for section in sections])
     if args.record is not None:
         if args.trajectory:
             pairs = zip(runs, args.trajectory, strict=True)
             runs = [replace(run, trajectories=tuple(files)) for run, files in pairs]
-        read.write_records(args.record, runs)
+        write_records(args.record, runs)
     if args.table is not None:
         TableFile(args.table).write(columns(sections))
     for path, section in zip(figures, sections, strict=False):
         save(figure(section.parts, section.results), path)
-    reports = [
-        {
-            "inputs": _inputs(one.frames, args, method) | {"potential": one.potential or None},
-            "observables": [_numbers(*pair) for pair in one.results],
-        }
-        for one in sections
-    ]
     missed = [] if args.require is None else _missed(sections, args.require)
-    several = {f"{args.each or 'temperature'}s": reports}
-    if write_report(args.json, several if args.each or len(reports) > 1 else reports[0]):
+    if write_report(args.json, _report(sections, args)):
         return int(bool(missed))
     lines = table(sections) + footer(sections, default=not args.observable)
     if args.explain:
@@ -112,24 +87,61 @@ _START = (
 
 
 def _explained(sections: list[Section]) -> list[str]:
-    """Explanations of the numbers; those that hold for a whole run stand once."""
-    lines = []
-    for one in sections:
-        pairs = enumerate(zip(one.parts, one.results, strict=True))
-        for k, (run, (observable, result)) in pairs:
-            name = f"{observable.name} at {one.name}" if len(sections) > 1 else observable.name
+    """Explanations of the numbers. Those that hold for a whole run are given once."""
+    lines: list[str] = []
+    for section in sections:
+        for run, (observable, result) in zip(section.parts, section.results, strict=True):
+            name = observable.name + f" at {section.name}" * (len(sections) > 1)
             about: dict[str, Any] = {"reference": run.reference_name, "weights": run.frame_weights}
-            about |= {"unit": unit_symbol(observable), "again": k > 0 or one is not sections[0]}
+            about |= {"unit": unit_symbol(observable), "again": bool(lines)}
             lines += ["", explain(result, name, **about)]
     return lines
 
 
-class _Asked(NamedTuple):
+class _Group(NamedTuple):
     """Runs that are averaged together."""
 
     runs: list[Run]
-    along: Along | None  # what is computed from their positions
-    potential: OfPotential | None = None
+    along: Along | None  # observables that are computed from their positions
+    potential: PotentialSource | None = None
+
+
+def _sections(runs: list[Run], args: argparse.Namespace, function: Any = None) -> list[Section]:
+    """Averages of the runs, or a function of them, at each temperature or for each potential."""
+    if args.each:
+        return [_section(group, None, args, function) for group in _groups(runs, args)]
+    group = _Group(runs, along_trajectories(runs, args))
+    if args.trajectory and group.along is None:
+        raise QuorumError("--trajectory: no observable needs it; name one with --observable")
+    return [_section(group, kelvin, args, function) for kelvin in args.at_temperature or [None]]
+
+
+def _section(
+    group: _Group, temperature_K: float | None, args: argparse.Namespace, function: Any
+) -> Section:
+    """Averages over one group of runs, at one temperature."""
+    frames, along, potential = pooled(group.runs, temperature_K), group.along, group.potential
+    options: dict[str, Any] = {"method": _method(args), "order": args.order or 1}
+    if potential is not None:
+        frames, along = potential.alone(frames), along and along.changed(potential.observable)
+        if frames.energies_eV.shape[1] == 1:  # the expansion needs differences between members
+            options["method"] = "direct"
+    chosen = observables_of(frames, along, temperature_K, args)
+    results = []
+    for part, observable in chosen:
+        if function is None:
+            shown, result = observable, part.average(observable, **options)
+        else:
+            shown, result = part.function(function, observable, **options)
+        if potential is not None:
+            shown, result = observable, potential.judged(part, observable, result)
+        results.append((shown, result))
+    parts = [part for part, _ in chosen]
+    return Section(frames, parts, results, potential.name if potential else "")
+
+
+def _method(args: argparse.Namespace) -> str:
+    return "direct" if args.direct else "auto" if args.order is None else "cumulant"
 
 
 def _trajectory_of_each(runs: list[Run], given: list[list[str]]) -> list[list[str]]:
@@ -143,25 +155,20 @@ def _trajectory_of_each(runs: list[Run], given: list[list[str]]) -> list[list[st
     return given * len(runs) if len(given) == 1 else given
 
 
-def _one_by_one(runs: list[Run], args: argparse.Namespace) -> list[_Asked]:
-    """What --each asks for: runs of each temperature, or those that tell of each potential."""
+def _groups(runs: list[Run], args: argparse.Namespace) -> list[_Group]:
+    """The groups of --each: the runs at each temperature, or the best run for each potential."""
 
-    def together(numbers: Sequence[int]) -> _Asked:
-        own = argparse.Namespace(**vars(args))
-        own.trajectory = [args.trajectory[k] for k in numbers if args.trajectory]
-        those = [runs[k] for k in numbers]
-        return _Asked(those, along_trajectories(those, own))
+    @cache
+    def group(*numbers: int) -> _Group:
+        options, chosen = copy(args), [runs[k] for k in numbers]
+        options.trajectory = [args.trajectory[k] for k in numbers if args.trajectory]
+        return _Group(chosen, along_trajectories(chosen, options))
 
     if args.each == "potential":
-        potentials = of_each_potential(runs)
-        numbers = [next(k for k, run in enumerate(runs) if run is x.run) for x in potentials]
-        asked = {k: together([k]) for k in dict.fromkeys(numbers)}
-        pairs = zip(numbers, potentials, strict=True)
-        return [asked[k]._replace(potential=one) for k, one in pairs]
-    groups: dict[float, list[int]] = {}
-    for number, run in enumerate(runs):
-        groups.setdefault(run.temperature_K, []).append(number)
-    return [together(numbers) for _, numbers in sorted(groups.items())]
+        number = {id(run): k for k, run in enumerate(runs)}
+        return [group(number[id(x.run)])._replace(potential=x) for x in potential_sources(runs)]
+    kelvins = sorted({run.temperature_K for run in runs})
+    return [group(*(k for k, run in enumerate(runs) if run.temperature_K == T)) for T in kelvins]
 
 
 def _missed(sections: list[Section], largest: float) -> list[str]:
@@ -197,7 +204,6 @@ def runs_of(args: argparse.Namespace) -> list[Run]:
     """The run of the command line, and those to pool with it."""
     numbers = [] if args.runs is None else args.runs.replace(" ", "").split(",")
     expect(all(map(str.isdecimal, numbers)), "--runs", args.runs, "numbers such as 2,3")
-    same = ("reference", "discard", "committee_unit", "lammps_units", "every")
     names = [args.members] if isinstance(args.members, str) else args.members or []
     # files may stand behind the names
     n_names = len(names)
@@ -207,7 +213,7 @@ def runs_of(args: argparse.Namespace) -> list[Run]:
     if not files and args.input is None:
         files = (find_run(),)
         print(f"run: {files[0]}", file=sys.stderr)
-    first = read.Request(
+    first = Request(
         files=files,
         members=",".join(names[:n_names]) or None,
         committee=tuple(args.committee or ()),
@@ -216,9 +222,13 @@ def runs_of(args: argparse.Namespace) -> list[Run]:
         runs=tuple(map(int, numbers)) or None,
         all_replicas=not args.trajectory,
         each=each,
-        **{name: getattr(args, name) for name in same},
+        reference=args.reference,
+        discard=args.discard,
+        committee_unit=args.committee_unit,
+        lammps_units=args.lammps_units,
+        every=args.every,
     )
-    runs = read.read_pool(
+    runs = read_pool(
         first, args.also or (), every_state=bool(each) or args.at_temperature is not None
     )
     if args.bias is None:
@@ -236,24 +246,15 @@ def _without_bias(frames: Run, args: argparse.Namespace) -> Run:
     path, colon, names = args.bias.rpartition(":")
     given, _, time_unit = (args.bias_unit or "").partition(",")
     if colon:
-        # the clock of PLUMED in i-PI counts steps, as ps
-        own_fs = 1e3 if "ensemble_bias" in frames.words.no_observable else frames.timestep_fs
+        own_fs = own_timestep_fs(frames)
         step_fs = own_fs if args.timestep is None else args.timestep
         if step_fs is None:
             raise QuorumError(f"{path}: the time step is not known; give --timestep in fs")
         if own_fs is None and frames.stride == 1 and args.every is None:
             where = frames.table.path
             raise QuorumError(f"{where}: the steps between frames are not known; give --stride")
-        table, unit = read.read_colvar(path), ""
-        time: dict[str, Any] = {"timestep_fs": step_fs, "time_unit": time_unit or "ps"}
-        columns = [table.column(one).name for one in names.split(",")]
-        found = [read.at_steps(table, one, frames.steps, **time) for one in columns]
-        frames, values = frames.part(found[0][0]), np.sum([one for _, one in found], axis=0)
-        taken = {one.rpartition(".")[0] for one in columns}  # labels; "" of a sum by COMBINE
-        for one in table.columns:
-            label, _, value = one.name.rpartition(".")
-            if value == "bias" and taken.isdisjoint((label, "")) and one.values.any():
-                warn(f"{path}: {one.name} acted too; --bias {args.bias},{one.name} takes off both")
+        unit, time_unit = "", time_unit or "ps"
+        frames, values = read_bias(frames, path, names, timestep_fs=step_fs, time_unit=time_unit)
     else:
         column = frames.table.column(args.bias)
         unit, values = column.unit, column.values
@@ -324,10 +325,20 @@ def observables_of(
     return chosen
 
 
-def _inputs(frames: Run, args: argparse.Namespace, method: str) -> dict[str, Any]:
-    """What the numbers were made from; `method` is the one asked for."""
-    own = ["temperature_K", "constant_volume", "kT_eV", "n_discarded", "stride", "n_beads"]
-    own.append("n_atoms")
+def _report(sections: list[Section], args: argparse.Namespace) -> dict[str, Any]:
+    """The content of --json."""
+    reports = [
+        {"inputs": _inputs(section, args), "observables": [_numbers(*x) for x in section.results]}
+        for section in sections
+    ]
+    several = {f"{args.each or 'temperature'}s": reports}
+    return several if args.each or len(reports) > 1 else reports[0]
+
+
+def _inputs(section: Section, args: argparse.Namespace) -> dict[str, Any]:
+    """Files, frames and settings behind the averages of a section."""
+    frames = section.frames
+    own = "temperature_K constant_volume kT_eV n_discarded stride n_beads n_atoms".split()
     return {name: getattr(frames, name) for name in own} | {
         "properties": ", ".join(frames.table.files),
         "committee": frames.committee_paths,
@@ -335,7 +346,7 @@ def _inputs(frames: Run, args: argparse.Namespace, method: str) -> dict[str, Any
         "models": [{"file": v, "sha256": k} for k, v in frames.table.models.items()],
         "reference": frames.reference_name,
         "reference_checked": frames.checked,
-        "method": method,
+        "method": _method(args),
         "order": args.order or 1,
         "n_frames": len(frames.steps),
         "first_step": frames.steps[0],
@@ -344,6 +355,7 @@ def _inputs(frames: Run, args: argparse.Namespace, method: str) -> dict[str, Any
         "members": frames.potentials,
         "committee_unit": args.committee_unit,
         "notes": notes_on(frames),
+        "potential": section.potential or None,
     }
 
 
@@ -374,7 +386,7 @@ def _numbers(observable: Observable, result: Reweighted) -> dict[str, Any]:
 def run_plot(args: argparse.Namespace) -> None:
     """Draw averages; of a record of replica exchange the ladder, unless an average is asked for."""
     first, alone = args.files[0], len(args.files) == 1 and not args.observable
-    if alone and (Path(first).is_dir() or read.kind_of(first) == "record"):
+    if alone and (Path(first).is_dir() or kind_of(first) == "record"):
         header, rows = read_exchange(first)
         if not len(rows):
             raise QuorumError(f"{first}: has no attempt yet; wait for the first one")
@@ -386,41 +398,36 @@ def run_plot(args: argparse.Namespace) -> None:
     good = args.per_atom or args.atoms >= args.with_momenta
     expect(good, "--atoms", args.atoms, "their number (--with-momenta needs it)")
     atoms = None if args.per_atom and not args.atoms else args.atoms
-    how = (args.observable or (), args.at or (), atoms, args.with_momenta, args.label)
-    with tempfile.TemporaryDirectory() as folder:
-        found = series.read_series(_averages(args, Path(folder)), *how)
+    reports = {
+        file: _report_of_run(file, args.observable)
+        for file in args.files
+        if not file.endswith(".json")
+    }
+    choices = args.observable or (), args.at or (), atoms, args.with_momenta, args.label
+    averages = series.read_series(args.files, *choices, computed=reports)
     words: dict[str, Any] = {"labels": args.ylabel, "title": args.title, "place": args.legend}
     width = None if args.width is None else args.width / 25.4
-    save(draw.figure(found, args.against, width=width, **words), args.plot)
-    table.write(series.as_text(found, args.against))
-    for sentence in series.doubts(found, args.against):
+    save(draw.figure(averages, args.against, width=width, **words), args.plot)
+    table.write(series.as_text(averages, args.against))
+    for sentence in series.doubts(averages, args.against):
         warn(sentence)
     print(args.plot, table, sep="\n")
 
 
-def _averages(args: argparse.Namespace, folder: Path) -> list[str]:
-    """Files with averages: those given, and for runs what `quorum reweight` says of them."""
-    found = []
-    for number, file in enumerate(args.files):
-        if file.endswith(".json"):
-            found.append(file)
-            continue
-        kind = read.kind_of(file)
-        if kind not in ("record", "LAMMPS") and not file.endswith(".xml"):
-            raise QuorumError(f"{file}: expected a log, i-PI input, record or averages in JSON")
-        found.append(str(folder / f"{number}.json"))
-        words = [file, "--json", found[-1]]
-        if kind == "record":  # all of its states
-            kelvins = sorted({run.temperature_K for run in read.read_records(file)})
-            words += ["--at-temperature", *map(str, kelvins)]
-        else:
-            words += ["--each", "temperature"]
-        for name in args.observable or ():
-            words += ["--observable", name]
-        with contextlib.redirect_stdout(io.StringIO()):
-            run_reweight(parser_of("reweight").parse_args(words))
-        first = read_json(found[-1], "")
-        for note in first.get("temperatures", [first])[0]["inputs"]["notes"]:
-            if note.startswith("left out: run"):
-                warn(f"{file}: {note} in quorum reweight --json")
-    return found
+def _report_of_run(file: str, observables: list[str] | None) -> dict[str, Any]:
+    """Averages at every temperature of a run, as `quorum reweight --json` reports them."""
+    kind = kind_of(file)
+    if kind == "record":
+        runs = read_records(file)
+        kelvins = sorted({run.temperature_K for run in runs})
+        options = _Options(observable=observables, at_temperature=kelvins)
+    elif kind == "LAMMPS" or file.endswith(".xml"):
+        runs = read_pool(Request((file,), each="temperature"), (), every_state=True)
+        options = _Options(observable=observables, each="temperature")
+    else:
+        raise QuorumError(f"{file}: expected a log, i-PI input, record or averages in JSON")
+    sections = _sections(runs, options)
+    for note in sections[0].frames.notes:
+        if isinstance(note, LeftOutRuns):
+            warn(f"{file}: {note} in quorum reweight --json")
+    return as_json(_report(sections, options))

@@ -23,6 +23,7 @@ MEMBERS = "energy_ensemble"
 DRIVING = "energy"
 POTENTIALS = "potentials"  # key of `quorum score` for the names of the members
 SCORED = "driving_energy"  # key of `quorum score` for the energy that drove the run
+GPUMD_FILE = re.compile(r"observer[0-9]+\.out")
 WORDS = Vocabulary(
     driving=DRIVING,
     temperature="temperature",
@@ -81,7 +82,7 @@ def load_run(
             "write a --record with that)"
         )
     kelvin = positive_temperature(temperature_K)
-    of_gpumd = re.fullmatch(r"observer[0-9]+\.out", Path(path).name)
+    of_gpumd = GPUMD_FILE.fullmatch(Path(path).name)
     read = _read_observers(path, every) if of_gpumd else _read(path, members, every, units)
     table, names, energies_eV, notes, potentials = read
     steps = tables.whole_numbers(path, "step", table.column("step").values)

@@ -59,7 +59,7 @@ WORDS = Vocabulary(
     pressures=("pressure_md",),
 )
 _SAME_STATE = 1e-4  # relative difference of temperatures and pressures, from the digits printed
-_TEMPERATURE, _PRESSURE, _BIAS = "ensemble_temperature", "ensemble_pressure", "ensemble_bias"
+_TEMPERATURE, _PRESSURE, BIAS = "ensemble_temperature", "ensemble_pressure", "ensemble_bias"
 
 
 def load_run(
@@ -231,8 +231,8 @@ def _biases(run: Run, state: IpiSystem) -> tuple[Bias, ...]:
         if force.bias_column
     ]
     names = ", ".join(state.bias)
-    if run.table.column(_BIAS).values.any() if run.table.has(_BIAS) else names:
-        acted.append(Bias(f"the bias of <ensemble> ({names or _BIAS})", _BIAS, False, names))
+    if run.table.column(BIAS).values.any() if run.table.has(BIAS) else names:
+        acted.append(Bias(f"the bias of <ensemble> ({names or BIAS})", BIAS, False, names))
     return tuple(acted)
 
 
@@ -418,8 +418,8 @@ def _with_other_forces(run: Run, forces: Sequence[Force]) -> Run:
             note += (
                 f"; they are of one of {', '.join(fields)} alone, for lack of interpolate_extras"
             )
-        return replace(run, energies_eV=members + rest[:, None], notes=(*run.notes, note))
+        return replace(run, energies_eV=members + rest[:, None]).with_note(note)
     if np.std(rest) <= allowed < abs(rest.mean()):
         note = f"member energies have {rest.mean():.6g} eV added (<offset> of a force field)"
-        return replace(run, energies_eV=members + rest.mean(), notes=(*run.notes, note))
+        return replace(run, energies_eV=members + rest.mean()).with_note(note)
     return replace(run, energies_eV=members)

@@ -5,12 +5,14 @@ They are a vector, "c_members[1]" and so on, or columns of their own, "c_m1" and
 
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from itertools import pairwise, takewhile
 
 import numpy as np
 
 from ..arrays import Array
+from ..errors import QuorumError, few
 from .lammps_log import ThermoTable
 from .lammps_script import ACCELERATOR, Fix, Script, Words, number_of
 
@@ -18,7 +20,111 @@ _ELEMENT = re.compile(r"([cfv]_\w+)\[[1-9][0-9]*\]")
 _ROWS = 1000  # that decide whether columns are members
 
 
-def vectors_in(names: Iterable[str]) -> dict[str, Words]:
+def potential_energy(log: ThermoTable) -> Array | None:
+    """(n,) in the unit of the log; None if no columns give it."""
+    if "PotEng" in log.names:
+        return log.column("PotEng")
+    if {"TotEng", "KinEng"} <= {*log.names}:
+        return log.column("TotEng") - log.column("KinEng")
+    if {"E_pair", "E_mol"} <= {*log.names}:
+        return log.column("E_pair") + log.column("E_mol")
+    return None
+
+
+def fixes_in_energy(log: ThermoTable) -> list[Fix]:
+    """Fixes whose energy is part of `potential_energy`, other than that of the members."""
+    total = "PotEng" in log.names or {"TotEng", "KinEng"} <= {*log.names}
+    fixes = log.script.fixes.values() if total else ()
+    return [fix for fix in fixes if fix.in_energy and f"f_{fix.identity}" != log.script.members]
+
+
+def with_members(
+    tables: Sequence[ThermoTable], wanted: str | None, numbers: Sequence[int] | None = None
+) -> list[ThermoTable]:
+    """Find the energies of the members, and set their names as `Script.members` and
+    `Script.member_columns`.
+
+    They are those that the user names: a vector "c_members", or columns "c_m1,c_m2"; otherwise
+    those of `compute … pair quorum`; or the only vector, or columns of the last run, whose mean is
+    the potential energy. There may be none. Only the tables with certain `numbers` are searched, if
+    any are given. Raises `QuorumError` for names that the log does not have, and for several
+    vectors.
+    """
+    searched = [one for one in tables if not numbers or one.number in numbers][::-1]
+    names = list(dict.fromkeys(name for table in searched for name in table.names))
+    vectors = _vectors_in(names)
+    found = list(vectors.items())
+    if wanted is not None:
+        named = _columns_named(wanted, names)
+        likely = [named] if named else []
+    else:
+        likely = [x for x in found if any(is_ours(table, x[0]) for table in searched)]
+        likely = likely or [x for x in found if any(_drives(table, x[1]) for table in searched)]
+        if not likely:
+            groups = ((table, group) for table in searched for group in _separate_columns(table))
+            likely = [("", group) for table, group in groups if _drives(table, group)][:1]
+    if len(likely) > 1 or (wanted is not None and not likely):
+        path = few(table.path for table in tables)
+        known = [*vectors, *(name for name in names if re.fullmatch(r"[cfv]_\w+", name))]
+        lacking = f"no {wanted}, but " if wanted else ""
+        raise QuorumError(
+            f"{path}: has {lacking}{', '.join(known) or 'no energies of members'}; choose the "
+            "members with --member-column"
+        )
+    vector, columns = likely[0] if likely else ("", ())
+    return [
+        replace(one, script=replace(one.script, members=vector, member_columns=columns))
+        for one in tables
+    ]
+
+
+def member_energies_eV(log: ThermoTable) -> Array:
+    """(n, K) energies of the members; (n, 1) potential energies without a committee."""
+    names, unit_eV = log.script.member_columns, log.script.factors.energy_eV
+    if not names:
+        potential = potential_energy(log)
+        if potential is None:
+            raise QuorumError(
+                f"{log.path}: has neither energies of members nor PotEng; add pe to thermo_style "
+                "custom and, of a committee, c_members[*] of `compute members all pair quorum`"
+            )
+        return unit_eV * potential[:, None]
+    if lacking := [name for name in names if name not in log.names]:
+        raise QuorumError(f"{log.path}: lacks {lacking[0]}; {how_to_print(log.script)}")
+    if fix := _averaging_fix(log.script):
+        raise QuorumError(
+            f"{log.path}: {fix.name} averages the energies of members over {fix.args[1]} steps; "
+            f"expected those of one step: fix {fix.identity} all ave/time N 1 N"
+        )
+    energies: Array = np.take(log.values, [log.names.index(name) for name in names], axis=1)
+    energies *= unit_eV
+    return energies
+
+
+def how_to_print(script: Script) -> str:
+    """What to write where members are missing."""
+    vector, columns = script.members, script.member_columns
+    return f"write {f'{vector}[*]' if vector else ' '.join(columns)} in thermo_style"
+
+
+def is_ours(table: ThermoTable, vector: str) -> bool:
+    """Whether a vector is from `pair_style quorum` or `fix external`."""
+    compute = table.script.computes.get(vector[2:], ())
+    ours = vector.startswith("c_") and compute[:2] == ("pair", "quorum")
+    return ours or table.script.is_external(vector)
+
+
+def _drives(table: ThermoTable, columns: Words) -> bool:
+    return shares(table, columns) is not None
+
+
+def last_digit_eV(log: ThermoTable, name: str) -> float:
+    """Last digit with which an energy was printed."""
+    decimals = max(len(repr(x).partition(".")[2]) for x in log.column(name)[:40].tolist())
+    return log.script.factors.energy_eV * 10.0**-decimals
+
+
+def _vectors_in(names: Iterable[str]) -> dict[str, Words]:
     """Vectors such as "c_members", with the names of as many elements as there are."""
     elements = [match[1] for name in dict.fromkeys(names) if (match := _ELEMENT.fullmatch(name))]
     return {
@@ -27,11 +133,11 @@ def vectors_in(names: Iterable[str]) -> dict[str, Words]:
     }
 
 
-def columns_named(wanted: str, names: Iterable[str]) -> tuple[str, Words] | None:
+def _columns_named(wanted: str, names: Iterable[str]) -> tuple[str, Words] | None:
     """A vector, or "" for several columns, and the columns that the user names; None for unknown
     ones. The names are "c_members", "c_members[*]", "members", or "c_m1,c_m2"."""
     known = dict.fromkeys(names)
-    vectors, words, columns = vectors_in(known), re.split(r"[,\s]+", wanted.strip()), list[str]()
+    vectors, words, columns = _vectors_in(known), re.split(r"[,\s]+", wanted.strip()), list[str]()
     for word in words:
         name = word.removesuffix("[*]")
         likely = [name, f"c_{name}", f"f_{name}", f"v_{name}"]
@@ -45,7 +151,7 @@ def columns_named(wanted: str, names: Iterable[str]) -> tuple[str, Words] | None
     return "", tuple(columns)
 
 
-def separate_columns(log: ThermoTable) -> list[Words]:
+def _separate_columns(log: ThermoTable) -> list[Words]:
     """Groups of columns that may be the members: parts of pair_style hybrid/scaled, and names that
     differ in their numbers alone."""
     parts = {name: factor for name, factor in _factors(log.script).items() if name in log.names}
@@ -58,13 +164,14 @@ def separate_columns(log: ThermoTable) -> list[Words]:
     return [tuple(group) for group in ([*parts], *alike.values()) if len(group) > 1]
 
 
-def shares(log: ThermoTable, columns: Words, potential: Array | None) -> Array | None:
+def shares(log: ThermoTable, columns: Words) -> Array | None:
     """(K,) weights with which the energies of members are in the potential energy, both in the unit
     of the log; None if that is no mean of them, equal or weighted."""
     factors = _factors(log.script)
     stated = [factors.get(_source(name, log.script), np.nan) for name in columns]
     if _is_mean(stated):
         return np.array(stated)
+    potential = potential_energy(log)
     if potential is None or len(columns) < 2 or not {*columns} <= {*log.names}:
         return None
     rows = slice(None, None, 1 + len(potential) // _ROWS)
@@ -123,7 +230,7 @@ def _file_of(script: Script, style: str, nth: str) -> str:
     )
 
 
-def averaging_fix(script: Script) -> Fix | None:
+def _averaging_fix(script: Script) -> Fix | None:
     """The fix of `ave/time` that averages the energies of members over several steps, if any."""
     for name in script.member_columns:
         fix = script.fixes.get(name[2:].partition("[")[0]) if name[:2] == "f_" else None

@@ -46,7 +46,7 @@ def without_bias(run: Run, bias_eV: Array, name: str) -> Run:
         f"freed of the bias {name} ({bias_eV.min():.3g} to {bias_eV.max():.3g} eV): "
         f"{left:.0f} of {len(bias_eV)} frames are left"
     )
-    return replace(run, weights=weights, bias_eV=bias_eV, notes=(*run.notes, note))
+    return replace(run, weights=weights, bias_eV=bias_eV).with_note(note)
 
 
 def _taken_off(run: Run, bias_eV: Array, name: str) -> Run:

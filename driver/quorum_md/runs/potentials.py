@@ -12,7 +12,7 @@ from ..errors import QuorumError
 from .run import ALLOWED_KT, Observable, Run
 
 
-class OfPotential(NamedTuple):
+class PotentialSource(NamedTuple):
     """A run from which averages of one potential are known best."""
 
     name: str
@@ -46,7 +46,7 @@ class OfPotential(NamedTuple):
         return self.alone(run), one
 
 
-def of_each_potential(runs: Sequence[Run]) -> list[OfPotential]:
+def potential_sources(runs: Sequence[Run]) -> list[PotentialSource]:
     """Every potential whose energies are in some runs, with the run that it is nearest to.
 
     That is its own run, if there is one. Members without names count one by one if there is one
@@ -56,7 +56,7 @@ def of_each_potential(runs: Sequence[Run]) -> list[OfPotential]:
     if len(kelvins) > 1:
         listed = ", ".join(f"{kelvin:g}" for kelvin in kelvins)
         raise QuorumError(f"--each potential: got runs at {listed} K, expected one temperature")
-    nearest: dict[str, tuple[float, OfPotential]] = {}
+    nearest: dict[str, tuple[float, PotentialSource]] = {}
     for run in runs:
         n_members = run.energies_eV.shape[1]
         names = [*run.potentials]
@@ -64,11 +64,11 @@ def of_each_potential(runs: Sequence[Run]) -> list[OfPotential]:
             names = [f"member {k}" for k in range(n_members)]
         if not names:
             name = ", ".join(run.table.models.values()) or run.table.path
-            nearest.setdefault(name, (0.0, OfPotential(name, run, None, True)))
+            nearest.setdefault(name, (0.0, PotentialSource(name, run, None, True)))
         driving = reference_energies(run.energies_eV, run.reference)
         for k, name in enumerate(names):
             apart = float(np.std(run.energies_eV[:, k] - driving))
             if name not in nearest or apart < nearest[name][0]:
                 is_own = apart <= ALLOWED_KT * run.kT_eV
-                nearest[name] = apart, OfPotential(name, run, k, is_own)
+                nearest[name] = apart, PotentialSource(name, run, k, is_own)
     return [one for _, one in nearest.values()]

@@ -25,6 +25,7 @@ from ..averages.equilibration import frames_to_discard, transient
 from ..averages.reweighting import Reweighted, function_of_average, heat_capacity, reweight
 from ..averages.timeseries import variance_of_mean
 from ..averages.verdict import worst
+from ..checks import expect
 from ..errors import QuorumError, warn
 from ..tables import Column, Table, check_finite, energy_unit_eV, fluctuates
 from ..units import BOHR_A, ENERGY_EV, EV_A3_BAR, ipi_unit, thermal_energy_eV
@@ -143,6 +144,10 @@ class Run:
     def kT_eV(self) -> float:
         return thermal_energy_eV(self.temperature_K)
 
+    def with_note(self, note: str) -> Run:
+        """This run with one more note."""
+        return replace(self, notes=(*self.notes, note))
+
     def part(self, frames: slice | NDArray[np.intp]) -> Run:
         """Select frames; raises `QuorumError` for pooled runs."""
         every = np.arange(len(self.steps))
@@ -207,9 +212,15 @@ class Run:
         return replace(result, verdict=verdict, reasons=[*self.doubts, *result.reasons])
 
     def _averaged(self, how: Any, observable: Observable, method: str, order: int) -> Any:
+        name, values = f"column {observable.name}", observable.values
+        members = self.energies_eV.shape[1:] if observable.committee == "paired" else ()
         try:
+            # `reweight` checks the values too, but does not know the name of their column
+            ensemble.finite(name, values, len(self.steps), *members, "…")
+            if observable.committee == "independent":
+                expect(values.shape[1] > 1, name, values.shape[1], "at least 2 members")
             return how(
-                observable.values,
+                values,
                 self.energies_eV,
                 kT_eV=self.kT_eV,
                 reference=self.reference,
@@ -219,8 +230,7 @@ class Run:
                 committee=observable.committee,
             )
         except QuorumError as error:
-            sentence = str(error).replace("observable:", f"column {observable.name}:", 1)
-            raise QuorumError(f"{self.table.path}: {sentence}") from error
+            raise QuorumError(f"{self.table.path}: {error}") from error
 
     def names(self) -> list[str]:
         """Columns to average by default: those that fluctuate, without copies of the energy."""
@@ -487,7 +497,7 @@ def _checked(run: Run) -> Run:
         f"but {run.temperature_K:g} K is used for the averages; give that of the run"
     )
     if off <= 0.2:  # a long time step has this effect
-        return replace(run, notes=(*run.notes, sentence))
+        return run.with_note(sentence)
     warn(sentence)
     return replace(run, doubts=())  # which follow from it
 

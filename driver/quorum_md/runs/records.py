@@ -1,0 +1,211 @@
+"""Records: frames and member energies of runs in one HDF5 file.
+
+::
+
+    /                    attributes: format = "quorum-md records", version, checksum
+    /runs/0, /runs/1, …  each an uninterrupted series in one thermodynamic state
+        attributes       temperature_K, pressure_bar (NaN at constant volume), n_beads, n_atoms (0
+                         if unknown), timestep_fs (NaN if unknown), driven_by, notes, exchange (name
+                         of the replica exchange, or ""), potentials (names of the members), models
+                         (JSON: model files by SHA-256), trajectories (a file per bead), folder
+                         (where the record was written)
+        step             (n,) increasing whole numbers
+        member_energies  (n, K), attribute unit = "eV"
+        driving_energy   (n,), attribute unit = "eV"
+        columns/NAME     (n,) or (n, m), attribute unit: all other columns
+    /exchange            history of a replica exchange (`exchange.records`); run s is state s
+
+If the attribute checksum is set, a line with the SHA-256 follows the HDF5 data (`files.seal`).
+Other programs ignore that line.
+"""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import asdict, replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ..averages.ensemble import reference_energies
+from ..errors import QuorumError
+from ..files import add_seal, check_seal, write_atomically
+from ..outputs import RECORD_FORMAT, RecordFile
+from ..tables import Column, PathLike, Table
+from .lammps_script import ALIASES
+from .run import Bias, Run, Vocabulary, assemble
+
+if TYPE_CHECKING:
+    import h5py
+
+FORMAT = RECORD_FORMAT
+VERSION = 1
+# fields of `Vocabulary` that are stored as lists
+_ROLES = "positions with_driving with_members no_observable momenta forces energies pressures"
+
+
+def write_records(
+    path: PathLike, runs: Sequence[Run], more: Callable[[h5py.File], None] | None = None
+) -> None:
+    """Write runs to a record, without the frames that were discarded; all or nothing.
+
+    `more` writes further groups, which `read_records` ignores. Raises `QuorumError` for runs that
+    are pooled or freed of a bias, and if the file cannot be written or holds other data.
+    """
+    import h5py
+
+    for run in runs:
+        if run.weights is not None:
+            raise QuorumError(f"{run.table.path}: its frames are weighted; write runs as sampled")
+    content = io.BytesIO()
+    with h5py.File(content, "w") as file:
+        file.attrs["format"], file.attrs["version"] = FORMAT, VERSION
+        file.attrs["checksum"] = "SHA-256 behind the end of the file"
+        for number, run in enumerate(runs):
+            group = file.create_group(f"runs/{number}")
+            group.attrs["folder"] = os.path.dirname(os.path.abspath(path))
+            _write(group, run)
+        if more is not None:
+            more(file)
+    add_seal(content)
+    # a record with `more` belongs to its run, which writes it again and again
+    write = RecordFile(path).write if more is None else partial(write_atomically, path)
+    write(content.getvalue())
+
+
+def read_records(path: PathLike, *, discard: str | float = "auto") -> list[Run]:
+    """Read the runs of a record; raises `QuorumError` if it is none, or damaged.
+
+    `discard`: frames to leave out at the start of each: "auto", a number, or a fraction below 1.
+    """
+    with open_record(path) as file:
+        groups = sorted(file["runs"], key=int)
+        runs = [_read(path, file["runs"][name], name) for name in groups]
+        if "exchange" in file:
+            runs = [replace(run, exchange=str(path)) for run in runs]
+    return [assemble(run, discard) for run in runs]
+
+
+@contextmanager
+def open_record(path: PathLike) -> Iterator[h5py.File]:
+    """Open a record to read it; raises `QuorumError` as `read_records`."""
+    import h5py
+
+    sealed = False
+    try:
+        sealed = check_seal(path)
+        with h5py.File(path, "r") as file:
+            found = file.attrs.get("format"), file.attrs.get("version")
+            if found != (FORMAT, VERSION):
+                raise QuorumError(
+                    f"{path}: is no record of quorum-md in version {VERSION}, but has the format "
+                    f"{found[0]}, version {found[1]}"
+                )
+            if "checksum" in file.attrs and not sealed:
+                raise ValueError("its last line, the checksum, is missing")
+            yield file
+    except QuorumError:
+        raise
+    except Exception as error:  # h5py has one for each kind of damage
+        if sealed and not isinstance(error, OSError):
+            raise  # the file is as it was written: this is a mistake of ours
+        raise QuorumError(
+            f"{path}: cannot be read as a record ({error}); write it again from its run"
+        ) from error
+
+
+def _write(group: h5py.Group, run: Run) -> None:
+    for name in ("temperature_K", "n_beads", "checked", "exchange", "damped"):
+        group.attrs[name] = getattr(run, name)
+    group.attrs["pressure_bar"] = np.nan if run.pressure_bar is None else run.pressure_bar
+    if run.constant_volume is not None:
+        group.attrs["constant_volume"] = run.constant_volume
+    group.attrs["timestep_fs"] = np.nan if run.timestep_fs is None else run.timestep_fs
+    group.attrs["n_atoms"] = run.n_atoms or 0
+    group.attrs["driven_by"] = run.reference_name
+    group.attrs["notes"] = [str(note) for note in run.notes]  # h5py takes no subclass of str
+    group.attrs["trajectories"] = [os.path.abspath(one) for one in run.trajectories]
+    group.attrs["potentials"] = list(run.potentials)
+    group.attrs["biases"] = json.dumps([asdict(bias) for bias in run.biases])
+    group.attrs["models"] = json.dumps(run.table.models)
+    group.attrs["driving_column"] = run.words.driving
+    group.attrs["volume_column"] = run.words.volume
+    group.attrs["temperature_column"] = run.words.temperature
+    for name in _ROLES.split():
+        group.attrs[name] = list(getattr(run.words, name))
+    write_dataset(group, "step", run.steps, "")
+    write_dataset(group, "member_energies", run.energies_eV, "eV")
+    write_dataset(group, "driving_energy", reference_energies(run.energies_eV, run.reference), "eV")
+    for column in run.table.columns:
+        if "/" not in column.name:
+            write_dataset(group, f"columns/{column.name}", column.values, column.unit)
+
+
+def write_dataset(group: h5py.Group, name: str, values: NDArray[Any], unit: str) -> None:
+    """Write a compressed dataset with its unit."""
+    created = group.create_dataset(name, data=values, compression=1, shuffle=True)  # gzip
+    created.attrs["unit"] = unit
+
+
+def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
+    steps = group["step"][()].astype(np.int64)
+    energies = group["member_energies"][()].astype(float)
+    driving = group["driving_energy"][()].astype(float)
+    for what, array in {"member_energies": energies, "driving_energy": driving}.items():
+        if len(array) != len(steps) or not np.isfinite(array).all():
+            raise QuorumError(f"{path}: runs/{name}/{what} is not finite, or not as long as step")
+    columns = [
+        Column(key, str(data.attrs.get("unit", "")), data[()].astype(float))
+        for key, data in group.get("columns", {}).items()
+    ]
+    attributes = group.attrs
+
+    def texts(key: str) -> tuple[str, ...]:
+        return tuple(map(str, attributes.get(key, ())))
+
+    roles: Any = {key: texts(key) for key in _ROLES.split()}
+    pressure, timestep = (float(attributes[key]) for key in ("pressure_bar", "timestep_fs"))
+    constant = attributes.get("constant_volume")
+    # trajectories may have been moved together with the record
+    origin, folder = str(attributes.get("folder", ".")), Path(path).parent
+    trajectories = tuple(
+        file if os.path.exists(file) else os.path.normpath(folder / os.path.relpath(file, origin))
+        for file in texts("trajectories")
+    )
+    driven_by = str(attributes["driven_by"])
+    off = np.abs(energies.mean(axis=1) - driving).max()
+    by_mean = driven_by == "mean" and off <= 1e-12 * np.abs(driving).max()
+    where = f"{path}" if name == "0" else f"{path} (run {name})"
+    models = json.loads(attributes.get("models", "{}"))
+    driving_column, temperature, volume = (
+        str(attributes.get(f"{x}_column", "")) for x in ("driving", "temperature", "volume")
+    )
+    return Run(
+        Table((where,), columns, "record {} with the run", ALIASES, models),
+        steps,
+        energies,
+        float(attributes["temperature_K"]),
+        Vocabulary(driving_column, temperature, volume, **roles),
+        reference="mean" if by_mean else driving,
+        reference_name=driven_by,
+        checked=True,
+        committee_paths=(str(path),),
+        pressure_bar=None if np.isnan(pressure) else pressure,
+        constant_volume=None if constant is None else bool(constant),
+        n_beads=int(attributes["n_beads"]),
+        n_atoms=int(attributes.get("n_atoms", 0)) or None,
+        notes=texts("notes"),
+        potentials=texts("potentials"),
+        timestep_fs=None if np.isnan(timestep) else timestep,
+        exchange=str(attributes.get("exchange", "")),
+        damped=bool(attributes.get("damped", False)),
+        biases=tuple(Bias(**one) for one in json.loads(attributes.get("biases", "[]"))),
+        trajectories=trajectories,
+    )
