@@ -1,8 +1,8 @@
-"""Former names of modules, of what is in them, and of arguments: programs that were written for a
-released version go on with them.
+"""Former names of modules, their contents and arguments, so that programs written for a released
+version keep working.
 
-Whoever moves or renames something adds its former name to `MODULES`, `NAMES` or `RENAMED`; the
-module itself needs no line for it.
+If you move or rename something, add its former name to `MODULES`, `NAMES` or `RENAMED`. The module
+itself needs no change.
 """
 
 import functools
@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, TypeVar
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-MODULES = {  # former name: name of today, both within this package
+MODULES = {  # former name: current name, both within this package
     "averages.ipi_run": "runs.ipi",
     "averages.lammps_run": "runs.lammps",
     "averages.observables": "observables",
@@ -31,7 +31,7 @@ MODULES = {  # former name: name of today, both within this package
     "sampling.exchange": "exchange",
     "sampling.moves": "swaps",
 }
-NAMES = {  # module, which may be gone: former names in it, and the modules of today that have them
+NAMES = {  # former module: names that it had, and the modules that have them now
     "averages": {"function_of_averages": "former"},
     "averages.lammps_log": {"read_log": "former"},
     "averages.timeseries": {
@@ -82,7 +82,7 @@ NAMES = {  # module, which may be gone: former names in it, and the modules of t
         ),
     },
 }
-RENAMED = {  # module of today: former names of things in it, and their names of today
+RENAMED = {  # current module: former names in it, and their current names
     "averages.ensemble": {"Ensemble": "CommitteeRun", "Exchange": "ExchangeFrames"},
     "averages.expansion": {"Estimate": "MemberAverages"},
     "averages.moments": {"Series": "SeriesSums"},
@@ -115,7 +115,7 @@ _PACKAGE = __name__.rpartition(".")[0]
 
 
 class FormerNames(MetaPathFinder, Loader):
-    """Imports today's module under its former name, and others with their former names."""
+    """Imports modules under their former names, and adds former names to current modules."""
 
     def find_spec(self, fullname: str, path: Any, target: Any = None) -> ModuleSpec | None:
         """A spec for the modules in the three tables, None for all others."""
@@ -130,13 +130,13 @@ class FormerNames(MetaPathFinder, Loader):
         return spec
 
     def exec_module(self, module: ModuleType) -> None:
-        """Fill an empty module that was made for a former name, or put today's in its place."""
+        """Replace a former module by the current one, or fill it with the names that it had."""
         name = module.__name__.partition(".")[2]
         if name in MODULES:
-            today = importlib.import_module(f"{_PACKAGE}.{MODULES[name]}")
+            current = importlib.import_module(f"{_PACKAGE}.{MODULES[name]}")
             if any(former.startswith(f"{name}.") for former in MODULES):
-                vars(today).setdefault("__path__", [])  # as a package has
-            sys.modules[module.__name__] = today
+                vars(current).setdefault("__path__", [])  # as a package has
+            sys.modules[module.__name__] = current
         else:
             vars(module)["__getattr__"] = _names_of(module.__name__)
 
@@ -171,10 +171,10 @@ def install() -> None:
 
 
 def arguments(convert: Callable[..., dict[str, Any]]) -> Callable[[F], F]:
-    """Let a function take former arguments, by keyword: those that `convert` has and it has not.
+    """Let a function accept its former keyword arguments: those that only `convert` has.
 
-    `convert` is called if one of them is given, and returns the arguments of today for them. It may
-    have some of today's too, and then gets these.
+    If one of them is given, `convert` is called and returns the current arguments. It also receives
+    the current arguments that its signature names.
     """
 
     def decorate(function: F) -> F:
@@ -186,10 +186,10 @@ def arguments(convert: Callable[..., dict[str, Any]]) -> Callable[[F], F]:
             given = {name: options.pop(name) for name in former & set(options)}
             if not given:
                 return function(*args, **options)
-            now = signature.bind_partial(*args, **options)
-            given |= {name: value for name, value in now.arguments.items() if name in known}
-            now.arguments |= convert(**given)
-            return function(*now.args, **now.kwargs)
+            bound = signature.bind_partial(*args, **options)
+            given |= {name: value for name, value in bound.arguments.items() if name in known}
+            bound.arguments |= convert(**given)
+            return function(*bound.args, **bound.kwargs)
 
         return call  # type: ignore[return-value]
 
@@ -197,9 +197,9 @@ def arguments(convert: Callable[..., dict[str, Any]]) -> Callable[[F], F]:
 
 
 def override(cls: type, name: str, n: int, convert: Callable[..., tuple[Any, ...]]) -> None:
-    """Let a subclass whose method `name` takes its `n` former arguments go on with them.
+    """Adapt a subclass whose method `name` still takes the former `n` arguments.
 
-    `convert` makes them of today's, whose number is another.
+    `convert` turns the current arguments, whose number differs, into the former ones.
     """
     method = vars(cls).get(name)
     if method is not None and len(inspect.signature(method).parameters) == n + 1:
@@ -207,14 +207,14 @@ def override(cls: type, name: str, n: int, convert: Callable[..., tuple[Any, ...
 
 
 def read_log(path: Any) -> SimpleNamespace:
-    """The tables of a LAMMPS log as an attribute, not as a list."""
+    """Read a LAMMPS log into an object with the attribute `tables`, instead of a list."""
     return SimpleNamespace(
         tables=importlib.import_module("quorum_md.runs.lammps_log").read_log(path)
     )
 
 
 def frame(atoms: Any, step: int) -> Any:
-    """`ase.Atoms` with what else functions of a frame could ask for."""
+    """Add to `ase.Atoms` the attributes that functions of a frame may use."""
     from ase.neighborlist import neighbor_list
 
     atoms.step, atoms.bead, atoms.volume_A3 = step, 0, atoms.cell.volume
@@ -223,7 +223,7 @@ def frame(atoms: Any, step: int) -> Any:
 
 
 class Limits(NamedTuple):
-    """Where a pinned run is refused; now an argument of `quorum_md.pinning.analyse`."""
+    """Limits beyond which a pinned run is refused; now an argument of `pinning.analyse`."""
 
     lateral_GPa: float | None = None
 
@@ -240,10 +240,10 @@ def function_of_averages(
     import numpy as np
 
     averages = importlib.import_module(f"{_PACKAGE}.averages")
-    columns, committee = [np.asarray(one, dtype=float) for one in series], None
-    if any(one.ndim == 2 for one in columns):
+    columns, committee = [np.asarray(values, dtype=float) for values in series], None
+    if any(values.ndim == 2 for values in columns):
         committee, n = "paired", np.shape(member_energies_eV)[1]
-        columns = [one if one.ndim == 2 else np.tile(one[:, None], n) for one in columns]
+        columns = [x if x.ndim == 2 else np.tile(x[:, None], n) for x in columns]
     observable = np.stack(averaged(*columns) if averaged else columns, axis=-1)
     how = {"committee": committee, "method": "cumulant", **how}
     return averages.function_of_average(

@@ -86,7 +86,7 @@ def test_required_accuracy(files, capsys):
 
 
 def test_numbers_have_names_and_bounds(files, tmp_path, capsys):
-    """In the table, in columns and in JSON; an error that the run does not resolve is never 0."""
+    """Table, columns and JSON name each number; an unresolved error is never shown as 0."""
     rng = np.random.default_rng(0)
     with open("run.xyz", "w") as file:
         for step in range(0, 4000, 10):
@@ -251,7 +251,7 @@ def test_files_that_are_no_output_of_a_run(tmp_path, capsys):
     (tmp_path / "in.nvt").write_text("# dynamics\nunits metal\npair_style lj/cut 8\n")
     (tmp_path / "run.traj").write_bytes(b"- of UlmASE-Trajectory\0\0")
     (tmp_path / "members.txt").write_text("-14.8 -14.9\n-14.7 -14.8\n")
-    unknown = "no LAMMPS log, .*`quorum score`"
+    unknown = "not a LAMMPS log, .*`quorum score`"
     cases = {"in.nvt": "give the log of its run", "run.traj": unknown, "members.txt": unknown}
     for name, words in cases.items():
         assert main(["reweight", str(tmp_path / name)]) == 2
@@ -297,7 +297,7 @@ def test_write_atomically(tmp_path):
 
 
 def test_the_run_in_a_folder_is_found(files, capsys):
-    """Nothing is named: an input without its output, and logs of other programs, are no runs."""
+    """An input without its output, and logs of other programs, do not count as runs."""
     Path("other.xml").write_text(Path("input.xml").read_text().replace("'out'", "'none'"))
     Path("build.log").write_text("gcc: done\n")
     assert quorum("--observable", "volume") == 0

@@ -23,7 +23,7 @@ import warnings
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-FORMER_COMMANDS = ("committee",)  # which still work and are in no help text
+FORMER_COMMANDS = ("committee",)  # these still work, but no help text names them
 
 
 def surface():
@@ -130,7 +130,7 @@ def parsers():
 
 
 def of_command(name, parser):
-    """Options and arguments; what is required, and words to choose from."""
+    """Lines for the options of a command, their choices, and those that are required."""
     yield f"command quorum {name}"
     place = 0
     for action in parser._actions:

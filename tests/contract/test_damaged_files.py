@@ -50,7 +50,7 @@ SLOWEST_S = 90.0  # HDF5 may loop, and gets a minute
 
 @pytest.fixture(autouse=True)
 def little_memory():
-    """What asks for gigabytes fails."""
+    """Limit the memory, so that a reader that asks for gigabytes fails."""
     pages, before = int(Path("/proc/self/statm").read_text().split()[0]), getrlimit(RLIMIT_AS)
     setrlimit(RLIMIT_AS, (pages * PAGESIZE + MOST_BYTES, before[1]))
     yield
@@ -83,7 +83,7 @@ def swapped(data, rng):
 
 
 def worded(data, rng):
-    """A word is another one."""
+    """One word is replaced."""
     words = list(re.finditer(rb"[^\s=\"]+", data))
     if not words:
         return data
@@ -92,7 +92,7 @@ def worded(data, rng):
 
 
 def lined(data, rng):
-    """A line is gone, twice there, somewhere else; all ends or the encoding are of Windows."""
+    """A line is lost, doubled or moved; or line ends or encoding become those of Windows."""
     lines = data.splitlines(keepends=True)
     at, to = rng.integers(len(lines), size=2)
     kind = rng.integers(5)
@@ -115,7 +115,7 @@ def journal(folder):
     def read():
         known, found = read_rows(folder)
         assert (found["attempt"] == np.arange(1, len(found) + 1)).all()
-        # a journal is written while it is read: what is cut is what is not there yet
+        # a journal may be read while it is written, so a missing end is not damage
         return asdict(known), rows[: len(found)].tobytes() == np.array(found, rows.dtype).tobytes()
 
     return ["journal.json", "journal.bin"], read
@@ -185,7 +185,7 @@ def model(folder):
 
 
 def restart(folder):
-    """Of i-PI, with a state of ours: what nobody writes by hand is checked."""
+    """An i-PI RESTART with our state. Only the part that nobody edits by hand is checked."""
     beads = "".join(
         f"<beads natoms='2'><q shape='(1, 6)'>[ {k}.5, 2, 3 ]</q></beads>" for k in "ab"
     )
@@ -211,8 +211,8 @@ OURS = {f.__name__: f for f in (journal, record, checkpoint, job, model, restart
 
 
 def tried(path, data, read, unchanged=None):
-    """1 if damaged data are refused, 0 if what is read of them is right."""
-    with path.open("r+b") as stream:  # a file that begins anew takes longer than reading it
+    """1 if damaged data are refused, 0 if they are read correctly."""
+    with path.open("r+b") as stream:  # truncating a file first takes longer than reading it
         stream.write(data)
         stream.truncate()
     start = time.monotonic()
@@ -230,7 +230,7 @@ def tried(path, data, read, unchanged=None):
 
 
 def of_ours(kind, folder, trials, seed=7):
-    """How many of the damaged files are refused; each of the others must be as it was."""
+    """Number of damaged files that are refused; all others must read as before."""
     rng = np.random.default_rng(seed)
     names, read = OURS[kind](folder)
     unchanged, refused = read(), 0
@@ -261,7 +261,7 @@ def test_our_own_files_often(kind, seed, tmp_path):
 
 
 def energies(*files, **options):
-    """What is averaged of them, which must be numbers."""
+    """Read the energies of a run, which must be finite."""
     for run in read_runs(Request(files=files, discard=0, **options)):
         assert np.isfinite(run.energies_eV).all() and 0 < run.temperature_K < np.inf
         assert (np.diff(run.steps) > 0).all()
@@ -287,7 +287,7 @@ def log_multi(folder):
 
 
 def temper(folder, damaged):
-    """Of two replicas that exchange temperatures, and of both."""
+    """Logs of two replicas that exchange temperatures, and their main log."""
     rows = "".join(f"{k} {k // 10 % 2} {1 - k // 10 % 2}\n" for k in range(0, 40, 10))
     (folder / "log").write_text(
         "LAMMPS (22 Jul 2025)\nRunning on 2 partitions\nStep T0 T1\n" + rows
@@ -372,7 +372,7 @@ def fit_data(folder):
 
 
 def plain(path):
-    """JSON as earlier versions wrote it."""
+    """Rewrite a JSON file without its checksum, which is optional."""
     content = json.loads(path.read_text())
     del content["has_checksum"], content["checksum"]
     path.write_text(json.dumps(content | ({"version": 1} if "version" in content else {})))
@@ -475,7 +475,7 @@ def of_theirs(kind, folder, trials, seed=3):
 
 @pytest.mark.parametrize(
     ("kind", "changes"),
-    [  # each of them went wrong once
+    [  # rare kinds of damage
         ("checkpoint", {"has_checksum": "hcs_checksum", '"checksum': '"cheaksum'}),
         ("restart", {"quorum-sha256": "quorum2sha256", ".5, 2, 3": ".5, -, 3"}),
         ("log_one", {"all pair quorum": "all pair"}),

@@ -1,4 +1,4 @@
-"""Programs that were written for a released version go on: former names and arguments."""
+"""Programs written for a released version keep working: former names and arguments."""
 
 import importlib
 from pathlib import Path
@@ -127,7 +127,7 @@ def test_observables_take_former_options_and_functions_a_frame(tmp_path):
     assert q.shape == (20, 54, 1)
     molybdenum = values("steinhardt:6,neighbours=8,element=Mo")
     np.testing.assert_allclose(molybdenum, q[:, :20].mean(axis=1))
-    # of the mean over all bonds, hence less than that of the atoms
+    # Q6 of the mean over all bonds is less than the mean Q6 of the atoms
     assert (values("steinhardt:6,neighbours=8,over=bonds") < q.mean(axis=1)).all()
     assert values("msd:Nb,max_lag=5").shape == (15, 5)
 

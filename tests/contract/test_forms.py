@@ -1,7 +1,7 @@
-"""The same file as people, editors and other systems save it gives the same result.
+"""A file gives the same result however editors and other systems save it.
 
-A table of formats and forms: every reader takes every form of its files, or says in one sentence
-what is wrong with it.
+Every reader accepts its format in every encoding and compression, or says in one sentence what is
+wrong.
 """
 
 import bz2
@@ -65,13 +65,13 @@ def structures(path):
 
 
 def positions(path):
-    """What averages over a trajectory read."""
+    """The arrays that averages over a trajectory use."""
     frames = Trajectory(path, elements=["Nb", "Mo"]).read()
     return [frames.positions, frames.cells, frames.species, frames.steps]
 
 
 def averages(path):
-    """Energies of a run, and what kind of file it is taken for."""
+    """Energies and steps of a run, and whether its file is recognised."""
     (run,) = read_runs(Request((path,), temperature_K=300.0))
     return [run.energies_eV, run.steps, kind_of(path) == "extxyz"]
 
@@ -200,7 +200,7 @@ FORMS = {
     "blanks at line ends": lambda data: data.replace(b"\n", b" \n"),
 }
 SUFFIXES = {"gzip": ".gz", "xz": ".xz", "bzip2": ".bz2", "mark and gzip": ".gz"}
-# one sentence is right where the program that the file is for refuses this form as well
+# an error is right if the program that the file is for refuses this form too
 REFUSED = {
     ("PLUMED input", form): "is not plain text; unpack it, or save it as UTF-8"
     for form in ("UTF-16 with its mark", "UTF-16 without a mark", *SUFFIXES)
@@ -250,7 +250,7 @@ def test_comments_in_any_encoding(tmp_path, name, encoding):
     ("make", "read"), [(extended, structures), (i_pi, positions), (i_pi, structures)]
 )
 def test_empty_lines_between_frames(tmp_path, make, read, seed):
-    """What is left where files were joined in an editor."""
+    """Empty lines remain where files were joined in an editor."""
     rng = np.random.default_rng(seed)
     path = make(tmp_path)
     expected, lines = read(path), path.read_text().splitlines(keepends=True)
@@ -264,7 +264,7 @@ def test_empty_lines_between_frames(tmp_path, make, read, seed):
 
 
 def test_a_last_line_without_its_end(tmp_path):
-    """Editors leave it out. A run that was killed may have cut the last number there."""
+    """Editors may omit the last newline, but a killed run may have cut the last number."""
     path = extended(tmp_path)
     expected = structures(path)
     path.write_text(path.read_text().rstrip("\n"))

@@ -1,8 +1,8 @@
 """A program that was written for a released version finds everything that it uses.
 
-What `__all__` lists may grow: former arguments keep their names and places. Other names of modules
-may move, if `quorum_md.former` knows where they are. Commands, run files, LAMMPS keywords and paths
-may be added to.
+Signatures in `__all__` may grow, but former arguments keep their names and places. Other names may
+move, if `quorum_md.former` lists them. Commands, run files, LAMMPS keywords and paths may only be
+added to.
 """
 
 import pkgutil
@@ -20,7 +20,7 @@ PYTHON = ("def", "class", "method", "value", "name")
 
 
 def arguments_missing(former, today):
-    """Arguments that calls of a former signature may use, and today's does not take so."""
+    """Arguments of a former signature that the current one no longer accepts in the same way."""
 
     def split(signature):
         words = [word for word in signature[1:-1].split(", ") if word]
@@ -39,7 +39,7 @@ def arguments_missing(former, today):
 
 
 def resolve(name):
-    """The object with a name, or None for a dataclass field, which objects have alone."""
+    """The object with a dotted name; None for a dataclass field that only instances have."""
     owner, _, field = name.rpartition(".")
     place = pkgutil.resolve_name(owner)
     if any(field in names_in(kind) for kind in getattr(place, "__mro__", ())):
@@ -79,5 +79,5 @@ def test_what_was_released_is_there(release):
     ],
 )
 def test_a_shipped_name_stands_for_the_same_model(model, sha256):
-    """Records of runs name the model by these numbers; a better one gets a new name."""
+    """Records name a model by its SHA-256, so a better model must get a new name."""
     assert sha256_of(DATA / f"{model}.pt") == sha256

@@ -1,4 +1,4 @@
-"""Rules of the house that code can check: imports point one way, and heavy packages wait."""
+"""Rules of the architecture: imports point one way, and analysis needs no engine."""
 
 import ast
 from graphlib import TopologicalSorter
@@ -25,7 +25,7 @@ ORDER = [
     "learning",
     "cli",
 ]
-# of torch, i-PI, LAMMPS
+# parts that import nothing of `HEAVY`
 FREE = {"averages", "structures", "observables", "order_parameters", "runs", "swaps"}
 HEAVY = {"torch", "ipi", "lammps", "metatomic", "metatensor", "mpi4py"}
 
@@ -58,9 +58,9 @@ def test_imports_go_one_way(part):
     later = ORDER[ORDER.index(part) + 1 :]
     for module in MODULES:
         if module.split(".")[1:2] == [part]:
-            found = set(imports(module))
-            assert not {n for n in found if n.split(".")[1:2] and n.split(".")[1] in later}, module
-            assert part not in FREE or not {n.split(".")[0] for n in found} & HEAVY, module
+            names = set(imports(module))
+            assert not {n for n in names if n.split(".")[1:2] and n.split(".")[1] in later}, module
+            assert part not in FREE or not {n.split(".")[0] for n in names} & HEAVY, module
 
 
 def test_no_module_imports_itself_through_others():
@@ -69,8 +69,8 @@ def test_no_module_imports_itself_through_others():
 
 
 def test_one_module_knows_the_inside_of_i_pi():
-    """What another version of i-PI may change: its classes, private attributes, patched functions.
-    `driver` has its interfaces beside that."""
+    """Only `takeover` uses i-PI's classes and private attributes, which a new version may change.
+    `driver` may use its interfaces."""
     for module, path in MODULES.items():
         if module == "quorum_md.ipi.takeover":
             continue

@@ -1,4 +1,4 @@
-"""What each of several potentials says: by reweighting, and by its own run where that fails."""
+"""Averages of several potentials: by reweighting, or by their own runs where that fails."""
 
 import json
 from pathlib import Path
@@ -13,7 +13,7 @@ from quorum_md.runs.potentials import potential_sources
 
 KT = 8.617333262145179e-05 * 300
 STEPS = range(0, 20000, 10)
-MINIMA = {"near.eam": 0.3, "far.eam": 12.0}  # others than that of drives.eam, which is at 0
+MINIMA = {"near.eam": 0.3, "far.eam": 12.0}  # the minimum of drives.eam is at 0
 SCRIPT = """\
 units metal
 read_data copper.data
@@ -52,7 +52,7 @@ def logs(tmp_path, monkeypatch):
 
 
 def averages(capsys, *words):
-    """Text and numbers of `quorum reweight --each potential`, these by potential."""
+    """Text of `quorum reweight --each potential`, and its numbers by potential."""
     words = [*words, "--each", "potential", "--observable", "vol", "--observable", "press"]
     assert main(["reweight", *words, "--json", "out.json"]) == 0
     found = json.loads(Path("out.json").read_text())["potentials"]

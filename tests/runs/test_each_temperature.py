@@ -46,7 +46,7 @@ def test_each_temperature_has_its_average(tmp_path, monkeypatch, capsys):
         np.testing.assert_array_equal(run.energies_eV, alone.energies_eV)
         assert "left out: run 1 (5 rows), differ" in run.notes[0]
     what = ["--each", "temperature", "--observable", "heat_capacity", "--observable", "pe"]
-    assert main(["reweight", log, *what, "--json", "all.json"]) == 0
+    assert main(["reweight", log, *what, "--json", "all.json", "--record", "all.h5"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].split()[:3] == ["observable", "T/K", "mean"]
     assert [line[17:24].strip() for line in lines[1:4]] == ["300", "600", "900"]
@@ -60,6 +60,7 @@ def test_each_temperature_has_its_average(tmp_path, monkeypatch, capsys):
         exact = 30 * TOYS[kelvin]["kT"] - 250
         assert energy["mean"] == pytest.approx(exact, abs=5 * energy["sampling_error"])
     assert main(["plot", log, "--observable", "heat_capacity", "-o", "c.png"]) == 0
+    assert "left out: run 1 (5 rows)" in capsys.readouterr().err
     drawn = np.loadtxt("c.png.dat")
     np.testing.assert_allclose(drawn[:, 0], [300, 600, 900])
     np.testing.assert_allclose(drawn[:, 1], [one["observables"][0]["mean"] for one in found])
@@ -79,7 +80,7 @@ def test_a_run_that_returns_to_its_temperature(tmp_path):
 
 
 def test_runs_that_differ_in_more(tmp_path):
-    """A last run that has just begun; one without members, which has a sampling error alone."""
+    """A last run may have just begun, and a run without members has only a sampling error."""
     cut = part(600, 2 * N, n=10).rpartition("Loop")[0]
     log = write(tmp_path, part(300, 0, members=False), part(900, N), cut)
     with pytest.warns(QuorumWarning, match="left out: run 3 .* has 1 row"):

@@ -11,7 +11,7 @@ from quorum_md.runs.read import Request, read_runs
 from quorum_md.units import thermal_energy_eV
 
 KELVIN, DEGREES, N_ROWS = 300.0, 60, 20_000
-STIFFNESS = np.array([1.0, 1.05, 1.1])  # of each potential; the first drives
+STIFFNESS = np.array([1.0, 1.05, 1.1])  # stiffness of each potential; the first drives
 
 
 @pytest.fixture

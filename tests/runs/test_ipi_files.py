@@ -256,7 +256,7 @@ def test_discard(files):
 @pytest.mark.parametrize(
     ("name", "unit", "expected"),
     [
-        # i-PI writes what it has in Hartree, kelvin, … over its own size of the unit
+        # i-PI divides its internal value by its own size of the unit
         ("potential", "ase", ("electronvolt", 1.0)),
         ("potential", "kiloElectronVolt", ("electronvolt", 1e3)),
         ("potential", "automatic", ("electronvolt", HARTREE_EV)),
@@ -389,7 +389,7 @@ def test_files_of_replicas_are_sorted_into_states(tmp_path, columns):
         record.unlink()
         run = load_run(*files, input_path=tmp_path / "input.xml")
         assert len(run.steps) == 3000 and "as `quorum i-pi` writes them" in run.notes[0]
-        assert "but 390 K is used" in run.notes[1]  # the momenta know
+        assert "but 390 K is used" in run.notes[1]  # seen from the kinetic temperature
         assert not run.table.has("replica") and run.exchange == str(record)
         table = "# replica that is in each state\n# step a b\n0 0 1\n100 1 0\n2000 0 1\n"
         (tmp_path / "simulation.remd").write_text(table)
@@ -406,7 +406,7 @@ def test_files_of_replicas_are_sorted_into_states(tmp_path, columns):
 
 
 def test_a_baseline_of_ffcommittee(files, tmp_path):
-    """Its members are corrections δ_i: V = V_b + δ̄ σ²/(σ² + s²) drove, and V_b + δ_i is wanted."""
+    """Members are corrections δ_i. V_b + δ̄ σ²/(σ² + s²) drove the run; V_b + δ_i is wanted."""
     out, committee = files
     path, sigma_eV = tmp_path / "input.xml", 0.05
     corrections = RUN["energies"] - RUN["potential"][:, None] + 0.3
@@ -439,7 +439,7 @@ def test_a_constant_offset_is_no_other_potential(files):
 
 
 def test_forces_beside_the_committee(files, tmp_path):
-    """Half of it, less a cheap potential, and PLUMED: members get what all have in common."""
+    """Half a committee, a cheap potential and PLUMED act: every member gets the common part."""
     out, committee = files
     path = tmp_path / "input.xml"
     rest = RUN["volume"] - 800
@@ -470,7 +470,7 @@ def test_forces_beside_the_committee(files, tmp_path):
 
 
 def test_a_weighted_baseline_beside_other_forces(files, tmp_path):
-    """U of the model and another energy drove: members get the other energy alone."""
+    """A weighted baseline and another force drive the run: members get only the other energy."""
     out, committee = files
     path, other = tmp_path / "input.xml", RUN["volume"] - 800
     U = 0.7 * RUN["potential"] - 40
@@ -504,7 +504,7 @@ def test_a_weighted_baseline_beside_other_forces(files, tmp_path):
 
 
 def test_estimators_that_hold_the_energy(files):
-    """Of one bead scaledcoords[0] is V + 3N/2 kT, and each member has its own."""
+    """With one bead, scaledcoords[0] is V + 3N/2 kT, so each member has its own value."""
     out, committee = files
     lines = out.read_text().splitlines()
     header = ["# cols. 13-14 --> scaledcoords : x", "# column 15 --> potential{ase}(bead=0) : x"]

@@ -1,4 +1,4 @@
-"""Inputs of i-PI, read without it as it reads them: units, templates, ensembles."""
+"""Our reader of i-PI inputs agrees with i-PI: units, templates, ensembles."""
 
 import numpy as np
 import pytest
@@ -26,7 +26,7 @@ def test_input(tmp_path):
     assert list(facts.properties) == ["simulation.out"]
     assert facts.committee == ("simulation.committee_pot",)
     assert facts.file("simulation.out", system) == tmp_path / "simulation.out"
-    # of several files that with the potential
+    # among several files, the one with the potential is chosen
     other = "<properties filename='cell'> [ step, volume, pot_component(0) ] </properties>"
     damage(path, "    <properties", f"    {other}<properties")
     assert read_ipi_input(path).main == "simulation.out"

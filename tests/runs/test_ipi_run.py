@@ -270,7 +270,7 @@ ISOTOPES = ("scfep", "tdfep", "zetatd", "zetasc", "zetatd_4th", "zetasc_4th")
 
 
 def test_properties_are_sorted_as_i_pi_computes_them(tmp_path):
-    """At the same positions and momenta, another potential changes those that hold it."""
+    """At fixed positions and momenta, another potential changes the properties that contain it."""
     prepare(tmp_path, 1, beads=4)
     text, driver = (tmp_path / "input.xml").read_text(), DRIVER.read_text()
     driver = driver.replace("np.zeros((3, 3))", "-STIFFNESS * pos.T @ pos")

@@ -92,7 +92,7 @@ def test_lines_between_rows_and_a_row_cut_short(tmp_path):
 
 @pytest.mark.parametrize("style", [like.one, like.yaml])
 def test_numbers_of_fix_print_are_no_rows(style, tmp_path):
-    """As many as there are columns, at steps between those of the table."""
+    """`fix print` writes as many numbers as there are columns, at steps between the rows."""
     lines = style(RUN, STEPS).splitlines(keepends=True)
     first = next(k for k, line in enumerate(lines) if str(RUN["volume"][10])[:9] in line)
     lines.insert(first, "5" + " 1.5" * len(like.columns(RUN)) + "\n")
@@ -107,7 +107,7 @@ def test_numbers_of_fix_print_are_no_rows(style, tmp_path):
     [('"', "  ", "$x", "1.5"), ("'", "", "$((v_x+1)/2:%12.4f)", "      1.5000")],
 )
 def test_fix_print_in_the_columns_of_the_table(quote, blanks, field, value, tmp_path):
-    """More often than the rows: without its command in the log its lines would pass as rows."""
+    """`fix print` writes more often than thermo, and its lines look like rows."""
     n = len(like.columns(RUN))
     text = f"{blanks}$(step:%8.0f)" + f" {field}" * n
     lines = like.one(RUN, STEPS).splitlines(keepends=True)
@@ -194,7 +194,7 @@ def test_runs_with_other_settings_are_left_out(tmp_path):
 
 @pytest.mark.parametrize("mode", ["deform", "ramp"])
 def test_equilibration_of_no_ensemble_is_left_out(mode, tmp_path):
-    """A strained box, or a pressure on its way to that of the run."""
+    """The equilibration strains the box, or ramps the pressure."""
     npt = "fix npt all npt temp 300 300 0.1 iso {} 5000 1\n"
     before, after = like.NVT + "fix d all deform 1 x erate 0.1\n", "unfix d\n"
     if mode == "ramp":
@@ -496,7 +496,7 @@ def test_bad_arguments(log, tmp_path, monkeypatch, capsys):
             "thermo_style custom", "log.lammps", "--observable", "density")  # fmt: skip
     refused(capsys, "out: cannot be read (No such file", "out", "--runs", 1)
     Path("out").write_text("# column 1 --> step : The current simulation time step.\n")
-    refused(capsys, "is no LAMMPS log, but got --runs", "out", "--runs", 1)
+    refused(capsys, "is not a LAMMPS log, but got --runs", "out", "--runs", 1)
     refused(capsys, "have 0 step(s) in common", "log.lammps", "--committee", shifted(tmp_path))
 
 

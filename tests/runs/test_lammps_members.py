@@ -20,7 +20,7 @@ PAIRS = (
 
 
 def weighted(weights):
-    """Energies whose mean with these weights is what drove, and the exact volume of each member."""
+    """Member energies whose weighted mean drove the run, and the exact volume of each member."""
     weights, slopes = np.array(weights), RUN["slopes"]
     energies = RUN["energies"] - (RUN["energies"] @ weights - RUN["potential"])[:, None]
     return energies, 800 - 5 * (slopes - weights @ slopes) / RUN["kT"]
@@ -52,7 +52,7 @@ def volumes_are(run, exact):
     ],
 )
 def test_columns_whose_mean_drove(weights, names, pair, tmp_path):
-    """Whether the numbers say so or the factors of pair_style hybrid/scaled."""
+    """The weights follow from the numbers, or from the factors of pair_style hybrid/scaled."""
     energies, exact = weighted(weights)
     pair = pair if pair == "eam" else f"hybrid/scaled {pair}"
     path = logged(tmp_path, energies, names, pair=pair, more=PAIRS + "variable h equal 0.5\n")
@@ -107,7 +107,7 @@ def test_one_of_several_potentials(tmp_path):
     assert volume.members[0] == pytest.approx(exact[1], abs=4 * volume.statistical_error)
     spring = "fix s all spring/self 1.0\nfix_modify s energy yes\n"
     path = logged(tmp_path, energies, ["c_a", "c_b"], pair=scaled, more=PAIRS, thermostat=spring)
-    with pytest.raises(QuorumError, match=r"no mean of c_b, and holds fix s .*name all"):
+    with pytest.raises(QuorumError, match=r"not a mean of c_b, and holds fix s .*name all"):
         load_run(path, members="c_b")
 
 
@@ -127,7 +127,7 @@ def test_names_of_the_columns(tmp_path, monkeypatch, capsys):
         for words in ([log, "--member-column", *names], ["--members", *names, log]):
             assert main(["reweight", *words, "--observable", "vol"]) == 0
             assert "3 members" in capsys.readouterr().out
-    with pytest.raises(QuorumError, match="no mean of c_n1, c_n3; name all"):
+    with pytest.raises(QuorumError, match="not a mean of c_n1, c_n3; name all"):
         load_run(log, members="c_n1,c_n3")
     assert load_run(log, members="c_n1,c_n3", reference="pe").energies_eV.shape == (200, 2)
     assert main(["reweight", log, "--member-column", "c_m1", "c_m4"]) == 2

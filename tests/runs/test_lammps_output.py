@@ -53,7 +53,7 @@ SETTINGS = [
 
 
 def test_one_run_under_all_settings(tmp_path):
-    """Beside lines of `fix print` with as many numbers, whose first is a step."""
+    """The rows are mixed with lines of `fix print` that have a step and as many numbers."""
     pytest.importorskip("lammps")
     script = "".join(f"{ARGON}thermo_modify {setting}\nrun 1013\n" for setting in SETTINGS)
     (tmp_path / "in.argon").write_text(script)
@@ -116,7 +116,7 @@ def test_a_run_in_two_files(tmp_path):
     alone = load_run(second)
     np.testing.assert_array_equal(alone.steps, STEPS[100:])
     assert alone.temperature_K == 300 and alone.reference == "mean"
-    assert "goes on with the script of" in alone.notes[0]
+    assert "continues the script of" in alone.notes[0]
     (tmp_path / "log.last").write_text(second.read_text())
     second.write_text("unfix nvt\nfix nvt all nvt temp 400 400 0.1\nlog log.last\n")
     with pytest.warns(Warning, match="but 400 K is used"):
@@ -124,7 +124,7 @@ def test_a_run_in_two_files(tmp_path):
 
 
 def test_a_script_that_chooses_its_log_first(tmp_path):
-    """LAMMPS has begun another by then, which ends there; files that name each other do no harm."""
+    """The default log then ends at that command. Logs that name each other cause no loop."""
     start, _, rest = like.log(DYNAMICS, like.one(RUN, STEPS)).partition("units")
     (tmp_path / "log.lammps").write_text(f"{start}log my.log\n")
     (tmp_path / "my.log").write_text(f"units{rest}")
@@ -137,7 +137,7 @@ def test_a_script_that_chooses_its_log_first(tmp_path):
 
 
 def test_what_settles_before_the_second_file(tmp_path):
-    """Its steps come again after `reset_timestep`."""
+    """The steps of the equilibration repeat after `reset_timestep`."""
     first, second = in_two_files(tmp_path, reset=True)
     for logs in ([first, second], [second, first], [second]):
         run = load_run(logs)
@@ -162,7 +162,7 @@ def test_a_log_that_was_cut_in_the_middle(tmp_path):
 
 
 def test_texts_that_look_like_commands(tmp_path):
-    """Or like headers."""
+    """Printed text is taken neither for a command nor for a header."""
     said = "run 3 done\nunits real\nset type 1 type 2\nlog x\nStep by step\n1 2 3\n"
     run = load_run(write(tmp_path, DYNAMICS, like.one(RUN, STEPS, extra=said), DYNAMICS,
                          like.one(RUN, range(N - 10, N))))  # fmt: skip
@@ -191,7 +191,7 @@ DAMAGES = {
 @pytest.mark.parametrize("place", [0, 1, 57, -1])
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_a_damaged_row_is_refused(damage, place, thermo, tmp_path):
-    """It is no line of `fix print`, which may have any numbers."""
+    """A damaged row is told from a line of `fix print`, which may have any numbers."""
     lines = like.log(thermo, DYNAMICS, like.one(RUN, STEPS, extra="30 1.5 2\n")).splitlines()
     first = next(k for k, line in enumerate(lines) if line.split()[:1] == ["Step"]) + 1
     row = first + place + (place > 3) if place >= 0 else first + len(STEPS)
@@ -223,7 +223,7 @@ def test_a_damaged_row_at_the_end_of_a_killed_run(tmp_path):
 
 
 def test_what_counts_is_no_average(tmp_path):
-    """Trials of swaps and the part of them that was accepted, whatever their names."""
+    """Counts of swaps and acceptance ratios are not averaged, whatever their names."""
     names = {"v_part": np.linspace(0.2, 0.4, N), "f_mc[1]": np.arange(N) * 3.0}
     names |= {"c_count": np.arange(N) // 7 + 0.0, "c_near": np.random.default_rng(0).poisson(4, N)}
     script = like.SCRIPT + "fix mc all quorum/swap 10 3 1 300\n"

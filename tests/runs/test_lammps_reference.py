@@ -1,4 +1,4 @@
-"""What the energies of a LAMMPS log hold: members, baseline, restraints, other styles."""
+"""Parts of the energies in a LAMMPS log: members, baseline, restraints, other styles."""
 
 import numpy as np
 import pytest
@@ -18,7 +18,7 @@ DYNAMICS = f"run {N}\n"
 
 
 def baseline_run():
-    """A weighted baseline: what drives is not the mean."""
+    """A run with a weighted baseline, whose driving energy is not the mean of the members."""
     drive = RUN["potential"] + 0.5 * np.random.default_rng(3).normal(size=N)
     return drive, {**RUN, "potential": drive}
 
@@ -58,7 +58,7 @@ def restrained(folder, *, energy="yes", fix=BIASED, bias=True, **columns):
 
 @pytest.mark.parametrize("energy", ["yes", "no"])
 def test_a_restraint_is_taken_off_once(energy, tmp_path):
-    """Whether or not PotEng holds it: ⟨x⟩_i = −a_i/k and ⟨V_i⟩_i = 5 kT − a_i²/2k without it."""
+    """Without it ⟨x⟩_i = −a_i/k and ⟨V_i⟩_i = 5 kT − a_i²/2k, whether PotEng holds it or not."""
     path, exact, slopes = restrained(tmp_path, energy=energy)
     run = load_run(path)
     assert run.reference == "mean" and run.checked

@@ -58,7 +58,7 @@ def read(path):
 
 
 def test_energies_that_hardly_fluctuate_are_doubted(tmp_path):
-    """As with a thermostat that is not canonical; the reason is said with every average."""
+    """A thermostat that is not canonical has this effect; every average gives the reason."""
     runs = []
     for T in (280, 310):
         folder_of(tmp_path / f"{T}", T, seed=T)
@@ -105,7 +105,7 @@ def test_momenta_are_not_carried_to_another_temperature(tmp_path):
     run = replace(run, table=replace(run.table, columns=columns))
     own = pooled([run, run], 300.0).reweight("kinetic_md")
     assert abs(own.mean - DOF / 2 * run.kT_eV) < 4 * own.statistical_error
-    with pytest.raises(QuorumError, match="kinetic_md holds momenta, .* as at 330 K"):
+    with pytest.raises(QuorumError, match="kinetic_md depends on momenta, .* to 330 K"):
         pooled([run], 330.0).reweight("kinetic_md")
 
 
@@ -218,7 +218,7 @@ def test_bad_colvar_is_a_sentence(tmp_path):
     with pytest.raises(QuorumError, match="has no column 'bias'"):
         table.column("bias")
     for timestep_fs, unit, wanted, message in [
-        (1.7, "ps", steps, "is no multiple of the time step of 1.7 fs"),
+        (1.7, "ps", steps, "is not a multiple of the time step of 1.7 fs"),
         (2.0, "hours", steps, "time unit: got 'hours'"),
         (1.0, "ps", steps[1::2], "files of one run"),
     ]:
@@ -269,7 +269,7 @@ def test_extended_xyz(tmp_path):
 
 
 def test_a_value_that_is_not_finite(tmp_path):
-    """It is no constant column: the first value is not the average."""
+    """A column with a NaN is not taken for a constant one."""
     run = folder_of(tmp_path / "a", 300, n=50) | {"volume": np.linspace(799, 801, 50)}
     run["volume"][7] = np.nan
     write_run(tmp_path / "a", run, stride=1, committee_stride=1)
@@ -316,7 +316,7 @@ FORMS = {
 
 @pytest.mark.parametrize("form", FORMS)
 def test_member_energies_as_ase_writes_them(form, tmp_path):
-    """Whatever atoms.info holds; without steps, or with steps that are no integers."""
+    """Any container in atoms.info is read, also without steps or with steps that are floats."""
     ase_io = pytest.importorskip("ase.io")
     from ase import Atoms
 
@@ -373,7 +373,7 @@ def test_bad_extended_xyz_is_a_sentence(tmp_path):
     path, run = tmp_path / "run.xyz", oscillators(300, n=30)
     other = dict(run, energies=run["energies"] + 0.0)
     for extra, kwargs, message in [
-        ({}, {}, "does not say its temperature; give --temperature in K"),
+        ({}, {}, "does not state its temperature; give --temperature in K"),
         ({"step": 0.5}, {"temperature_K": 300}, "column step holds 0.5"),
         ({}, {"temperature_K": 300, "members": "mace*"}, "has .*energy_ensemble.*--member-column"),
         ({"energy": None}, {"temperature_K": 300}, "it is not known what drove them"),

@@ -96,7 +96,7 @@ def test_bad_records_are_a_sentence(runs, tmp_path, monkeypatch):
         read_runs(Request(files=(path,)))
     with h5py.File(path, "w") as file:
         file.attrs["format"] = "something else"
-    with pytest.raises(QuorumError, match="no record of quorum-md"):
+    with pytest.raises(QuorumError, match="not a record of quorum-md"):
         read_records(path)
     path.write_bytes(whole)
     with h5py.File(path, "r+") as file:
@@ -109,7 +109,7 @@ def test_bad_records_are_a_sentence(runs, tmp_path, monkeypatch):
     with pytest.raises(QuorumError, match="the checksum, is missing"):
         read_records(path)
     with h5py.File(path, "r+") as file:
-        del file.attrs["checksum"]  # as earlier versions wrote it
+        del file.attrs["checksum"]  # a record without a checksum is valid
     with pytest.raises(QuorumError, match="runs/1/member_energies"):
         read_records(path)
     # a write that fails leaves the old record

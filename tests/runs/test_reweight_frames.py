@@ -64,7 +64,7 @@ def test_states_of_one_input(two_runs, capsys):
     other = text.replace("<motion", "<forces><force weight='2'/></forces><motion", 1)
     Path("input.xml").write_text(other)
     assert quorum("--input", "input.xml", "--at-temperature", 310) == 2
-    assert "its systems have other forces each" in capsys.readouterr().err
+    assert "its systems have different forces" in capsys.readouterr().err
 
 
 def test_copies_are_no_other_runs(two_runs, capsys):

@@ -1,4 +1,4 @@
-"""Trajectories of another run are refused, by whatever tells them."""
+"""A trajectory of another run is refused, by its volumes or its energies."""
 
 from dataclasses import replace
 
@@ -40,7 +40,7 @@ def take(run, path):
 
 @pytest.mark.parametrize("number", ["{:.17g}", "{:.5g}"])
 def test_volumes_that_fluctuate(number, tmp_path):
-    """Also in a log with few digits; the first frame may be that of several runs."""
+    """The log may have few digits, and several runs may share their first frame."""
     run = load_run(write(tmp_path, DYNAMICS, like.one(RUN, STEPS, number=number)))
     take(run, frames(tmp_path / "own.xyz", RUN))
     other = {"volume": np.where(np.arange(N) < 10, RUN["volume"], OTHER["volume"])}
@@ -53,7 +53,7 @@ def test_volumes_that_fluctuate(number, tmp_path):
 
 
 def test_volumes_that_are_constant(tmp_path):
-    """They differ from those of another run, or are known to be constant alone."""
+    """The constant volume differs from the trajectory's, or only its constancy is known."""
     table = like.columns(RUN | CONSTANT)
     run = load_run(write(tmp_path, DYNAMICS, like.one(RUN, STEPS, table=table)))
     take(run, frames(tmp_path / "own.xyz", CONSTANT, sides=2))
@@ -69,7 +69,7 @@ def test_volumes_that_are_constant(tmp_path):
 
 
 def test_energies_in_the_frames(tmp_path):
-    """They may be of another potential, with another zero."""
+    """The energies in the frames may be from another potential, with another zero."""
     table = like.columns(RUN | CONSTANT)
     run = load_run(write(tmp_path, DYNAMICS, like.one(RUN, STEPS, table=table)))
     similar = RUN["potential"] + 0.3 + 0.1 * np.random.default_rng(0).normal(size=N)
@@ -80,7 +80,7 @@ def test_energies_in_the_frames(tmp_path):
 
 
 def test_energies_that_the_model_gives(tmp_path):
-    """At constant volume, in frames without energies."""
+    """The model decides if the volume is constant and the frames have no energies."""
     from quorum_md.models.load import load_potential
 
     rng, model = np.random.default_rng(0), DATA / "nbmotaw.pt"

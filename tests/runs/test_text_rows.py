@@ -1,4 +1,4 @@
-"""Text in chunks: the same numbers and the same words as in one piece, in the memory of numbers."""
+"""Reading in chunks gives the same numbers and messages, and needs little extra memory."""
 
 import tracemalloc
 

@@ -1,4 +1,4 @@
-"""Options of the commands that analyse runs, as in `options`."""
+"""Options of the commands that analyse runs. Docstrings of `add_COMMAND` end its --help."""
 
 import argparse
 from typing import Any
@@ -25,26 +25,26 @@ class _Once(argparse.Action):
         values: Any,
         option_string: str | None = None,
     ) -> None:
-        """Keep the value; end with an error if there is one already."""
+        """Store the value; exit with an error if the option has one already."""
         if getattr(namespace, self.dest) is not None:
             parser.error(f"{option_string}: got it twice; run the command for each")
         setattr(namespace, self.dest, values)
 
 
 def driver(text: str) -> str | int:
-    """What drove a run: a member, or a name."""
+    """Value of --driven-by: the index of a member, or a name."""
     return int(text) if text.lstrip("-").isdecimal() else text
 
 
 def add_driver(add: Add) -> None:
     """Add --driven-by, formerly --reference."""
-    by = "potential that drove the run: mean of the members, a member (from 0), or a column"
-    how: dict[str, Any] = {"type": driver, "metavar": "mean|INDEX|COLUMN", "help": by}
-    add_renamed(add, "--driven-by", "--reference", **how)
+    text = "driving potential of the run: mean of the members, a member (from 0), or a column"
+    options: dict[str, Any] = {"type": driver, "metavar": "mean|INDEX|COLUMN", "help": text}
+    add_renamed(add, "--driven-by", "--reference", **options)
 
 
 def add_run(parser: Parser, add: Add) -> None:
-    """Options that name a run, and observables in it."""
+    """Add the options that name a run and its observables."""
     several: dict[str, Any] = {"nargs": "+", "action": "append", "metavar": "FILE"}
     add("files", nargs="*", metavar="FILE", help="logs, i-PI properties, extended XYZ or a record")
     add("--input", metavar="XML", help="i-PI input, which names its output files")
@@ -87,7 +87,7 @@ def add_reweight(parser: Parser, add: Add) -> None:
     """
     parser.usage = "quorum reweight [FILE ...] [options]"
     add_run(parser, add)
-    rows = "a row for each temperature, or for each potential by its name"
+    rows = "print a row for each temperature, or for each named potential"
     add("--each", choices=("temperature", "potential"), action=_Once, help=rows)
     add("--plot", type=FigureFile, metavar="FILE", help="draw the averages: .png, .pdf or .svg")
     add("--explain", action="store_true", help="explain the errors and the verdict")
@@ -119,7 +119,7 @@ def add_score(parser: Parser, add: Add) -> None:
     scored = "file to write"
     add("-o", "--output", required=True, type=ScoredFile, metavar="OUT.extxyz", help=scored)
     add("--stride", type=int, default=1, metavar="N", help="take every N-th frame [1]")
-    by = "what drove the run: mean, a member (from 0), or another model [the energy in the frames]"
+    by = "driving potential: mean, a member (from 0), or another model [the energy in the frames]"
     add("--driven-by", type=driver, metavar="MODEL", help=by)
     what = "also compute an output of the models (dipole) or of a.pt:dipole, or my.py:f; repeatable"
     add("--property", action="append", default=[], metavar="NAME", help=what)
@@ -146,11 +146,11 @@ def add_plot(parser: Parser, add: Add) -> None:
     add("--at", type=float, nargs="+", metavar="X", help="x of each average [its temperature]")
     add("--against", metavar="LABEL", default="T / K", help="label of the x axis [T / K]")
     add("--atoms", type=int, default=0, metavar="N", help="divide extensive quantities by N")
-    add("--per-atom", action="store_true", help="the same by the number that the runs have")
+    add("--per-atom", action="store_true", help="divide them by the atoms in each run")
     add("--with-momenta", action="store_true", help="add the kinetic 3/2 k_B to heat capacities")
     add_shared(add, "--style")
     add = parser.add_argument_group("words and size").add_argument
-    files = "what each file stands for, in the legend; files with one label are joined"
+    files = "legend entry of each file; files with the same label are joined"
     add("--label", nargs="+", default=[], metavar="LABEL", help=files)
     values = "label of each panel's values [symbol and unit]"
     add("--ylabel", nargs="+", default=[], metavar="LABEL", help=values)
@@ -162,8 +162,8 @@ def add_plot(parser: Parser, add: Add) -> None:
 
 def add_free_energy(parser: Parser, add: Add) -> None:
     """A run is its i-PI input, its LAMMPS logs, or a record of `quorum reweight --record`.
-    F is that of each member against the potential that drove the run; with --minus, the same of
-    another run is taken off, member by member. A file for --scan has rows of
+    F is the free energy of each member relative to the driving potential. --minus subtracts that of
+    another run, member by member. A file for --scan has rows of
       temperature/K  Δμ/eV  its error/eV  RUN of the solid  RUN of the liquid
     with Δμ = μ(solid) − μ(liquid) per atom of the driving potential, by interface pinning, say.
     Examples:
@@ -176,18 +176,20 @@ def add_free_energy(parser: Parser, add: Add) -> None:
     add("files", nargs="*", metavar="RUN", help="files of the run (the solid)")
     add("--minus", nargs="+", metavar="RUN", help="files of another run (the liquid)")
     add("--atoms", type=int, nargs="+", metavar="N", help="atoms in each run: gives eV per atom")
-    add("--melting-point", type=float, nargs="+", metavar="K", help="of the driving model ± error")
-    add("--enthalpy", type=float, nargs="+", metavar="EV", help="of fusion, per atom, ± error")
+    melting = "melting point of the driving potential, and its error"
+    add("--melting-point", type=float, nargs="+", metavar="K", help=melting)
+    fusion = "enthalpy of fusion per atom, and its error"
+    add("--enthalpy", type=float, nargs="+", metavar="EV", help=fusion)
     add("--scan", metavar="FILE", help="melting points from Δμ at several temperatures")
     add("--direct", action="store_true", help="direct reweighting, not the cumulant expansion")
-    add("--order", type=int, default=2, choices=(1, 2), help="of the cumulant expansion [2]")
+    add("--order", type=int, default=2, choices=(1, 2), help="order of the cumulant expansion [2]")
     add_driver(add)
     add_shared(add, "--temperature", "--discard", "--lammps-units", "--json")
 
 
 def add_transport(parser: Parser, add: Add) -> None:
-    """Print vol, temp, pxy, pxz, pyz and c_flux[*] every 10 to 20 fs, in runs at constant energy;
-    others are left out. A model error needs runs with single members:
+    """Print vol, temp, pxy, pxz, pyz and c_flux[*] every 10 to 20 fs, in runs at constant energy.
+    Other runs are left out. A model error needs runs with single members:
     quorum import mine.pt --member 3 -o three.pt writes the file of one.
     Examples:
       quorum transport log.lammps
@@ -220,12 +222,12 @@ def add_curie(parser: Parser, add: Add) -> None:
     add("--magnetic", nargs="+", metavar="ELEMENT", **magnetic)
     add_shared(add, "--range")
     add("--spins", type=int, default=1000, metavar="N", help="spins in the box [1000]")
-    add("--measurements", type=int, default=1000, metavar="N", help="at each temperature [1000]")
+    add("--measurements", type=int, default=1000, metavar="N", help="number per temperature [1000]")
     axis = "anisotropy K in meV and its axis: energy -K (S·e)² of every spin"
     add("--easy-axis", nargs=4, type=float, metavar=("K", "X", "Y", "Z"), help=axis)
     add("--seed", type=int, default=0, help="seed of the random numbers [0]")
     add_figure(add, "draw order, susceptibility and heat capacity")
-    columns = "write these as columns, with the members"
+    columns = "write the curves as columns, with those of the members"
     add("--table", type=TableFile, metavar="FILE", help=columns)
     add_shared(add, "--json")
 
@@ -238,15 +240,15 @@ def add_cv(parser: Parser, add: Add) -> None:
     libplumedKernel.so.
     Values are in the units of the input; positions are Å, bias eV, forces eV/Å and virial eV, or
     all as they stand with UNITS NATURAL. FILE of --forces has bias_forces (N, 3) and bias_virial
-    (3, 3), [a, b] = Σ x_a dV/dx_b; of several frames, with the frames as first axis.
+    (3, 3), [a, b] = Σ x_a dV/dx_b. With several frames, the first axis counts the frames.
     Examples:
       quorum cv plumed.dat structure.extxyz
       quorum cv plumed.dat trajectory.extxyz --json
       quorum cv plumed.dat structure.extxyz --backend plumed --forces out.npz
     """
     add("input", metavar="PLUMED_DAT", help="a PLUMED input file")
-    add("structure", metavar="STRUCTURE", help="structures in any format; all are taken")
-    add("--backend", choices=("native", "plumed"), help="[native; plumed for what it lacks]")
+    add("structure", metavar="STRUCTURE", help="one or more structures, in any format")
+    add("--backend", choices=("native", "plumed"), help="[native if possible, else plumed]")
     add("--json", action="store_true", help="print a list with an object for each frame")
     forces = "write forces and virial of the bias to an npz file"
     add("--forces", type=BiasForcesFile, metavar="FILE", help=forces)
@@ -269,14 +271,14 @@ def add_view(parser: Parser, add: Add) -> None:
 
 
 def add_select(parser: Parser, add: Add) -> None:
-    """Compute their energies and forces as for the other data, and fit anew:
+    """Compute energies and forces of the selected frames as for the training data, and fit again:
       quorum fit data.extxyz --add labelled.extxyz -o better.pt
     Example:
       quorum select scored.extxyz --temperature 300 --observable volume -n 50 -o next.extxyz
     """
     parser.usage = "quorum select FILE ... -n N -o OUT.extxyz [options]"
-    add("-n", type=int, required=True, metavar="N", help="how many frames")
-    best = "file for them, best first"
+    add("-n", type=int, required=True, metavar="N", help="number of frames to select")
+    best = "file for the frames, best first"
     add("-o", "--output", required=True, type=SelectionFile, metavar="OUT.extxyz", help=best)
     others = "choose from these structures of `quorum score`, not from the run"
     add("--candidates", nargs="+", metavar="FILE", help=others)

@@ -145,9 +145,9 @@ def _method(args: argparse.Namespace) -> str:
 
 
 def _trajectory_of_each(runs: list[Run], given: list[list[str]]) -> list[list[str]]:
-    """Files with the positions of each run, from those of --trajectory."""
+    """The trajectory files of each run, from the values of --trajectory."""
     if len(given) == 1 < len(given[0]) and all(run.n_beads == 1 for run in runs):
-        given = [[file] for file in given[0]]  # dump.* of a shell
+        given = [[file] for file in given[0]]  # the shell expanded dump.*
     if len(given) not in (1, len(runs)):
         raise QuorumError(
             f"--trajectory: got {len(given)} for {len(runs)} runs; give one for each, or one of all"
@@ -172,7 +172,7 @@ def _groups(runs: list[Run], args: argparse.Namespace) -> list[_Group]:
 
 
 def _missed(sections: list[Section], largest: float) -> list[str]:
-    """Averages that are not ok, or not known to within `largest` in their own unit, and why."""
+    """Averages that are not ok, or have an error above `largest` (in their unit), with reasons."""
     missed = []
     for section in sections:
         for observable, result in section.results:
@@ -188,7 +188,7 @@ def _missed(sections: list[Section], largest: float) -> list[str]:
 
 
 def _figures(path: str | None, names: Sequence[str]) -> list[FigureFile]:
-    """The figure to draw, or one for each of several sections, whose name then ends its name."""
+    """The figure files to write. With several sections, each file name ends with its section."""
     if path is None:
         return []
     if len(names) < 2:
@@ -201,11 +201,11 @@ def _figures(path: str | None, names: Sequence[str]) -> list[FigureFile]:
 
 
 def runs_of(args: argparse.Namespace) -> list[Run]:
-    """The run of the command line, and those to pool with it."""
+    """Read the run that the command line names, and the runs to pool with it."""
     numbers = [] if args.runs is None else args.runs.replace(" ", "").split(",")
     expect(all(map(str.isdecimal, numbers)), "--runs", args.runs, "numbers such as 2,3")
     names = [args.members] if isinstance(args.members, str) else args.members or []
-    # files may stand behind the names
+    # --member-column also takes the files that follow it
     n_names = len(names)
     while n_names > 1 and not args.files and Path(names[n_names - 1]).is_file():
         n_names -= 1
@@ -270,7 +270,8 @@ def _without_bias(frames: Run, args: argparse.Namespace) -> Run:
 
 
 def along_trajectories(runs: Sequence[Run], args: argparse.Namespace) -> Along | None:
-    """Observables that are computed from positions, in the frames of every run; None if none is."""
+    """The observables that must be computed from positions, for all runs; None if there are
+    none."""
     names = []
     for name in dict.fromkeys(args.observable or ()):
         recipe = name.partition(":")[0]
@@ -280,17 +281,17 @@ def along_trajectories(runs: Sequence[Run], args: argparse.Namespace) -> Along |
             names.append(name)
     if not names:
         return None
-    files = args.trajectory or [run.trajectories for run in runs]  # that a record knows
+    files = args.trajectory or [run.trajectories for run in runs]  # a record may name them
     if not all(files):
         raise QuorumError(f"--observable {names[0]}: needs positions, but there is no --trajectory")
-    trajectories = [[open_trajectory(path, args) for path in those] for those in files]
+    trajectories = [[open_trajectory(path, args) for path in paths] for paths in files]
     return Along(runs, names, trajectories, args.timestep)
 
 
 def open_trajectory(path: str, args: argparse.Namespace) -> Trajectory:
-    """A file of --trajectory, or one that a record names."""
-    how: dict[str, Any] = {"units": args.lammps_units, "cell": stated_cell(args.cell)}
-    return Trajectory(path, elements=args.elements, every=args.every, **how)
+    """Open a file of --trajectory, or one that a record names."""
+    options: dict[str, Any] = {"units": args.lammps_units, "cell": stated_cell(args.cell)}
+    return Trajectory(path, elements=args.elements, every=args.every, **options)
 
 
 def stated_cell(texts: Sequence[str] | None) -> list[float] | None:
@@ -309,7 +310,7 @@ def stated_cell(texts: Sequence[str] | None) -> list[float] | None:
 def observables_of(
     frames: Run, along: Along | None, target: float | None, args: argparse.Namespace
 ) -> list[tuple[Run, Observable]]:
-    """Observables, each with the frames that it is known in."""
+    """The observables that were asked for, each with the frames in which it is known."""
     if not args.observable:
         names = frames.names()
         if not names:
@@ -321,7 +322,7 @@ def observables_of(
         if along is not None and name in along:
             chosen.append(along.pooled(name, target))
         else:
-            chosen += [(frames, frames.observable(one, args.units)) for one in frames.expand(name)]
+            chosen += [(frames, frames.observable(x, args.units)) for x in frames.expand(name)]
     return chosen
 
 
@@ -366,7 +367,7 @@ _OF_MEMBERS = (
 
 
 def _numbers(observable: Observable, result: Reweighted) -> dict[str, Any]:
-    """One observable. A model error that the run does not resolve is 0, and has a bound."""
+    """One observable for --json. An unresolved model error is 0, and has a bound."""
     resolved = np.asarray(result.model_error) > 0
     numbers = {
         "name": observable.name,
@@ -384,7 +385,7 @@ def _numbers(observable: Observable, result: Reweighted) -> dict[str, Any]:
 
 
 def run_plot(args: argparse.Namespace) -> None:
-    """Draw averages; of a record of replica exchange the ladder, unless an average is asked for."""
+    """Draw averages. For a replica exchange without --observable, draw how its replicas mixed."""
     first, alone = args.files[0], len(args.files) == 1 and not args.observable
     if alone and (Path(first).is_dir() or kind_of(first) == "record"):
         header, rows = read_exchange(first)

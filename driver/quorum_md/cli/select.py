@@ -25,14 +25,14 @@ from .reweight import along_trajectories, observables_of, open_trajectory, runs_
 
 
 class Candidates(NamedTuple):
-    """Frames of one run, or of one file, in their order."""
+    """Frames of one run or file from which to select."""
 
-    energies_eV: Array  # (n, K) of the members
-    structures: Callable[[Sequence[int]], list[Atoms]]  # the frames with these numbers
+    energies_eV: Array  # (n, K) member energies
+    structures: Callable[[Sequence[int]], list[Atoms]]  # reads the frames with these indices
 
 
 def run_select(args: argparse.Namespace) -> None:
-    """Write the frames whose labels would take most from the model error of some averages."""
+    """Write the frames whose labels would most reduce the model error of some averages."""
     runs = runs_of(args)
     target, *more = args.at_temperature or [None]
     expect(not more, "--at-temperature", args.at_temperature, "one")
@@ -41,7 +41,7 @@ def run_select(args: argparse.Namespace) -> None:
     along = along_trajectories(runs, args)
     averages, names = [], []
     for part, observable in observables_of(pooled(runs, target), along, target, args):
-        # its members' averages change little from frame to frame, also where they are far apart
+        # the expansion keeps the members' averages smooth, even if the members differ much
         result = part.average(observable, method="cumulant")
         members = result.members.reshape(part.energies_eV.shape[1], -1)
         size = float(np.sqrt(members.var(axis=0).sum()))
@@ -58,7 +58,7 @@ def run_select(args: argparse.Namespace) -> None:
     first = np.cumsum([0, *(block[-1] + 1 for block in blocks)])
     labels = np.concatenate([block + n for block, n in zip(blocks, first, strict=False)])
     energies_eV = np.concatenate([source.energies_eV for source in sources])
-    rows, left = frames_to_label(np.hstack(averages), energies_eV, args.n, alike=labels)
+    rows, remaining = frames_to_label(np.hstack(averages), energies_eV, args.n, alike=labels)
 
     starts = np.cumsum([0, *(len(source.energies_eV) for source in sources)])
     chosen: dict[int, Atoms] = {}
@@ -67,30 +67,30 @@ def run_select(args: argparse.Namespace) -> None:
         frames = source.structures([row - int(start) for row in inside])
         chosen |= dict(zip(inside, frames, strict=True))
     text = io.StringIO()
-    for row, share in zip(rows, left[:-1] ** 2 - left[1:] ** 2, strict=True):
+    for row, share in zip(rows, remaining[:-1] ** 2 - remaining[1:] ** 2, strict=True):
         atoms = chosen[int(row)]
         atoms.info |= {"config_type": "selected", "part_of_squared_error": round(float(share), 4)}
         ase.io.write(text, atoms, format="extxyz")
     SelectionFile(args.output).write(text.getvalue())
     print(f"{args.output}: {len(rows)} of {len(energies_eV)} frames, for {', '.join(names)}")
-    print(f"with their DFT results the model error should be {left[-1]:.0%} of today's")
+    print(f"with their DFT results the model error should be {remaining[-1]:.0%} of today's")
 
 
 def _correlated(energies_eV: Array) -> NDArray[np.intp]:
-    """(n,) numbers of stretches of frames, each as long as the members' differences remember."""
-    n_frames, apart = len(energies_eV), energies_eV - energies_eV.mean(axis=1, keepdims=True)
-    variance = float(apart.var(axis=0).sum())
+    """(n,) block of each frame. A block lasts one correlation time of the members' differences."""
+    n_frames, deviations = len(energies_eV), energies_eV - energies_eV.mean(axis=1, keepdims=True)
+    variance = float(deviations.var(axis=0).sum())
     if n_frames < 2 or variance == 0:
         return np.zeros(n_frames, dtype=np.intp)
-    length = n_frames * float(np.sum(variance_of_mean(apart))) / variance
+    length = n_frames * float(np.sum(variance_of_mean(deviations))) / variance
     return np.arange(n_frames) // max(1, round(length))
 
 
 def _of_file(path: str, n_members: int) -> Candidates:
-    """Structures that `quorum score` has evaluated."""
+    """Candidates from a file that `quorum score` has written."""
     frames = read_frames(path)
-    known = [np.ravel(atoms.info.get(MEMBERS, ())) for atoms in frames]
-    if wrong := [len(energies) for energies in known if len(energies) != n_members]:
+    energies_eV = [np.ravel(atoms.info.get(MEMBERS, ())) for atoms in frames]
+    if wrong := [len(energies) for energies in energies_eV if len(energies) != n_members]:
         raise QuorumError(
             f"{path}: got {wrong[0]} member energies in a frame, expected {n_members}; first run "
             "`quorum score` on it with the models of the run"
@@ -103,20 +103,20 @@ def _of_file(path: str, n_members: int) -> Candidates:
             atoms.calc = None
         return chosen
 
-    return Candidates(np.array(known), structures)
+    return Candidates(np.array(energies_eV), structures)
 
 
 def _of_runs(runs: Sequence[Run], args: argparse.Namespace) -> list[Candidates]:
-    """Frames of the runs whose positions are known."""
-    # of the first bead where there are several
+    """Candidates from runs: the frames whose positions are known."""
+    # a path integral gives the positions of its first bead
     files = [files[0] for files in args.trajectory or [run.trajectories for run in runs] if files]
     if len(files) != len(runs):
         raise QuorumError("the run does not say where its positions are; give --trajectory")
     candidates = []
     for run, path in zip(runs, files, strict=True):
         trajectory = open_trajectory(path, args)
-        known = np.concatenate([frames.steps for frames in trajectory.chunks()])
-        common = np.isin(run.steps, known)
+        stored = np.concatenate([frames.steps for frames in trajectory.chunks()])
+        common = np.isin(run.steps, stored)
         if common.any():
             steps = run.steps[common]
             candidates.append(Candidates(run.energies_eV[common], _at(trajectory, steps)))
@@ -126,15 +126,15 @@ def _of_runs(runs: Sequence[Run], args: argparse.Namespace) -> list[Candidates]:
 
 
 def _at(trajectory: Trajectory, steps: NDArray[np.int64]) -> Callable[[Sequence[int]], list[Atoms]]:
-    """Reader of the frames at these steps, by their numbers."""
+    """A function that reads frames of a trajectory, by their indices in `steps`."""
 
     def structures(rows: Sequence[int]) -> list[Atoms]:
         wanted = [int(steps[row]) for row in rows]
-        found = {}
+        by_step = {}
         for frames in trajectory.chunks() if wanted else ():
             for row in np.flatnonzero(np.isin(frames.steps, wanted)):
                 # a step that a restart repeats: the last one counts
-                found[int(frames.steps[row])] = frames.atoms(int(row))
-        return [found[step] for step in wanted]
+                by_step[int(frames.steps[row])] = frames.atoms(int(row))
+        return [by_step[step] for step in wanted]
 
     return structures

@@ -15,7 +15,7 @@ from ..files import with_digests
 from ..runs.run import HEAT_CAPACITY, Observable, Run
 
 Results = list[tuple[Observable, Reweighted]]
-# numbers of one observable that a table shows, and those that have names
+# most numbers that the table shows for one observable, without and with names
 _MANY, _MANY_NAMED = 12, 120
 _WIDTH = 98
 
@@ -26,22 +26,22 @@ class Section(NamedTuple):
     frames: Run
     parts: list[Run]  # the frames that each observable is known in
     results: Results
-    potential: str = ""  # its name, where there are several
+    potential: str = ""  # name of the potential, with --each potential
 
     @property
     def name(self) -> str:
-        """The temperature or the potential, which differs between sections."""
+        """The potential or the temperature, whichever differs between sections."""
         return self.potential or f"{self.frames.temperature_K:g} K"
 
 
 def table(sections: Sequence[Section]) -> list[str]:
-    """A line for each number, of every section; reasons of a verdict stand below."""
+    """Lines of the table: one for each number in each section, with the verdict's reasons below."""
     head = ["observable", "mean", "± sampling", "± model", "eff. samples", "verdict"]
     several = len(sections) > 1 or bool(sections[0].potential)
     if several:
         head.insert(1, "potential" if sections[0].potential else "T/K")
     rows, reasons = [head], [list[str]()]
-    names = dict.fromkeys(one.name for section in sections for one, _ in section.results)
+    names = dict.fromkeys(x.name for section in sections for x, _ in section.results)
     for name in names:
         blocks = []
         for section in sections:
@@ -52,30 +52,30 @@ def table(sections: Sequence[Section]) -> list[str]:
                     blocks.append((place, lines, result.reasons))
         for k in range(max(len(lines) for _, lines, _ in blocks)):
             title = ""
-            for place, lines, why in blocks:
+            for place, lines, sentences in blocks:
                 if k < len(lines):
                     first, *cells = lines[k]
-                    # a title stands once, before the first section
+                    # print a title only for the first section
                     cells = ["" if first == title else first, place, *cells]
                     rows.append(cells if several else [first, *cells[2:]])
-                    reasons.append(why if k == 0 else [])
+                    reasons.append(sentences if k == 0 else [])
                     title = first
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    text, said = list[str](), set[str]()
-    every = [result for section in sections for _, result in section.results]
-    # of single potentials nobody expects one
-    if not sections[0].potential and all(np.isnan(one.model_error).all() for one in every):
-        text.append("no committee, hence no model error (–); the sampling errors stand")
-    left = 1 + bool(sections[0].potential)  # columns of names
-    for (*cells, verdict), why in zip(rows, reasons, strict=True):
+    text, printed = list[str](), set[str]()
+    results = [result for section in sections for _, result in section.results]
+    # with --each potential no model error is expected
+    if not sections[0].potential and all(np.isnan(result.model_error).all() for result in results):
+        text.append("no committee, hence no model error (–); the sampling errors are valid")
+    n_left = 1 + bool(sections[0].potential)  # columns that are aligned left
+    for (*cells, verdict), sentences in zip(rows, reasons, strict=True):
         pairs = list(zip(cells, widths, strict=False))
-        aligned = [cell.ljust(width) for cell, width in pairs[:left]]
-        aligned += [cell.rjust(width) for cell, width in pairs[left:]]
+        aligned = [cell.ljust(width) for cell, width in pairs[:n_left]]
+        aligned += [cell.rjust(width) for cell, width in pairs[n_left:]]
         text.append("   ".join([*aligned, verdict]).rstrip())
-        new = [sentence for sentence in why if sentence not in said]
-        for sentence in [*new, *["as above"] * (len(new) < len(why))]:
+        new = [sentence for sentence in sentences if sentence not in printed]
+        for sentence in [*new, *["as above"] * (len(new) < len(sentences))]:
             text += textwrap.wrap(sentence, _WIDTH, initial_indent="  ", subsequent_indent="    ")
-        said.update(why)
+        printed.update(sentences)
     return text
 
 
@@ -94,7 +94,7 @@ def _lines(observable: Observable, result: Reweighted, n_atoms: int | None) -> l
 def _rows_of(result: Reweighted) -> Array:
     """(n, 4) mean, sampling error, model error and its upper bound, of every number."""
     fields = (result.mean, result.statistical_error, result.model_error, result.model_error_bound)
-    return np.stack([np.ravel(one) for one in fields], axis=1)
+    return np.stack([np.ravel(field) for field in fields], axis=1)
 
 
 def _cells(observable: Observable, result: Reweighted) -> list[list[str]]:
@@ -114,36 +114,39 @@ def _cells(observable: Observable, result: Reweighted) -> list[list[str]]:
 
 
 def columns(sections: Sequence[Section]) -> str:
-    """Columns for `numpy.loadtxt`, names as comments. A model error that the run does not resolve
-    is nan, with its bound in the next column; both are nan without a committee."""
+    """Text for `numpy.loadtxt`, with names as comments.
+
+    An unresolved model error is nan, and the next column has its bound. Without a committee both
+    are nan.
+    """
     models = {k: v for section in sections for k, v in section.frames.table.models.items()}
     head = [f"# model: {with_digests(models)}"] if models else []
     head.append(
         "# observable temperature_K position mean sampling_error model_error model_error_bound"
     )
     lines: list[str] = []
-    every = [(section, *one) for section in sections for one in section.results]
-    for number, (section, observable, result) in enumerate(every):
+    averages = [(section, *pair) for section in sections for pair in section.results]
+    for number, (section, observable, result) in enumerate(averages):
         axes, names = observable.axes, observable.names
         T = section.frames.temperature_K
         against = ", ".join(f"{axis.name}/{axis.unit or 1}" for axis in axes)
         title = f"{label(observable).replace(' / ', '/')} {section.potential}".rstrip()
         head.append(f"# {number}: {title}" + f" against {against}" * bool(axes))
         curve = len(axes) == 1 and not names
-        for k, (mean, sampling, model, noise) in enumerate(_rows_of(result)):
+        for k, (mean, sampling, model, bound) in enumerate(_rows_of(result)):
             place = float(axes[0].values[k]) if curve else k
-            errors = (model, math.nan) if model > 0 else (math.nan, noise)
+            errors = (model, math.nan) if model > 0 else (math.nan, bound)
             cells = [f"{x:.10g}" for x in (T, place, mean, sampling, *errors)]
             lines.append(" ".join([str(number), *cells]) + (f"  # {names[k]}" if names else ""))
     return "\n".join([*head, *lines]) + "\n"
 
 
 def footer(sections: Sequence[Section], *, default: bool) -> list[str]:
-    """How the numbers were made, and what was assumed or left out; `default` observables."""
-    facts = {one.name: _facts(one.frames, one.results, default=default) for one in sections}
+    """Lines on the method, assumptions and omissions. `default`: no observable was named."""
+    facts = {section.name: _facts(section, default) for section in sections}
     lines = [""]
-    for line in dict.fromkeys(line for those in facts.values() for line in those):
-        where = [name for name, those in facts.items() if line in those]
+    for line in dict.fromkeys(line for own in facts.values() for line in own):
+        where = [name for name, own in facts.items() if line in own]
         lines.append(line if len(where) == len(facts) else f"{', '.join(where)}: {line}")
     wrap = textwrap.TextWrapper(_WIDTH, subsequent_indent="  ")
     wrap.break_long_words = wrap.break_on_hyphens = False
@@ -151,24 +154,25 @@ def footer(sections: Sequence[Section], *, default: bool) -> list[str]:
     return [part.replace("\u00a0", " ") for part in wrapped]
 
 
-def _facts(frames: Run, results: Results, *, default: bool) -> list[str]:
+def _facts(section: Section, default: bool) -> list[str]:
+    frames, results = section.frames, section.results
     first, averages = results[0][1], [result for _, result in results]
-    how = "one potential"
+    method = "one potential"
     if first.n_members > 1:
         names = {"direct": "direct reweighting", "cumulant": "cumulant expansion"}
-        how = "members by " + " or ".join(dict.fromkeys(names[one.method] for one in averages))
-        how = ", ".join(filter(None, [how, second_order(averages)]))
+        method = "members by " + " or ".join(dict.fromkeys(names[x.method] for x in averages))
+        method = ", ".join(filter(None, [method, second_order(averages)]))
     lines = [
-        f"{how}; {first.n_frames} frames, steps {frames.steps[0]} to {frames.steps[-1]} every "
+        f"{method}; {first.n_frames} frames, steps {frames.steps[0]} to {frames.steps[-1]} every "
         f"{frames.stride}, {frames.n_discarded}\u00a0discarded; T = {frames.temperature_K:g} K",
     ]
     if frames.table.models:
         lines.append(f"model: {with_digests(frames.table.models)}")
     if first.n_members > 1:
-        known = 100 / math.sqrt(2 * (first.n_members - 1))
-        lines.append(f"{first.n_members} members: the model error is itself known to {known:.0f} %")
+        error = 100 / math.sqrt(2 * (first.n_members - 1))
+        lines.append(f"{first.n_members} members: the model error is itself known to {error:.0f} %")
     lines += [note for observable, _ in results for note in observable.note.splitlines()]
-    lines += [f"{observable.name}: {note}" for observable, one in results for note in one.notes]
+    lines += [f"{observable.name}: {note}" for observable, x in results for note in x.notes]
     driving = frames.words.driving
     if isinstance(frames.reference, str) and not (frames.checked or frames.table.has(driving)):
         lines.append(f"not checked: no column {driving} to compare the members with")
@@ -183,7 +187,7 @@ def _facts(frames: Run, results: Results, *, default: bool) -> list[str]:
 
 
 def notes_on(frames: Run) -> list[str]:
-    """Notes on the run, and on biases that the averages include."""
+    """Notes on a run, and on the biases that its averages include."""
     return [*frames.notes] + [
         f"{bias.name} acted: averages are those with it"
         + f"; --bias {bias.column} takes it off" * bool(bias.column)

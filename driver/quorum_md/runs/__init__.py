@@ -1,1 +1,1 @@
-"""Runs of i-PI and LAMMPS, extended XYZ files and HDF5 records as one class, `Run`."""
+"""Read runs of i-PI and LAMMPS, extended XYZ files and HDF5 records into one class, `Run`."""

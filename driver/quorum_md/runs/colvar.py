@@ -17,11 +17,11 @@ from .run import Run
 
 
 def read_colvar(path: PathLike) -> Table:
-    """Columns of a COLVAR file, without units; raises `QuorumError` if it is none."""
+    """Columns of a COLVAR file, without units; raises `QuorumError` for another kind of file."""
     comments, values = tables.read_rows(path, "PLUMED")
     headers = [text.split()[2:] for text in comments if text.split()[:2] == ["#!", "FIELDS"]]
     names = headers[0] if headers else []
-    if len(names) != values.shape[1] or any(one != names for one in headers):
+    if len(names) != values.shape[1] or any(header != names for header in headers):
         raise QuorumError(
             f"{path}: has no line '#! FIELDS time …' of PLUMED for {values.shape[1]} columns, or "
             "another after a restart; split the file there"
@@ -35,10 +35,10 @@ def read_colvar(path: PathLike) -> Table:
 def at_steps(
     table: Table, name: str, steps: Integers, *, timestep_fs: float, time_unit: str
 ) -> tuple[NDArray[np.intp], Array]:
-    """A column of a COLVAR file at the steps of a run: indices of those that it has, and values.
+    """Match a COLVAR column to `steps`: returns the indices of the steps found, and their values.
 
-    The unit of time in the file is fs, ps, ns or as i-PI spells it. Raises `QuorumError` without a
-    clock, for an unknown unit, times between steps, or hardly any step in common.
+    `time_unit` is that of the file: fs, ps, ns, or as i-PI spells it. Raises `QuorumError` for a
+    missing time, an unknown unit, times between steps, or too few common steps.
     """
     short = {"fs": "femtosecond", "ps": "picosecond", "ns": "nanosecond"}
     unit = time_unit.lower()
@@ -49,12 +49,12 @@ def at_steps(
     clock = tables.whole_numbers(table.path, "time", np.rint(ratio))
     if np.abs(ratio - clock).max() > 0.05:
         raise QuorumError(
-            f"{table.path}: column time is no multiple of the time step of {timestep_fs:g} fs; "
+            f"{table.path}: column time is not a multiple of the time step of {timestep_fs:g} fs; "
             "give the unit of TIME in its PLUMED input, or ps (--bias-unit kj/mol,ps)"
         )
     least = max(2, (min(len(steps), len(clock)) + 1) // 2)
-    here, there = tables.match_steps(("the run", steps), (table.path, clock), least=least)
-    return here, table.column(name).values[there]
+    frames, rows = tables.match_steps(("the run", steps), (table.path, clock), least=least)
+    return frames, table.column(name).values[rows]
 
 
 def own_timestep_fs(run: Run) -> float | None:

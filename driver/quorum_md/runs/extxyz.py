@@ -35,7 +35,7 @@ WORDS = Vocabulary(
     forces=("pressure*", "stress*", "virial*"),
     energies=(DRIVING,),
 )
-# what ASE, numpy and Python write between the numbers of an array, a list or a dictionary
+# text that ASE, numpy and Python write between the numbers of an array, list or dictionary
 _BETWEEN = re.compile(r"""_JSON|\\?"[^"\\]*\\?"\s*:|np\.float\d+|array|[\[\](){},]""")
 # keys that programs write in any letter case; LAMMPS calls the step Timestep
 _KEYS = {
@@ -58,16 +58,16 @@ def load_run(
     discard: str | float = "auto",
     units: str | None = None,
 ) -> Run:
-    """Read the energies of all frames.
+    """Read a run from the energies in the frames of an extended XYZ file.
 
     Args:
         path: extended XYZ with ``energy`` and, for a committee, ``energy_ensemble`` in every frame;
             or one of GPUMD's files observer0.out, observer1.out, ….
-        temperature_K: of the run.
+        temperature_K: temperature of the run; required.
         members: keys of the member energies, if not ``energy_ensemble``: one for an array, or
             several for numbers, "mace1_energy,mace2_energy".
         every: steps between frames that have no ``step``.
-        reference: what drove the run: "mean", the index of a member, or the key of an energy;
+        reference: the driving potential: "mean", the index of a member, or the key of an energy;
             None: the mean, if ``energy`` equals it.
         discard: frames to leave out at the start: "auto", a number, or a fraction below 1.
         units: "metal" or "real" for a file of LAMMPS, if the log beside it does not say it.
@@ -78,7 +78,7 @@ def load_run(
     """
     if temperature_K is None:
         raise QuorumError(
-            f"{path}: does not say its temperature; give --temperature in K (to --pool it, first "
+            f"{path}: does not state its temperature; give --temperature in K (to --pool it, first "
             "write a --record with that)"
         )
     kelvin = positive_temperature(temperature_K)
@@ -130,18 +130,17 @@ def load_run(
     return assemble(run, discard)
 
 
-# finite numbers that every frame has, with the step and the volume; keys of the member energies, if
-# any; these energies (n, K) in eV; assumptions; names of the members
-_Found = tuple[Table, tuple[str, ...], Array | None, tuple[str, ...], tuple[str, ...]]
+# the columns, the keys of the member energies, these energies (n, K) in eV, notes, and member names
+_Contents = tuple[Table, tuple[str, ...], Array | None, tuple[str, ...], tuple[str, ...]]
 
 
-def _read(path: PathLike, wanted: str | None, every: int | None, units: str | None) -> _Found:
+def _read(path: PathLike, wanted: str | None, every: int | None, units: str | None) -> _Contents:
     """Read the comments of all frames."""
     names, potentials = tuple[str, ...](), tuple[str, ...]()
     n_with_step = n_frames = n_atoms = 0
     notes = ["energies of extended XYZ are in eV, lengths in Å"]
     columns: dict[str, array[float]] = {}  # numbers that every frame has
-    shapes: dict[str, tuple[int, ...]] = {}  # of these in one frame
+    shapes: dict[str, tuple[int, ...]] = {}  # their shapes in one frame
     cells, members = array("d"), NumberRows(path, "the members of the first frame")
     for frame in scan(path, notes.append):
         line, given = frame.line + 1, frame.header.pairs
@@ -162,12 +161,12 @@ def _read(path: PathLike, wanted: str | None, every: int | None, units: str | No
             if POTENTIALS in pairs and names == (MEMBERS,):
                 potentials = tuple(pairs[POTENTIALS].strip('"').split(" | "))
             others = [k for k in pairs if k not in names and k.lower() not in _NO_NUMBERS]
-            found = {key: _numbers(pairs[key]) for key in others}
+            arrays = {key: _numbers(pairs[key]) for key in others}
             # longer arrays are features of a model, which would take most of the time
             shapes = {
-                key: one.shape
-                for key, one in found.items()
-                if one.size and (one.size <= 100 or key.endswith(("_ensemble", "_members")))
+                key: value.shape
+                for key, value in arrays.items()
+                if value.size and (value.size <= 100 or key.endswith(("_ensemble", "_members")))
             }
             columns = {key: array("d") for key in shapes}
         if [name for name in names or _ensembles(pairs) if name in pairs] != [*names]:
@@ -184,7 +183,7 @@ def _read(path: PathLike, wanted: str | None, every: int | None, units: str | No
         n_with_step += "step" in pairs
     if not n_frames:
         raise QuorumError(f"{path}: holds no complete frame; the run has not written any yet")
-    numbers = {key: np.array(one).reshape(-1, *shapes[key]) for key, one in columns.items()}
+    numbers = {key: np.array(value).reshape(-1, *shapes[key]) for key, value in columns.items()}
     volumes_A3 = np.abs(np.linalg.det(np.reshape(cells, (-1, 3, 3))))
     if volumes_A3.all():
         numbers.setdefault("volume", volumes_A3)
@@ -207,7 +206,7 @@ def _read(path: PathLike, wanted: str | None, every: int | None, units: str | No
         column = Column(key, unit, values * unit_eV if is_energy else values)
         if values.ndim > 2 and not column.committee:
             column = replace(column, values=values.reshape(n_frames, -1))
-        # others stay, so that `check_finite` can name the step
+        # keep columns that are not finite if `check_finite` is to name the step
         if np.isfinite(values).all() or not (names and is_energy) or key == SCORED:
             table.columns.append(column)
     energies_eV = members.finish() * unit_eV if names else None
@@ -215,7 +214,7 @@ def _read(path: PathLike, wanted: str | None, every: int | None, units: str | No
 
 
 def _lammps_energy_eV(path: PathLike, units: str | None) -> float:
-    """eV per unit of the energies that LAMMPS's `dump extxyz` writes: in the units of its run."""
+    """Unit in eV of the energies that LAMMPS's `dump extxyz` writes, which is that of its run."""
     units = units or facts_beside(str(path)).units
     if units not in LAMMPS_UNITS:
         raise QuorumError(
@@ -233,12 +232,12 @@ def _numbers(text: str) -> Array:
 
 def _members(path: PathLike, pairs: Iterable[str], wanted: str | None) -> tuple[str, ...]:
     """Keys of the member energies among those of the first frame."""
-    found = _ensembles(pairs)
-    names = (MEMBERS,) if MEMBERS in found else found
+    ensembles = _ensembles(pairs)
+    names = (MEMBERS,) if MEMBERS in ensembles else ensembles
     if wanted is not None:
         names = tuple(dict.fromkeys(wanted.split(",")))
     if not {*names} <= {*pairs} or (wanted is None and len(names) > 1):
-        known = ", ".join(found if wanted is None else pairs)
+        known = ", ".join(ensembles if wanted is None else pairs)
         raise QuorumError(f"{path}: has {known}; choose the member energies with --member-column")
     return names
 
@@ -249,7 +248,7 @@ def _ensembles(pairs: Iterable[str]) -> tuple[str, ...]:
 
 
 def _with_reference(run: Run, wanted: str | int | None) -> Run:
-    """Set what drove a run, and compare it with the potential energy if there is one."""
+    """Set the driving potential of a run, and compare it with the potential energy, if known."""
     table, key = run.table, run.words.driving
     if wanted is None and table.has(SCORED):
         wanted = SCORED
@@ -265,42 +264,43 @@ def _with_reference(run: Run, wanted: str | int | None) -> Run:
     run = replace(run, reference=chosen, reference_name=str(chosen), checked=table.has(key))
     if not run.checked:
         return run
-    known = table.column(key).values
+    potential_eV = table.column(key).values
     # 1e-7: single precision models of large systems
-    allowed = 0.01 * run.kT_eV + 1e-7 * np.abs(known).max()
+    allowed = 0.01 * run.kT_eV + 1e-7 * np.abs(potential_eV).max()
     # a constant difference does not matter
-    off = float(np.std(reference_energies(run.energies_eV, chosen) - known))
-    if off > allowed:
+    rms_eV = float(np.std(reference_energies(run.energies_eV, chosen) - potential_eV))
+    if rms_eV > allowed:
         what = "the mean of the members" if chosen == "mean" else f"member {chosen}"
         raise QuorumError(
-            f"{table.path}: {key} fluctuates by {off:.3g} eV against {what}; give --driven-by "
+            f"{table.path}: {key} fluctuates by {rms_eV:.3g} eV against {what}; give --driven-by "
             f"{key} if that drove the frames, or a member"
         )
     return run
 
 
-def _read_observers(path: PathLike, every: int | None) -> _Found:
+def _read_observers(path: PathLike, every: int | None) -> _Contents:
     """Read observer0.out, observer1.out, … in one folder.
 
     Columns are temperature (K), kinetic and potential energy (eV), pressures (GPa) and cell (Å).
     """
-    found = list[Array]()
-    while (one := Path(path).with_name(f"observer{len(found)}.out")).exists():
-        found.append(tables.read_rows(one, "GPUMD")[1])
-    n_rows = min(map(len, found), default=0)  # a run that goes on may be writing the last
-    if len(found) < 2 or max(map(len, found)) > n_rows + 1 or found[0].shape[1] not in (12, 18):
+    observers = list[Array]()
+    while (file := Path(path).with_name(f"observer{len(observers)}.out")).exists():
+        observers.append(tables.read_rows(file, "GPUMD")[1])
+    sizes = [len(rows) for rows in observers]
+    n_rows = min(sizes, default=0)  # a running job may be writing the last row
+    if len(sizes) < 2 or max(sizes) > n_rows + 1 or observers[0].shape[1] not in (12, 18):
         raise QuorumError(f"{path}: expected observer0.out, observer1.out, … of one run")
-    first = found[0][:n_rows]
+    first = observers[0][:n_rows]
     cells = first[:, 9:]
     if cells.shape[1] == 3:
         cells = cells[:, None] * np.eye(3)
     volumes = np.abs(np.linalg.det(cells.reshape(-1, 3, 3)))
     columns = [
-        Column("step", "", np.arange(float(n_rows)) * (every or 1)),  # as of its trajectories
+        Column("step", "", np.arange(float(n_rows)) * (every or 1)),  # as for its trajectories
         *(Column(name, unit, first[:, k]) for k, (name, unit) in enumerate(_GPUMD_UNITS.items())),
         Column(SCORED, "electronvolt", first[:, 2]),
         Column("volume", "angstrom3", volumes),
     ]
     table = Table((str(path),), columns, how_to_add="compute {} from the trajectory")
-    energies_eV = np.column_stack([one[:n_rows, 2] for one in found])
+    energies_eV = np.column_stack([rows[:n_rows, 2] for rows in observers])
     return table, (MEMBERS,), energies_eV, ("the first potential drove the run",), ()

@@ -15,28 +15,28 @@ _HEAD_BYTES = 1 << 20
 
 
 def find_run(folder: PathLike = ".") -> str:
-    """The log, i-PI input, record or scored trajectory of the only run in a folder; raises
+    """Path of the only run in a folder: a log, i-PI input, record or scored trajectory. Raises
     `QuorumError` if there is none, or several."""
     files = dict.fromkeys(file for name in _LIKELY for file in sorted(Path(folder).glob(name)))
-    found = [str(file) for file in files if file.is_file() and _is_run(file)]
-    # the log of replicas that exchanged temperatures stands for log.lammps.0, log.lammps.1, …
-    found = [one for one in found if one.rpartition(".")[0] not in found]
-    if len(found) == 1:
-        return found[0]
+    runs = [str(file) for file in files if file.is_file() and _is_run(file)]
+    # the main log of `temper` stands for log.lammps.0, log.lammps.1, …
+    runs = [run for run in runs if run.rpartition(".")[0] not in runs]
+    if len(runs) == 1:
+        return runs[0]
     where = "this folder" if Path(folder) == Path() else str(folder)
-    if found:
-        raise QuorumError(f"{where} has {len(found)} runs; name one of {few(found)}")
+    if runs:
+        raise QuorumError(f"{where} has {len(runs)} runs; name one of {few(runs)}")
     raise QuorumError(f"{where} has no run; give its LAMMPS log, i-PI input, XYZ file or record")
 
 
 def _is_run(file: Path) -> bool:
     with suppress(QuorumError):
-        if file.suffix == ".xml":  # whose output is there
-            facts = read_ipi_input(file)
-            main = facts.main
-            return main is not None and any(facts.file(main, x).is_file() for x in facts.systems)
-        kind, sign = kind_of(file), {"extxyz": MEMBERS, "LAMMPS": "Step"}
+        if file.suffix == ".xml":  # an input counts if its output exists
+            inputs = read_ipi_input(file)
+            main = inputs.main
+            return main is not None and any(inputs.file(main, x).is_file() for x in inputs.systems)
+        kind, marks = kind_of(file), {"extxyz": MEMBERS, "LAMMPS": "Step"}
         with open(file, "rb") as content:
             head = content.read(_HEAD_BYTES)
-        return kind == "record" or (kind in sign and sign[kind].encode() in head)
+        return kind == "record" or (kind in marks and marks[kind].encode() in head)
     return False

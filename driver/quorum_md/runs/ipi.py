@@ -1,6 +1,6 @@
 """Read runs of i-PI.
 
-After a replica exchange by i-PI itself each file belongs to a replica: rows are sorted by state.
+After i-PI's own replica exchange each file follows a replica, so rows are sorted here by state.
 """
 
 import json
@@ -79,48 +79,49 @@ def load_run(
         properties: output of <properties>; None: the file that `input_path` names.
         committee: output of <trajectory extra_type='committee_pot'>, a file per bead; empty: the
             files that `input_path` names; None: one potential, without a model error.
-        temperature_K: of the run, if there is no `input_path`, or to choose a state.
+        temperature_K: needed without `input_path`, or to choose a state of a replica exchange.
         input_path: i-PI's input.
-        reference: what drove the run: "mean" (the default), the index of a member, or a column with
-            its energy.
+        reference: the driving potential: "mean" (default), a member's index, or an energy column.
         discard: frames to leave out at the start: "auto", a number, or a fraction below 1.
-        committee_unit: of the member energies; i-PI's extras are in Hartree.
+        committee_unit: unit of the member energies; i-PI's extras are in Hartree.
         all_replicas: after a replica exchange by i-PI itself, take the rows of one state from the
             files of all replicas beside this one; otherwise from this file only.
 
     Raises:
-        QuorumError: unreadable files, no common steps, a reference that did not drive the run, no
+        QuorumError: unreadable files, no common steps, a wrong driving potential, no
             temperature, no canonical ensemble.
     """
-    facts = IpiInput() if input_path is None else ipi_files.read_ipi_input(input_path)
+    inputs = IpiInput() if input_path is None else ipi_files.read_ipi_input(input_path)
     paths = [committee] if isinstance(committee, str | os.PathLike) else list(committee or ())
     if properties is None or committee is not None:
-        properties, paths = _files(facts, properties, paths)
+        properties, paths = _files(inputs, properties, paths)
     table = ipi_files.read_properties(properties)
-    own = facts.system_of(properties)
+    own = inputs.system_of(properties)
     if own.problem:
         raise QuorumError(f"{input_path}: {own.problem}, expected a canonical ensemble")
     if own.doubt:
         warn(f"{input_path}: {own.doubt}")
-    _check_columns(table, facts, Path(properties).name.removeprefix(f"{own.prefix}_"))
-    state = _state(table, own, facts, temperature_K)
+    _check_columns(table, inputs, Path(properties).name.removeprefix(f"{own.prefix}_"))
+    state = _state(table, own, inputs, temperature_K)
     record = exchanges = None
-    if facts.exchange:
-        record = Path(properties).with_name(Path(facts.exchange).name)
+    if inputs.exchange:
+        record = Path(properties).with_name(Path(inputs.exchange).name)
         exchanges = ipi_files.read_states(record)
-    runs, n_rows, mine = list[Run](), 0, own.prefix
+    runs, n_rows, ours = list[Run](), 0, own.prefix
     # i-PI exchanges temperatures, pressures and weights, and leaves the forces
-    alike = [one for one in facts.systems if one.forces == own.forces and one.prefix != mine]
-    for one in (own, *alike):
-        files, found = [properties, *paths], table
-        if runs:  # those of another replica, beside the first
+    alike = [x for x in inputs.systems if x.forces == own.forces and x.prefix != ours]
+    for system in (own, *alike):
+        files, rows = [properties, *paths], table
+        if runs:  # the files of another replica lie beside the first one's
             exchanged = record is not None and (exchanges or len(runs[0].steps) < n_rows)
-            files = [p.with_name(one.prefix + p.name.removeprefix(mine)) for p in map(Path, files)]
-            if not (all_replicas and mine and exchanged and all(map(os.path.exists, files))):
+            files = [
+                p.with_name(system.prefix + p.name.removeprefix(ours)) for p in map(Path, files)
+            ]
+            if not (all_replicas and ours and exchanged and all(map(os.path.exists, files))):
                 continue
-            found = ipi_files.read_properties(files[0])
-        run = _read(found, files[1:], one, state, facts, reference, committee_unit)
-        runs.append(_in_state(run, one, state, facts, record, exchanges))
+            rows = ipi_files.read_properties(files[0])
+        run = _read(rows, files[1:], system, state, inputs, reference, committee_unit)
+        runs.append(_in_state(run, system, state, inputs, record, exchanges))
         n_rows += len(run.steps)
     notes = list(runs[0].notes)
     run = interleaved([run for run in runs if len(run.steps)] or runs[:1])
@@ -134,46 +135,46 @@ def load_run(
     if len(run.steps) < n_rows:
         notes.append(f"{len(run.steps)} of {n_rows} rows are at {run.temperature_K:g} K and used")
     run = replace(run, notes=tuple(notes), biases=_biases(run, state), exchange=str(record or ""))
-    run = replace(run, n_atoms=facts.n_atoms(own) if facts.path else None)
+    run = replace(run, n_atoms=inputs.n_atoms(own) if inputs.path else None)
     return assemble(run, discard)
 
 
-def _check_columns(table: Table, facts: IpiInput, name: str) -> None:
+def _check_columns(table: Table, inputs: IpiInput, name: str) -> None:
     """Raise `QuorumError` if the header, which i-PI writes once, is not that of the input."""
-    asked = [re.split(r"[({]", one)[0].strip() for one in facts.properties.get(name, ())]
-    found = [column.name.split("(")[0] for column in table.columns]
-    if len(asked) == len(found) and asked != found:
+    asked = [re.split(r"[({]", word)[0].strip() for word in inputs.properties.get(name, ())]
+    header = [column.name.split("(")[0] for column in table.columns]
+    if len(asked) == len(header) and asked != header:
         raise QuorumError(
-            f"{table.path}: its header has {', '.join(found)}, but {facts.path} asks for "
+            f"{table.path}: its header has {', '.join(header)}, but {inputs.path} asks for "
             f"{', '.join(asked)}; give the input of this run"
         )
 
 
-def _state(table: Table, own: IpiSystem, facts: IpiInput, temperature_K: float | None) -> IpiSystem:
+def _state(table: Table, own: IpiSystem, inputs: IpiInput, kelvin: float | None) -> IpiSystem:
     """The state to average over: the one at the temperature given, or of the file's system."""
     stated = table.column(_TEMPERATURE).values if table.has(_TEMPERATURE) else np.zeros(0)
-    if temperature_K is not None:
-        wanted = positive_temperature(temperature_K)
-        for state in (own, *(facts.systems if facts.exchange else ())):
+    if kelvin is not None:
+        wanted = positive_temperature(kelvin)
+        for state in (own, *(inputs.systems if inputs.exchange else ())):
             if state.temperature_K and abs(state.temperature_K / wanted - 1) <= 1e-3:
                 return state
         if own.temperature_K is None or (np.abs(stated / wanted - 1) <= _SAME_STATE).any():
             return replace(own, temperature_K=wanted)
-        raise QuorumError(f"got {wanted:g} K, but {facts.path} has {own.temperature_K:g} K")
+        raise QuorumError(f"got {wanted:g} K, but {inputs.path} has {own.temperature_K:g} K")
     if own.temperature_K is not None:
         return own
     if len(stated) and not _varies(stated):
         return replace(own, temperature_K=positive_temperature(stated[0]))
-    kelvins = {one.temperature_K for one in facts.systems if one.temperature_K} | {*stated.tolist()}
-    found = f"{min(kelvins):g} to {max(kelvins):g} K" if kelvins else "none"
+    kelvins = {x.temperature_K for x in inputs.systems if x.temperature_K} | {*stated.tolist()}
+    known = f"{min(kelvins):g} to {max(kelvins):g} K" if kelvins else "none"
     raise QuorumError(
-        f"temperature: got {found}, expected one temperature for {table.path}; give --input, or "
+        f"temperature: got {known}, expected one temperature for {table.path}; give --input, or "
         "--temperature in K"
     )
 
 
 def _varies(values: np.ndarray) -> bool:
-    """Whether a set point changes by more than the digits printed."""
+    """True if a set point changes by more than its printed digits explain."""
     return bool(np.ptp(values) > _SAME_STATE * np.abs(values).max())
 
 
@@ -182,11 +183,11 @@ def _read(
     committee: Sequence[PathLike],
     own: IpiSystem,
     state: IpiSystem,
-    facts: IpiInput,
+    inputs: IpiInput,
     reference: str | int | None,
     committee_unit: str,
 ) -> Run:
-    """All rows of one file, of any state, with the member energies."""
+    """All rows of one properties file, in whichever state, with their member energies."""
     assert state.temperature_K is not None
     paths = tuple(map(str, committee))
     steps = tables.whole_numbers(table.path, "step", table.column("step").values)
@@ -194,7 +195,7 @@ def _read(
         at, energies_eV = ipi_files.read_committee(committee, unit=committee_unit)
         if own.n_beads not in (None, len(paths)):
             raise QuorumError(
-                f"{paths[0]}: got {len(paths)} file(s) of member energies, but {facts.path} has "
+                f"{paths[0]}: got {len(paths)} file(s) of member energies, but {inputs.path} has "
                 f"nbeads={own.n_beads}; give one per bead"
             )
         rows, frames = tables.match_steps((table.path, steps), (paths[0], at))
@@ -215,7 +216,7 @@ def _read(
         WORDS,
         committee_paths=paths,
         pressure_bar=None if constant_volume else state.pressure_bar,
-        constant_volume=constant_volume if facts.path else None,
+        constant_volume=constant_volume if inputs.path else None,
         n_beads=len(paths) or own.n_beads or 1,
         timestep_fs=own.timestep_fs,
         damped=own.damped,
@@ -224,7 +225,7 @@ def _read(
 
 
 def _biases(run: Run, state: IpiSystem) -> tuple[Bias, ...]:
-    """PLUMED among the <forces> of a run, and the <bias> of its <ensemble>."""
+    """The biases of a run: PLUMED among its <forces>, and the <bias> of its <ensemble>."""
     acted = [
         Bias(f"PLUMED ({force.name})", force.bias_column, True, force.name)
         for force in state.forces
@@ -240,38 +241,38 @@ def _in_state(
     run: Run,
     own: IpiSystem,
     state: IpiSystem,
-    facts: IpiInput,
+    inputs: IpiInput,
     record: Path | None,
     exchanges: tuple[list[str], Integers, Integers] | None,
 ) -> Run:
     """Frames of a file that were sampled in a state, with a column `REPLICA` if it is known."""
     table, chosen, replicas = run.table, np.ones(len(run.steps), dtype=bool), None
-    if record is not None and own in facts.systems:
-        index = facts.systems.index(own)
+    if record is not None and own in inputs.systems:
+        index = inputs.systems.index(own)
         if exchanges:
             _, at, states = exchanges
             # the state after the exchanges before each step
             numbers = np.append(index, states[:, index])[np.searchsorted(at, run.steps)]
-            same = [replace(one, prefix="") == replace(state, prefix="") for one in facts.systems]
+            same = [replace(x, prefix="") == replace(state, prefix="") for x in inputs.systems]
             chosen &= np.array(same)[numbers]
         if exchanges or (table.has(_TEMPERATURE) and _varies(table.column(_TEMPERATURE).values)):
             replicas = np.full(len(run.steps), float(index))
         else:  # `quorum i-pi` writes a file for each state
-            known = ipi_files.read_states(record.with_name(facts.replicas))
+            history = ipi_files.read_states(record.with_name(inputs.replicas))
             name = own.prefix or f"state{index}"
-            if known and name in known[0]:
-                now = np.maximum(np.searchsorted(known[1], run.steps, "right") - 1, 0)
-                replicas = known[2][now, known[0].index(name)].astype(float)
+            if history and name in history[0]:
+                latest = np.maximum(np.searchsorted(history[1], run.steps, "right") - 1, 0)
+                replicas = history[2][latest, history[0].index(name)].astype(float)
     for name, wanted in ((_TEMPERATURE, state.temperature_K), (_PRESSURE, run.pressure_bar)):
         if table.has(name) and wanted is not None:
             column = table.column(name)
             unit = ipi_unit("pressure", column.unit) if name == _PRESSURE else 1.0
-            off = np.abs(column.values * (unit or 1.0) - wanted)
-            chosen &= ~(off > _SAME_STATE * max(abs(wanted), 1.0))  # what is not stated is NaN
-    for what in own.ramps:
-        if not table.has(f"ensemble_{what}"):
-            add = table.how_to_add.format(f"ensemble_{what}")
-            raise QuorumError(f"{table.path}: a '{what[0]}_ramp' changed the {what}; {add}")
+            deviation = np.abs(column.values * (unit or 1.0) - wanted)
+            chosen &= ~(deviation > _SAME_STATE * max(abs(wanted), 1.0))  # an unstated value is NaN
+    for quantity in own.ramps:
+        if not table.has(f"ensemble_{quantity}"):
+            add = table.how_to_add.format(f"ensemble_{quantity}")
+            raise QuorumError(f"{table.path}: a '{quantity[0]}_ramp' changed the {quantity}; {add}")
     for column in table.columns:
         of_weights = column.name.startswith(("hweights_component", "bweights_component"))
         if of_weights and chosen.any() and _varies(column.values[chosen]):
@@ -286,48 +287,49 @@ def _in_state(
 
 
 def _files(
-    facts: IpiInput, properties: PathLike | None, committee: list[PathLike]
+    inputs: IpiInput, properties: PathLike | None, committee: list[PathLike]
 ) -> tuple[PathLike, list[PathLike]]:
     """Properties and committee files: those given, or those that the input names."""
     if properties is not None and committee:
         return properties, committee
-    if not facts.path:
+    if not inputs.path:
         if properties is None:
             raise QuorumError("got no run; give its LAMMPS log, i-PI input, extended XYZ or record")
         raise QuorumError("--committee: got none; give it, or --input with the input of i-PI")
     if properties is None:
-        if facts.main is None or len(facts.systems) != 1:
+        if inputs.main is None or len(inputs.systems) != 1:
             raise QuorumError(
-                f"{facts.path}: has {len(facts.properties)} <properties> and {len(facts.systems)} "
-                "systems, expected one of each; name the file, or pool all with --at-temperature"
+                f"{inputs.path}: has {len(inputs.properties)} <properties> and "
+                f"{len(inputs.systems)} systems, expected one of each; name the file, or pool all "
+                "with --at-temperature"
             )
-        properties = facts.file(facts.main, facts.systems[0])
-    if committee or not facts.committee:
+        properties = inputs.file(inputs.main, inputs.systems[0])
+    if committee or not inputs.committee:
         return properties, committee
     # beside the properties, with the same prefix
-    path, prefix = Path(properties), f"{facts.system_of(properties).prefix}_"
-    stem = Path(facts.committee[0]).name  # <output prefix='folder/name'>
+    path, prefix = Path(properties), f"{inputs.system_of(properties).prefix}_"
+    stem = Path(inputs.committee[0]).name  # <output prefix='folder/name'>
     if prefix != "_" and path.name.startswith(prefix):
         stem = prefix + stem
-    found = [one for one in path.parent.glob(f"{stem}_*") if one.name[len(stem) + 1 :].isdecimal()]
-    if not found or len(facts.committee) > 1:
-        what = "one of several; name it" if found else "missing; run the input, or name others"
+    beads = [x for x in path.parent.glob(f"{stem}_*") if x.name[len(stem) + 1 :].isdecimal()]
+    if not beads or len(inputs.committee) > 1:
+        what = "one of several; name it" if beads else "missing; run the input, or name others"
         raise QuorumError(f"{path.with_name(stem)}_0: is {what} with --committee")
-    return properties, [*sorted(found)]
+    return properties, [*sorted(beads)]
 
 
-# from 9 digits printed, an eV that differs from CODATA by 9e-8, and models in single precision
+# rounding: 9 printed digits, i-PI's eV (9e-8 off CODATA), and models in single precision
 _RELATIVE_DIGITS = 3e-7
 
 
 def _with_reference(run: Run, wanted: str | int | None, forces: Sequence[Force]) -> Run:
-    """Set what drove a run, and compare it with the potential energy if there is one."""
+    """Set the driving potential of a run, and compare it with the potential energy, if known."""
     table, paths = run.table, run.committee_paths
     reference = "mean" if wanted is None else wanted
     if paths and table.has(DRIVING):
         run = _with_other_forces(run, forces)
-        off = run.energies_eV.mean(axis=1) - table.energy_eV(DRIVING)
-        weighted = len(forces) > 1 and rms(off) > ALLOWED_KT * run.kT_eV
+        difference_eV = run.energies_eV.mean(axis=1) - table.energy_eV(DRIVING)
+        weighted = len(forces) > 1 and rms(difference_eV) > ALLOWED_KT * run.kT_eV
         if reference == "mean" and (weighted or any(force.baseline_eV for force in forces)):
             reference = DRIVING
     elif paths and len(forces) > 1:
@@ -355,16 +357,16 @@ def _with_reference(run: Run, wanted: str | int | None, forces: Sequence[Force])
 
 
 def _has_baseline(model: Path, n_members: int) -> bool:
-    """Whether a file is a weighted baseline with so many members, by its metadata."""
+    """True if the metadata of a model file state a weighted baseline and `n_members` members."""
     with suppress(OSError, BadZipFile, ValueError, KeyError), ZipFile(model) as archive:
-        (name,) = (one for one in archive.namelist() if one.endswith("extra/model-metadata"))
+        (name,) = (entry for entry in archive.namelist() if entry.endswith("extra/model-metadata"))
         notes = json.loads(archive.read(name))["extra"]
         return "quorum:baseline_sigma_eV" in notes and notes["quorum:members"] == str(n_members)
     return False
 
 
 def _with_other_forces(run: Run, forces: Sequence[Force]) -> Run:
-    """Add to the member energies what else is in the potential energy, with a note.
+    """Add the rest of the potential energy to every member's energy, with a note.
 
     That is the energy of other forces, a constant offset, or a baseline that the members correct
     (ffcommittee: Imbalzano et al., doi:10.1063/5.0036522).
@@ -387,21 +389,21 @@ def _with_other_forces(run: Run, forces: Sequence[Force]) -> Run:
     allowed = 0.1 * ALLOWED_KT * run.kT_eV + _RELATIVE_DIGITS * float(np.abs(potential_eV).max())
     # a weighted baseline adds another energy than the mean of its members
     folder, K, hint = Path(path).parent, members.shape[1], ""
-    weighted = [one for one in owners if _has_baseline(folder / one.model, K)]
+    weighted = [force for force in owners if _has_baseline(folder / force.model, K)]
     likely = weighted[:1] or owners
-    parts = [run.table.energy_eV(one.part) for one in likely if run.table.has(one.part)]
+    parts = [run.table.energy_eV(force.part) for force in likely if run.table.has(force.part)]
     if likely and len(forces) > 1 and baseline is None:
-        columns = ", ".join(one.part for one in likely)
+        columns = ", ".join(force.part for force in likely)
         if len(parts) == len(likely):
-            parts = [np.sum(parts, axis=0)] if all(one.summed for one in likely) else parts
-            off = [float(np.std(part - driving)) for part in parts]
-            driving = parts[int(np.argmin(off))] if min(off) > allowed else driving
+            parts = [np.sum(parts, axis=0)] if all(force.summed for force in likely) else parts
+            spreads = [float(np.std(part - driving)) for part in parts]
+            driving = parts[int(np.argmin(spreads))] if min(spreads) > allowed else driving
         elif weighted:
             raise QuorumError(
                 f"{path}: {likely[0].model} has a weighted baseline, and other forces act as well; "
                 f"add {columns}, its own energy, to <properties>"
             )
-        elif not all(one.model for one in likely):  # of a client, which does not say what it serves
+        elif not all(force.model for force in likely):  # a client does not name its model
             hint = f"; if its model has a weighted baseline, add {columns} to <properties>"
     rest = potential_eV - driving
     if len(forces) > 1 or baseline is not None:

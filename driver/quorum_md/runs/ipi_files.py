@@ -33,21 +33,21 @@ _WITH_MEMBERS = ("", "ffsocket", "ffmpi", "ffcommittee", "ffrotations", "ffcavph
 class Force:
     """One <force> of a system."""
 
-    name: str  # of its force field
+    name: str  # name of its force field
     weight: float  # factor on the member energies in the extras file
-    has_members: bool  # whether it can write these
+    has_members: bool  # it can write member energies
     bias_column: str  # column with the energy of PLUMED; "" for other force fields
     baseline_eV: float | None  # <baseline_uncertainty> of an ffcommittee
-    summed: bool  # whether i-PI adds its members, weighted, to those of other forces
+    summed: bool  # i-PI adds its weighted members to those of other forces
     part: str  # column with its part of the potential energy
     model: str  # file that an <ffdirect> names, or ""
 
 
 @dataclass(frozen=True)
 class IpiSystem:
-    """One <system>; None for what it does not say."""
+    """Settings of one <system> of an i-PI input; None where the input does not state them."""
 
-    prefix: str = ""  # of its files, "T300" in T300_simulation.out
+    prefix: str = ""  # prefix of its files: "T300" in T300_simulation.out
     temperature_K: float | None = None
     timestep_fs: float | None = None
     n_beads: int | None = None
@@ -57,8 +57,8 @@ class IpiSystem:
     bias: tuple[str, ...] = ()  # force fields in <bias>, with weights other than 1
     ramps: tuple[str, ...] = ()  # "temperature" or "pressure", if that changes during the run
     problem: str = ""  # why it samples no ensemble, or ""
-    doubt: str = ""  # why it may sample another than the canonical one, or ""
-    damped: bool = False  # see `Run`
+    doubt: str = ""  # why its ensemble may not be canonical, or ""
+    damped: bool = False  # a thermostat acts on each atom
 
 
 @dataclass(frozen=True)
@@ -69,7 +69,7 @@ class IpiInput:
     """
 
     path: str = ""
-    systems: tuple[IpiSystem, ...] = (IpiSystem(),)  # with those of <system_template>
+    systems: tuple[IpiSystem, ...] = (IpiSystem(),)  # including those of a <system_template>
     properties: dict[str, list[str]] = field(default_factory=dict)  # columns of each file
     committee: tuple[str, ...] = ()  # files of `committee_pot` extras, without the bead
     exchange: str = ""  # file of i-PI's replica exchange; "" without any
@@ -79,11 +79,11 @@ class IpiInput:
     @property
     def main(self) -> str | None:
         """The only properties file, or the only one with the potential energy."""
-        found = [*self.properties]
-        if len(found) > 1:
+        names = [*self.properties]
+        if len(names) > 1:
             potential = re.compile(r"potential\W*($|{)")
-            found = [name for name in found if any(map(potential.match, self.properties[name]))]
-        return found[0] if len(found) == 1 else None
+            names = [name for name in names if any(map(potential.match, self.properties[name]))]
+        return names[0] if len(names) == 1 else None
 
     def system_of(self, file: PathLike) -> IpiSystem:
         """The system that wrote a file, by the prefix of its name; `IpiSystem()` if unknown."""
@@ -93,7 +93,7 @@ class IpiInput:
         return self.systems[0] if len(self.systems) == 1 else IpiSystem()
 
     def n_atoms(self, system: IpiSystem) -> int | None:
-        """Atoms of a system, by its trajectory; None without one."""
+        """Number of atoms in the trajectory of a system; None without a trajectory."""
         for name in self.positions:
             file = self.file(name, system)
             for trajectory in sorted(file.parent.glob(f"{file.name}*.xyz")):
@@ -109,7 +109,7 @@ class IpiInput:
 
 
 def read_ipi_input(path: PathLike) -> IpiInput:
-    """Read an i-PI input or RESTART file; raises `QuorumError` if it is none, or damaged."""
+    """Read an i-PI input or RESTART file; raises `QuorumError` for another or a damaged file."""
     content = read_text(path, "an input of i-PI")
     try:
         return _read(str(path), content)
@@ -156,8 +156,8 @@ def _read(path: str, content: str) -> IpiInput:
             # a RESTART has the ensembles after the exchanges
             order = _numbers(_last(element, "remd/repindex"))
             if sorted(order) == list(range(len(states))):
-                now = dict(zip(order, states, strict=True))
-                states = [replace(now[k], prefix=one.prefix) for k, one in enumerate(states)]
+                by_index = dict(zip(order, states, strict=True))
+                states = [replace(by_index[k], prefix=x.prefix) for k, x in enumerate(states)]
     properties = {prefix + x.get("filename", "out"): _list(x) for x in output.findall("properties")}
     return IpiInput(path, tuple(states), properties, committee, exchange, replicas, positions)
 
@@ -176,7 +176,7 @@ def _instances(template: Element) -> list[Element]:
     if template.tag != "system_template" or pattern is None:
         return []
     labels = _list(_last(template, "labels"))
-    text, found = ElementTree.tostring(pattern, encoding="unicode"), []
+    text, systems = ElementTree.tostring(pattern, encoding="unicode"), []
     for instance in template.findall("instance"):
         words, filled = _list(instance), text
         if len(words) != len(labels):
@@ -184,8 +184,8 @@ def _instances(template: Element) -> list[Element]:
         # in this order, as i-PI does: a label may be the beginning of another
         for label, word in sorted(zip(labels, words, strict=True), reverse=True):
             filled = filled.replace(label, word)
-        found.append(ElementTree.fromstring(filled))
-    return found
+        systems.append(ElementTree.fromstring(filled))
+    return systems
 
 
 def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
@@ -193,16 +193,16 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
     motions = _flattened(_last(element, "motion"))
     modes = [motion.get("mode", "") for motion in motions]
     dynamics = [
-        found
+        inner
         for motion, mode in zip(motions, modes, strict=True)
-        if mode.endswith("dynamics") and (found := motion.find(mode)) is not None
+        if mode.endswith("dynamics") and (inner := motion.find(mode)) is not None
     ]
-    ensembles = [one.get("mode") or "nve" for one in dynamics]
-    timesteps = [_quantity(one, "timestep", "time") or ATOMIC_TIME_FS for one in dynamics]
+    ensembles = [part.get("mode") or "nve" for part in dynamics]
+    timesteps = [_quantity(part, "timestep", "time") or ATOMIC_TIME_FS for part in dynamics]
     others = [mode for mode in modes if mode and mode not in (*_SAMPLING, *_RAMPS)]
     fields = [force.get("forcefield", "") for force in element.findall("forces/force")]
     problem = f"<motion mode='{others[0]}'> samples no ensemble" if others else ""
-    heated = [any(bath.get("mode") for bath in one.iter("thermostat")) for one in dynamics]
+    heated = [any(bath.get("mode") for bath in part.iter("thermostat")) for part in dynamics]
     isolated = [mode == "nve" or not bath for mode, bath in zip(ensembles, heated, strict=True)]
     if ensembles and all(isolated) and not {"atomswap", "alchemy"} & set(modes):
         without = " without a <thermostat>" * (ensembles[0] != "nve")
@@ -214,7 +214,7 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
     if any(weight != 1 for weight in _numbers(_last(ensemble, "hamiltonian_weights"))):
         problem = "<hamiltonian_weights> act on energies and exchanges, but on no force of i-PI"
     beads = [_last(element, tag).get("nbeads", "") for tag in ("initialize", "beads")]
-    n_beads = next((int(one) for one in beads if one.isdecimal() and int(one)), None)
+    n_beads = next((int(part) for part in beads if part.isdecimal() and int(part)), None)
     return IpiSystem(
         element.get("prefix", ""),
         _quantity(ensemble, "temperature", "temperature"),
@@ -226,13 +226,13 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
         tuple(_bias(ensemble)),
         tuple(_RAMPS[mode] for mode in modes if mode in _RAMPS),
         problem,
-        next((why for one in dynamics if (why := _doubt(one, n_beads or 1))), ""),
-        any(bath.get("mode") in _DAMPING for one in dynamics for bath in one.findall("thermostat")),
+        next((why for part in dynamics if (why := _doubt(part, n_beads or 1))), ""),
+        any(bath.get("mode") in _DAMPING for x in dynamics for bath in x.findall("thermostat")),
     )
 
 
 def _doubt(dynamics: Element, n_beads: int) -> str:
-    """Why a thermostat may not keep all modes at the temperature of the ensemble, or ""."""
+    """The reason why a thermostat may not keep all modes at the ensemble's temperature, or ""."""
     if n_beads > 1 and dynamics.find("thermostat[@mode='svr']") is not None:
         return "the thermostat svr leaves the modes inside ring polymers cold or hot; use pile_l"
     for bath in dynamics.findall("thermostat"):
@@ -291,7 +291,7 @@ def _last(element: Element, path: str) -> Element:
 
 def _flattened(element: Element) -> list[Element]:
     """A <motion> or <smotion>, or those inside a ``multi``."""
-    return [one for one in element.iter(element.tag) if one.get("mode") != "multi"]
+    return [inner for inner in element.iter(element.tag) if inner.get("mode") != "multi"]
 
 
 def _text(element: Element) -> str:
@@ -316,7 +316,7 @@ def _numbers(element: Element) -> list[float]:
 
 
 def _quantity(parent: Element, tag: str, kind: str) -> float | None:
-    """A number in K, fs, eV or bar; None if it is missing, or has i-PI's value for that."""
+    """The number in a tag, in K, fs, eV or bar; None if it is missing, or i-PI's "unset"."""
     if parent.find(tag) is None:
         return None
     element = _last(parent, tag)
@@ -337,24 +337,25 @@ def _quantity(parent: Element, tag: str, kind: str) -> float | None:
 
 
 # --- Quantities without their unit ----------------------------------------------------------------
-# i-PI takes them for atomic units, and a RESTART has no others. People who forget a unit write K,
-# fs or GPa. Atoms have temperatures of 1e-4 to 0.03 atomic units (30 to 10⁴ K), pressures up to
-# 1e-3 (30 GPa) and time steps of 5 to 100. Test systems of light particles have any.
+# i-PI reads a bare number in atomic units, and a RESTART has only those. People who forget a unit
+# mean K, fs or GPa. Real atoms have temperatures of 1e-4 to 0.03 atomic units (30 to 10⁴ K),
+# pressures up to 1e-3 (30 GPa) and time steps of 5 to 100. Toy systems of light particles may have
+# any values.
 
 LIGHTEST_ATOM = 900.0  # in electron masses: half a proton
-_HOTTEST = 10.0  # temperature of any run in atomic units: 3·10⁶ K
+_HOTTEST = 10.0  # highest temperature of any run, in atomic units: 3·10⁶ K
 
 
 def missing_units(system: Element, lightest: float) -> list[tuple[str, bool]]:
-    """Quantities of a <system> that are hardly meant in atomic units: a sentence that names the
-    unit to write, and whether the value can be meant in no run.
+    """Find the quantities of a <system> that probably lack their unit.
 
-    `lightest`: mass of the lightest particle in electron masses.
+    Returns for each a sentence that names the unit to write, and True if the value is impossible in
+    atomic units. `lightest` is the mass of the lightest particle, in electron masses.
     """
     doubts: list[tuple[str, bool]] = []
 
     def judge(kind: str, element: Element, usual: float, impossible: float, least: bool) -> None:
-        """`usual` is the largest usual value, or the least; `impossible` so many times beyond."""
+        """`usual` limits the usual values; `impossible` times beyond it, none is possible."""
         value = _without_unit(element)  # -1 K stands for none
         if (value := abs(value) if kind == "pressure" else value) > 0:
             excess = usual / value if least else value / usual
@@ -373,7 +374,7 @@ def missing_units(system: Element, lightest: float) -> list[tuple[str, bool]]:
     for dynamics in system.iter("dynamics") if system.find("initialize") is not None else ():
         judge("time", _last(dynamics, "timestep"), 5.0, 100.0, least=True)
         step = max(5.0, (_quantity(dynamics, "timestep", "time") or 0.0) / ATOMIC_TIME_FS)
-        for bath in dynamics.iter("thermostat"):  # which samples its ensemble, however strong it is
+        for bath in dynamics.iter("thermostat"):  # even a very strong one is canonical
             judge("time", _last(bath, "tau"), 10 * step, math.inf, least=True)
         for barostat in dynamics.iter("barostat"):
             judge("time", _last(barostat, "tau"), 20 * step, 20.0, least=True)
@@ -381,7 +382,7 @@ def missing_units(system: Element, lightest: float) -> list[tuple[str, bool]]:
 
 
 def _without_unit(element: Element) -> float:
-    """The number of an element without units, the largest of several; 0 if there is none."""
+    """The number in an element without units, or the largest of several; 0 if there is none."""
     if element.get("units", "").strip() not in ("", "automatic"):
         return 0.0
     text = _text(element)
@@ -407,7 +408,7 @@ _COLUMN = re.compile(
     r"#\s*(?:column|cols\.)\s+(\d+)(?:\s*-\s*(\d+))?\s*-->\s*(.*?)\s*(?:\s:\s.*)?$"
 )
 _UNIT = re.compile(r"\{\s*([^}]*?)\s*\}")
-# " #EXTRAS(committee_pot)# Step:         5", and " Bead: 0" in older versions
+# " #EXTRAS(committee_pot)# Step:         5"; older versions of i-PI add " Bead: 0"
 _EXTRAS = re.compile(r"\s*#EXTRAS(?:\(([^)]*)\))?#\s*Step:\s*(\d{1,18})\b")
 
 # i-PI's properties by the dimension of their units
@@ -437,19 +438,19 @@ _KINDS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
 def read_properties(path: PathLike) -> Table:
     """Read an i-PI properties file; raises `QuorumError` for another or a damaged file."""
     comments, table = tables.read_rows(path, "i-PI")
-    places: dict[int, tuple[str, str, int]] = {}  # by the first number: name, unit and the last
+    places: dict[int, tuple[str, str, int]] = {}  # name, unit, last column; by the first column
     models: dict[str, str] = {}
     for text in comments:
-        found = read_digests(text.removeprefix("# "))
+        digests = read_digests(text.removeprefix("# "))
         if match := _COLUMN.match(text):
             unit = _UNIT.search(match[3])
             name, written = _UNIT.sub("", match[3]).strip(), unit[1] if unit else ""
             place = name, written, int(match[2] or match[1])
             if places.setdefault(int(match[1]), place) != place:
                 raise QuorumError(f"{path}: has other columns after a restart; cut it there")
-        elif found and models and found.keys() != models.keys():
+        elif digests and models and digests.keys() != models.keys():
             raise QuorumError(f"{path}: another model drove after a restart; cut it there")
-        models = found or models
+        models = digests or models
     width = max((last for *_, last in places.values()), default=0)
     if width != table.shape[1]:
         raise QuorumError(
@@ -482,25 +483,25 @@ def _kept_unit(name: str, unit: str) -> tuple[str, float]:
 def read_committee(
     paths: PathLike | Sequence[PathLike], *, unit: str = "hartree"
 ) -> tuple[Integers, Array]:
-    """Steps (n,) and member energies (n, K) in eV of an extras file; the mean of one per bead.
+    """Read steps (n,) and member energies (n, K) in eV from extras files, averaged over beads.
 
     ``<trajectory extra_type='committee_pot'>extras</trajectory>`` writes them, in Hartree. Raises
-    `QuorumError` for an unknown unit, or files that are no such extras of one run.
+    `QuorumError` for an unknown unit, or files that are not such extras of one run.
     """
     factor = tables.energy_unit_eV(unit)
     if factor is None:
         raise QuorumError(f"committee unit: got {unit!r}, expected an energy unit (hartree, …)")
-    several: list[PathLike] = [paths] if isinstance(paths, (str, os.PathLike)) else list(paths)
-    steps, total = _read_extras(several[0])
-    for path in several[1:]:
-        at, bead = _read_extras(path)
+    files: list[PathLike] = [paths] if isinstance(paths, (str, os.PathLike)) else list(paths)
+    steps, total = _read_extras(files[0])
+    for path in files[1:]:
+        bead_steps, bead = _read_extras(path)
         n, expected = bead.shape[1], total.shape[1]
         if n != expected:
             raise QuorumError(f"{path}: has {n} members, not {expected}; give the beads of one run")
-        here, there = tables.match_steps((str(several[0]), steps), (str(path), at))
+        here, there = tables.match_steps((str(files[0]), steps), (str(path), bead_steps))
         steps, total = steps[here], tables.taken(total, here)
         total += tables.taken(bead, there)
-    total *= factor / len(several)
+    total *= factor / len(files)
     return steps, total
 
 
@@ -529,15 +530,17 @@ def _read_extras(path: PathLike) -> tuple[Integers, Array]:
                     "10' of i-PI, and a row of energies after each"
                 )
         rows.add(energies)
-    found = np.array(steps[:n_rows], dtype=np.int64)
-    keep = tables.current_branch(found, path)
-    return found[keep], tables.taken(rows.finish(), keep)
+    complete = np.array(steps[:n_rows], dtype=np.int64)
+    keep = tables.current_branch(complete, path)
+    return complete[keep], tables.taken(rows.finish(), keep)
 
 
 def read_states(path: PathLike) -> tuple[list[str], Integers, Integers] | None:
-    """Names of the states, if the header has them, (m,) steps of replica exchanges, and (m, S)
-    numbers of states (or replicas) after each, as i-PI or `quorum i-pi` wrote them. None if the
-    file is empty or missing."""
+    """Read the history of a replica exchange by i-PI or `quorum i-pi`; None without any.
+
+    Returns the names of the states (if the header has them), the steps (m,) of the exchanges, and
+    the numbers (m, S) of the states, or replicas, after each.
+    """
     if not os.path.isfile(path) or not os.path.getsize(path):
         return None
     comments, numbers = tables.read_rows(path, "i-PI")

@@ -3,7 +3,7 @@
 import os
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 
@@ -48,21 +48,21 @@ def load_run(
     """Read the thermo output of one LAMMPS run, with its restarts.
 
     Args:
-        logs: of the run and its restarts; where steps overlap, the later one counts.
+        logs: logs of the run and its restarts; where steps overlap, the later log counts.
         committee: logs of `rerun` with the member energies, if `logs` do not have them.
-        members: vector of the member energies, "c_members", if there are several.
-        temperature_K: if the log does not state it, or to choose among its runs.
+        members: columns of the member energies, "c_members" or "c_m1,c_m2"; None: search the log.
+        temperature_K: needed if the log does not state it, or to choose among its runs.
         units: "metal" or "real", if the log does not state it.
-        reference: what drove the run: "mean", the index of a member from 0, or a column with its
-            energy; None: found by comparison with PotEng.
-        runs: tables to use, counted from 1.
+        reference: the driving potential: "mean", the index of a member from 0, or a column with
+            its energy; None: found by comparison with PotEng.
+        runs: the `run` commands to use, counted from 1.
         discard: frames to leave out at the start: "auto", a number, or a fraction below 1.
 
     Raises:
         QuorumError: unreadable logs, no energies, no canonical ensemble, or settings that are
             neither in the log nor given.
     """
-    contents = _read([logs] if isinstance(logs, str | os.PathLike) else logs)
+    contents = _Logs([logs] if isinstance(logs, str | os.PathLike) else logs)
     return _run_in(contents, temperature_K, runs, committee, members, units, reference, discard)
 
 
@@ -76,46 +76,40 @@ def load_runs(
     members: str | None = None,
     **options: Any,
 ) -> list[Run]:
-    """Read a run at each temperature in LAMMPS logs, or with each potential, in their order.
+    """Read one run for each temperature, or for each potential, in the order of the logs.
 
-    `each` is "temperature" or "potential", in which alone the runs may differ from the last one.
-    What else is in the logs is left out with a note, and a run that cannot be averaged with a
-    warning. All other arguments are those of `load_run`; raises `QuorumError` as that if no run is
-    left.
+    `each` is "temperature" or "potential". Tables that differ from the last one in anything else
+    are left out with a note, and runs that cannot be averaged with a warning. The other arguments
+    are those of `load_run`. Raises `QuorumError` if no run is left.
     """
-    read = _read(logs)
-    exchanged = exchanged_K(read.logs) if temperature_K is None else []
+    contents = _Logs(logs)
+    exchanged = exchanged_K(contents.logs) if temperature_K is None else []
     if each == "temperature" and exchanged:
-        return [_run_in(read, kelvin, runs, committee, members, **options) for kelvin in exchanged]
-    groups = table_groups(with_scripts(read.logs), each, temperature_K, runs, read.notes)
-    found, problems = list[Run](), list[QuorumError]()
+        return [_run_in(contents, T, runs, committee, members, **options) for T in exchanged]
+    groups = table_groups(with_scripts(contents.logs), each, temperature_K, runs, contents.notes)
+    loaded, problems = list[Run](), list[QuorumError]()
     for numbers in groups:
         try:
-            found.append(_run_in(read, temperature_K, numbers, committee, members, **options))
+            loaded.append(_run_in(contents, temperature_K, numbers, committee, members, **options))
         except QuorumError as error:
             problems.append(error)
-    if not found:
+    if not loaded:
         raise problems[-1]
     for problem in problems:
         warn(f"left out: {problem}")
-    return found
+    return loaded
 
 
-class _Read(NamedTuple):
-    """Logs, and what they hold."""
+class _Logs:
+    """The tables of several logs, and notes from reading them."""
 
-    paths: Sequence[PathLike]
-    logs: list[list[ThermoTable]]
-    notes: list[str]
-
-
-def _read(paths: Sequence[PathLike]) -> _Read:
-    notes = list[str]()
-    return _Read(paths, read_logs(paths, notes), notes)
+    def __init__(self, paths: Sequence[PathLike]) -> None:
+        self.paths, self.notes = paths, list[str]()
+        self.logs = read_logs(paths, self.notes)
 
 
 def _run_in(
-    read: _Read,
+    contents: _Logs,
     temperature_K: float | None,
     runs: Sequence[int] | None,
     committee: Sequence[PathLike],
@@ -124,11 +118,11 @@ def _run_in(
     reference: str | int | None = None,
     discard: str | float = "auto",
 ) -> Run:
-    """The run in some logs; arguments are those of `load_run`."""
+    """Select and assemble one run; the arguments are those of `load_run`."""
     if temperature_K is not None:
         temperature_K = positive_temperature(temperature_K)
-    logs, notes, exchange = at_one_temperature(read.logs, temperature_K)
-    notes = read.notes + notes
+    logs, notes, exchange = at_one_temperature(contents.logs, temperature_K)
+    notes = contents.notes + notes
     tables = with_scripts(logs)
     if not committee:
         tables = with_members(tables, members, runs)
@@ -164,7 +158,7 @@ def _run_in(
         energies_eV,
         kelvin,
         vocabulary(script),
-        committee_paths=() if alone else tuple(str(path) for path in (committee or read.paths)),
+        committee_paths=() if alone else tuple(str(path) for path in (committee or contents.paths)),
         pressure_bar=None if pressure is None else pressure * script.factors.pressure_bar,
         constant_volume=ensemble.constant_volume,
         n_atoms=log.n_atoms,
@@ -188,9 +182,9 @@ def _run_in(
 
 
 def _barostat_doubts(tables: Sequence[ThermoTable], run: Run, script: Script) -> tuple[str, ...]:
-    """Doubt of `fix nph` without ptemp: its barostat keeps the temperature at which it started.
+    """Check `fix nph` without ptemp, whose barostat keeps the temperature at which it started.
 
-    The first frame after the command shows it, also if the averages are of a later run.
+    The first frame after the fix shows that temperature, even if a later run is averaged.
     """
     for fix in script.fixes.values():
         if fix.style != "nph" or "ptemp" in fix.args or not run.n_atoms:
@@ -218,14 +212,14 @@ def _table(log: ThermoTable, files: tuple[str, ...]) -> Table:
 
 def _with_totals(log: ThermoTable, units: str | None, notes: list[str]) -> ThermoTable:
     """Set the units, and convert energies per atom (`thermo_modify norm yes`) to totals."""
-    known = log.script.units or units
-    if known not in LAMMPS_UNITS or units not in (None, known):
-        said = f"`units {log.script.units}`" if log.script.units else "no command `units`"
+    system = log.script.units or units
+    if system not in LAMMPS_UNITS or units not in (None, system):
+        stated = f"`units {log.script.units}`" if log.script.units else "no command `units`"
         raise QuorumError(
-            f"{log.path}: has {said}; expected metal or real, stated with --lammps-units only if "
+            f"{log.path}: has {stated}; expected metal or real, stated with --lammps-units only if "
             "the log has none, as after a restart"
         )
-    log = replace(log, script=replace(log.script, units=known))
+    log = replace(log, script=replace(log.script, units=system))
     if not log.script.norm:
         return log
     if log.n_atoms is None:
@@ -235,7 +229,7 @@ def _with_totals(log: ThermoTable, units: str | None, notes: list[str]) -> Therm
         )
     notes.append(f"energies are of {log.n_atoms} atoms; the log has them per atom")
     energy = log.script.factors.energy
-    # variables are as the script computes them
+    # variables are never divided by the number of atoms
     energies = [unit_of(name, log.script) == energy and name[:2] != "v_" for name in log.names]
     scale = [log.n_atoms if is_energy else 1 for is_energy in energies]
     return replace(log, values=log.values * scale)
@@ -244,7 +238,7 @@ def _with_totals(log: ThermoTable, units: str | None, notes: list[str]) -> Therm
 def _rerun(
     log: ThermoTable, committee: Sequence[PathLike], members: str | None, notes: list[str]
 ) -> tuple[ThermoTable, Array]:
-    """Rows of the run at the steps of logs of `rerun`, and their member energies in eV."""
+    """Rows of a run at the steps that logs of `rerun` have, and their member energies in eV."""
     logs = [read_log(path) for path in committee]
     tables = with_members(with_scripts(logs), members)
     vector = tables[0].script.member_columns
@@ -253,18 +247,18 @@ def _rerun(
             f"{committee[0]}: has no energies of members; give --member-column, or a log for each"
         )
     reruns = []
-    for several in [tables] if vector else [with_scripts([one]) for one in logs]:
-        rerun = select(several, [], commands=("rerun", "run", ""))
+    for group in [tables] if vector else [with_scripts([part]) for part in logs]:
+        rerun = select(group, [], commands=("rerun", "run", ""))
         if not vector and (fixes := fixes_in_energy(rerun)):
             raise QuorumError(
                 f"{rerun.path}: PotEng holds the energy of {fixes[0].name}; rerun the dump without"
             )
         reruns.append(_with_totals(rerun, log.script.units, notes))
-    rows, *places = match_steps(*((one.path, one.steps) for one in (log, *reruns)))
+    rows, *places = match_steps(*((part.path, part.steps) for part in (log, *reruns)))
     what = "members" if vector else "members, one potential each,"
     names = few(rerun.path for rerun in reruns)
     notes.append(f"{what} from {names}: {len(rows)} of {len(log.steps)} steps")
-    models = log.script.models | {k: v for one in reruns for k, v in one.script.models.items()}
+    models = log.script.models | {k: v for part in reruns for k, v in part.script.models.items()}
     log = replace(log, values=log.values[rows], script=replace(log.script, models=models))
-    energies = [member_energies_eV(one)[place] for one, place in zip(reruns, places, strict=True)]
+    energies = [member_energies_eV(part)[place] for part, place in zip(reruns, places, strict=True)]
     return log, np.hstack(energies)

@@ -7,9 +7,7 @@ import numpy as np
 from ..arrays import Array
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError
-from .lammps_log import (
-    ThermoTable,
-)
+from .lammps_log import ThermoTable
 from .lammps_members import fixes_in_energy, is_ours, last_digit_eV, shares
 from .lammps_script import DRIVING
 from .run import ALLOWED_KT, Run, rms
@@ -18,15 +16,15 @@ from .run import ALLOWED_KT, Run, rms
 def with_driving_potential(
     run: Run, wanted: str | int | None, log: ThermoTable, *, rerun: bool
 ) -> Run:
-    """Find what drove a run, and add the energy of other styles and fixes to every member.
+    """Set the driving potential, and add the energy of other styles and fixes to every member.
 
     PotEng is the sum over all styles and some fixes. The members' style adds their mean or, with a
-    weighted baseline, another energy; the others add the same to every member. `wanted` is the
-    `reference` of `load_run`; of a `rerun` the members are from other logs.
+    weighted baseline, another energy. The others add the same to every member. `wanted` is the
+    `reference` of `load_run`. `rerun` says that the member energies are from other logs.
     """
     table, script, members = run.table, log.script, log.script.members
     columns = script.member_columns
-    # own: of the members' styles alone
+    # own_eV is the energy of the members' styles alone
     potential_eV, own_eV = (
         table.energy_eV(x) if table.has(x) else None for x in (DRIVING, members)
     )
@@ -53,8 +51,8 @@ def with_driving_potential(
             return _driven_by_another(run, potential_eV, log)
         if wanted is None:
             raise QuorumError(
-                f"{log.path}: PotEng is no mean of {', '.join(columns)}; name all members, or give "
-                "--driven-by PotEng if each of these is the whole energy of another potential"
+                f"{log.path}: PotEng is not a mean of {', '.join(columns)}; name all members, or "
+                "give --driven-by PotEng if each of these is the whole energy of another potential"
             )
     elif scaled and weights is None and not (rerun or script.is_external(members)):
         raise QuorumError(
@@ -77,7 +75,7 @@ def with_driving_potential(
     other_eV = np.zeros(1)
     if compared:
         other_eV = _energy_of_fixes(log, rerun) if own_eV is None else potential_eV - own_eV
-    elif others:  # all that the reference does not explain
+    elif others:  # they account for all that the driving energy does not explain
         other_eV = potential_eV - driving
     if not same(other_eV, np.zeros(1)):
         run = run.with_note(
@@ -90,11 +88,11 @@ def with_driving_potential(
     driving = reference_energies(run.energies_eV, chosen)
     if same(driving, potential_eV):
         return replace(run, checked=compared)
-    off = rms(potential_eV - driving)
+    rms_eV = rms(potential_eV - driving)
     if wanted is not None:
         raise QuorumError(
-            f"{log.path}: the energy of --driven-by {wanted} differs from PotEng by {off:.3g} eV "
-            "(rms), and nothing else adds to it; leave it out, or name the column that drove"
+            f"{log.path}: the energy of --driven-by {wanted} differs from PotEng by {rms_eV:.3g} "
+            "eV (rms), and nothing else adds to it; leave it out, or name the column that drove"
         )
     # frames of another run have uncorrelated energies
     varies = np.ptp(driving) > 0 and np.ptp(potential_eV) > 0
@@ -110,22 +108,22 @@ def with_driving_potential(
         terms = (f"{weight:.3g} {x}" for weight, x in zip(weights, columns, strict=True) if weight)
         return run.with_note(f"{DRIVING} drove the run: {' + '.join(terms)}")
     return run.with_note(
-        f"the mean of the members differs from what drove the run by {off:.3g} eV (rms): a "
+        f"the mean of the members differs from what drove the run by {rms_eV:.3g} eV (rms): a "
         f"weighted baseline or another potential did, or members are missing; reference: {name}"
     )
 
 
 def _driven_by_another(run: Run, potential_eV: Array, log: ThermoTable) -> Run:
-    """A run that PotEng drove, which is no mean of the members."""
+    """Take PotEng as the driving energy where it is not a mean of the members."""
     columns = ", ".join(log.script.member_columns)
     others = [*log.script.others, *(fix.name for fix in fixes_in_energy(log))]
     if others:
         raise QuorumError(
-            f"{log.path}: PotEng is no mean of {columns}, and holds {', '.join(others)} as well; "
+            f"{log.path}: PotEng is not a mean of {columns}, and holds {', '.join(others)} too; "
             "print the energy of every part of pair_style, and name all by --member-column"
         )
     run = replace(run, reference=potential_eV, reference_name=DRIVING)
-    return run.with_note(f"{DRIVING} drove the run; it is no mean of the members {columns}")
+    return run.with_note(f"{DRIVING} drove the run; it is not a mean of the members {columns}")
 
 
 def _energy_of_fixes(log: ThermoTable, rerun: bool) -> Array:

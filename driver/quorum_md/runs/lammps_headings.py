@@ -1,4 +1,4 @@
-"""Names over the columns of thermo output, also where `thermo_modify colname` changed them."""
+"""Names of the columns of thermo output, also after `thermo_modify colname` has changed them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from itertools import product
 
 from .lammps_script import ALIASES, Words
 
-_STYLES = {  # keywords of their columns; LAMMPS adds vol where the volume changes
+_STYLES = {  # keywords of each thermo_style; LAMMPS adds vol if the volume changes
     "one": "step temp epair emol etotal press",
     "multi": "etotal ke temp pe ebond eangle edihed eimp evdwl ecoul elong press",
     "yaml": "step temp ke pe ebond eangle edihed eimp evdwl ecoul elong press",
@@ -44,8 +44,8 @@ class Headings:
         return Headings(self.style, renamed)
 
     def columns_in(self, line: str) -> tuple[Words, Words]:
-        """Names of the columns as LAMMPS calls them, and as a header shows them; none for a line
-        that is no header."""
+        """The standard names and the shown names of the columns; empty unless `line` is a
+        header."""
         text = self.with_whole_names(line)
         if match := _KEYWORDS.match(text):
             text = re.sub(r"[,'\"]", " ", match[1])
@@ -56,15 +56,14 @@ class Headings:
         return (), ()
 
     def names_of(self, words: Sequence[str]) -> tuple[Words, Words]:
-        """Names of the columns as LAMMPS calls them, and as shown, from the words of a line
-        `with_whole_names`."""
+        """The standard and the shown names, from the words of a line after `with_whole_names`."""
         if not self.renamed:
             return tuple(words), tuple(words)
         shown = tuple(word.replace(_BLANK, " ") for word in words)
         return _names_of(shown, self.style, self.renamed), shown
 
     def with_whole_names(self, line: str) -> str:
-        """The line with another letter for the blanks within names that the script gave."""
+        """Replace the blanks within names that the script gave, so that each name is one word."""
         for name in sorted((name for _, name in self.renamed), key=len, reverse=True):
             line = line.replace(name, name.replace(" ", _BLANK))
         return line
@@ -80,10 +79,10 @@ def _names_of(shown: Words, style: Words, renamed: tuple[tuple[str, str], ...]) 
 
 
 def _keywords(shown: Words, style: Words, renamed: tuple[tuple[str, str], ...]) -> list[str]:
-    """Keyword of every column; none if the style does not fit the header.
+    """The thermo_style keyword of every column; empty if the style does not fit the header.
 
-    Vectors may be of any length, [*], that fits the names which the script did not change, and
-    agrees best with those that it changed.
+    A vector [*] may have any length. The length is chosen that fits the unchanged names and agrees
+    best with the changed ones.
     """
     own, parts = {name for _, name in renamed}, list[list[list[str]]]()
     for word in _STYLES.get(style[0], " ".join(style[1:])).split():
@@ -92,7 +91,7 @@ def _keywords(shown: Words, style: Words, renamed: tuple[tuple[str, str], ...]) 
             continue
         start, first, last, end = match.groups()
         element = re.compile(rf"{re.escape(start)}(\d+){re.escape(end)}")
-        seen = max([0, *(int(one[1]) for one in map(element.fullmatch, shown) if one)])
+        seen = max([0, *(int(hit[1]) for hit in map(element.fullmatch, shown) if hit)])
         lengths = [int(last)] if last else range(seen, seen + len(renamed) + 1)
         parts.append([[f"{start}{k}{end}" for k in range(int(first or 1), n + 1)] for n in lengths])
     best, most = list[str](), -1

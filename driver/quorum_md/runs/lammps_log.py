@@ -32,7 +32,7 @@ _COMMANDS = frozenset(
 )
 # commands that write a table
 _RUNS = set("run minimize rerun temper temper/npt temper/grem neb neb/spin prd tad hyper".split())
-# what is left of a damaged row: a number at its start, two at its end, or zeros of a full disk
+# remains of a damaged row: a number at its start, two at its end, or the zeros of a full disk
 _PART_OF_ROW = re.compile(r"[-+.\s]*\d\S*(?<!%)(\s|$)|.*\s[-+.]*\d\S*\s+[-+.]*\d\S*\s*$|\s*\x00")
 # thermo_modify line multi: "------------ Step  10 ----- CPU = 0.1 (sec) ------", "Name = number …"
 _MULTI = re.compile(r"-+ Step\s+(\d+) -+ CPU =\s*(\S+) \(sec\)")
@@ -40,7 +40,7 @@ _YAML_ROW = re.compile(r"\s*- \[(.*)\]\s*$")  # thermo_modify line yaml: "  - [1
 _LOOP = re.compile(r"Loop time of .* steps with (\d+) atoms")
 _ATOMS = re.compile(r"(?:(?:\s+|Created )(?=\d+ atoms$)|Deleted \d+ atoms, new total = )(\d+)")
 _SETUP = "Per MPI rank memory", "Memory usage per processor"  # stands before the header
-# also behind numbers, of a row that a killed run left unfinished
+# the start of LAMMPS may follow the unfinished row of a killed run
 _START = re.compile(r"[-+.\de\s]*LAMMPS \(")
 
 
@@ -49,17 +49,17 @@ class ThermoTable:
     """Thermo output of one `run`, `minimize`, …, or rows selected from several."""
 
     path: str
-    line: int  # of the header
-    command: str  # that wrote it, "run", "minimize", …; "" if it is not echoed
-    # echoed since the table before; also ("LAMMPS",) for a start, and (`MODEL`, digest, name)
+    line: int  # line of the header
+    command: str  # command that wrote it, "run", "minimize", …; "" if it is not echoed
+    # commands since the last table; also ("LAMMPS",) for a start, and (`MODEL`, digest, name)
     commands: tuple[Words, ...]
-    names: tuple[str, ...]  # of the columns, as in the header
+    names: tuple[str, ...]  # names of the columns, as in the header
     values: Array  # (n, m)
     n_atoms: int | None = None
-    number: int = 0  # among the tables of all logs of a run, from 1
+    number: int = 0  # position among the tables of all logs of a run, from 1
     script: Script = Script()  # settings, from `with_scripts`
     aliases: dict[str, str] = field(default_factory=dict)  # names by `thermo_modify colname`
-    returns: tuple[int, ...] = ()  # steps at which it goes on after a run with other settings
+    returns: tuple[int, ...] = ()  # steps at which it resumes after a run with other settings
 
     def column(self, name: str) -> Array:
         """(n,) values of the first column with that name."""
@@ -72,14 +72,14 @@ class ThermoTable:
 
     @property
     def where(self) -> str:
-        """For messages."""
+        """The run's number, file and line, for messages."""
         return f"run {self.number} ({self.path}, line {self.line})"
 
     def joined(self, tables: Sequence[ThermoTable], rows: list[NDArray[np.bool_]]) -> ThermoTable:
         """This table with selected rows of several tables, in the columns that all have."""
         if len(tables) == 1:
             return replace(self, values=taken(tables[0].values, rows[0]))
-        names = [n for n in dict.fromkeys(self.names) if all(n in one.names for one in tables)]
+        names = [n for n in dict.fromkeys(self.names) if all(n in table.names for table in tables)]
         parts = [
             np.column_stack([table.column(name)[chosen] for name in names])
             for table, chosen in zip(tables, rows, strict=True)
@@ -88,24 +88,24 @@ class ThermoTable:
 
 
 def read_log(path: PathLike) -> list[ThermoTable]:
-    """Read the tables in a log; raises `QuorumError` if it is no text, or has no rows."""
+    """Read the tables in a log; raises `QuorumError` if it is not text, or has no rows."""
     reader = _Reader()
     reader.read(path)
     return _tables_of(reader)
 
 
 def read_logs(paths: Sequence[PathLike], notes: list[str]) -> list[list[ThermoTable]]:
-    """Read the tables in several logs, as `read_log`.
+    """Read the tables in several logs, and add remarks to `notes`.
 
-    The command `log FILE` makes a script write on in another file, which then begins without the
-    settings. Such files are read as one log. If the file before it is not given, but stands beside
-    it, its settings are used, with a note; its rows are not.
+    After the command `log FILE`, LAMMPS continues in a file that lacks the settings. Such files are
+    read as one log. If the earlier file is not given, but lies in the same folder, its settings are
+    used and its rows are not.
     """
-    readers, left = list[_Reader](), [*paths]
-    while left:
+    readers, unread = list[_Reader](), [*paths]
+    while unread:
         before = {reader.next_file: reader for reader in readers}
-        path = next((p for p in left if Path(p).name in before or _is_start(p)), left[0])
-        left.remove(path)
+        path = next((p for p in unread if Path(p).name in before or _is_start(p)), unread[0])
+        unread.remove(path)
         reader = None if _is_start(path) else before.get(Path(path).name)
         if reader is None:
             reader = _after_log_before(path, notes)
@@ -124,14 +124,14 @@ def _tables_of(reader: _Reader) -> list[ThermoTable]:
 
 
 def _is_start(path: PathLike) -> bool:
-    """Whether a log begins with the start of LAMMPS."""
+    """True if a log begins with the start of LAMMPS."""
     return next(text_lines(path, "LAMMPS"), "").startswith("LAMMPS (")
 
 
 def _after_log_before(path: PathLike, notes: list[str], later: tuple[Path, ...] = ()) -> _Reader:
-    """Reader with the settings of the log that goes on in this one, if there is any beside it.
+    """A reader with the settings of the log that this one continues, if that lies beside it.
 
-    `later` are the logs that go on from this one.
+    `later` are the logs that continue this one.
     """
     reader, file = _Reader(), Path(path)
     for other in () if _is_start(path) else sorted(file.parent.glob("*log*")):
@@ -139,13 +139,13 @@ def _after_log_before(path: PathLike, notes: list[str], later: tuple[Path, ...] 
             reader = _after_log_before(other, notes, (file, *later))
             reader.read(other)
             if reader.forget_rows():
-                notes.append(f"{path} goes on with the script of {other}, whose settings hold")
+                notes.append(f"{path} continues the script of {other}, whose settings are used")
             break
     return reader
 
 
 def _next_file(path: Path) -> str:
-    """File in which a log goes on, by the command `log` in its last line; "" if in none."""
+    """Name of the file in which a log continues, by a command `log` in its last line; or ""."""
     try:
         with open(path, "rb") as file:
             file.seek(max(0, path.stat().st_size - 1000))
@@ -165,21 +165,21 @@ class _Reader:
     def __init__(self) -> None:
         self.path = ""
         self.tables: list[ThermoTable] = []
-        self.commands: list[Words] = []  # since the last row
-        self.next_file = ""  # of the last command `log`
+        self.commands: list[Words] = []  # commands since the last row
+        self.next_file = ""  # file named by the last command `log`
         self.n_atoms: int | None = None
         self.headings = Headings()
         self.interval: int | None = None  # steps between rows, by the command `thermo`
-        self.interval_now: int | None = None  # of the table that is being read
+        self.interval_now: int | None = None  # the same for the current table
         self.record: list[str] = []  # words of a row that spans several lines, "Temp = 300.1"
-        self.record_line = 0  # the first of them
-        self.table: ThermoTable | None = None  # that is being read
+        self.record_line = 0  # first line of that row
+        self.table: ThermoTable | None = None  # the current table
         self.rows = NumberRows("", "")
-        # lines that may be damaged rows: how many rows are before each, and its number
+        # for each line that may be a damaged row: the number of rows before it, and its line number
         self.others = array("q")
 
     def read(self, path: PathLike) -> None:
-        """Read a file, which may go on with the script of the file before."""
+        """Read a file, which may continue the script of the previous file."""
         self.path, self.next_file = str(path), ""
         for first, text in text_blocks(path, "LAMMPS"):
             if self.table is not None and self.rows.add_lines(text):
@@ -191,13 +191,13 @@ class _Reader:
         self._close()
 
     def forget_rows(self) -> bool:
-        """Keep the commands alone; returns whether they set up a system."""
-        self.commands = [words for one in self.tables for words in one.commands] + self.commands
+        """Drop the tables and keep their commands; returns True if these set up a system."""
+        self.commands = [words for table in self.tables for words in table.commands] + self.commands
         self.tables = []
         return any(words[0] == "units" for words in self.commands)
 
     def _take(self, place: int, line: str, words: list[str]) -> None:
-        """Read one line, with its number in the file, given also as words."""
+        """Read one line, given with its line number and its words."""
         if "LAMMPS (" in line and _START.match(line):
             self._close()
             self.n_atoms, self.interval, self.headings = None, None, Headings()
@@ -216,7 +216,7 @@ class _Reader:
                 self.commands.append(command)
                 self._set_output(command, line)
         elif models := read_digests(line.strip()):
-            self.commands += [(MODEL, *one) for one in models.items()]
+            self.commands += [(MODEL, *model) for model in models.items()]
         elif line.startswith(_SETUP):
             self._close()
         elif not len(self.rows) and (header := self.headings.columns_in(line))[0]:
@@ -233,7 +233,7 @@ class _Reader:
                 self.headings = self.headings.after(line)
 
     def _is_row(self, place: int, line: str) -> bool:
-        """Keep a line that is a row of a table, or part of one; return whether it is."""
+        """Keep a line and return True if it is a row of a table, or part of one."""
         if match := _MULTI.match(line):
             self._end_record()
             self.record, self.record_line = ["Step", "=", match[1], "CPU", "=", match[2]], place
@@ -246,16 +246,16 @@ class _Reader:
         return self.table is not None and self._keep(_YAML_ROW.sub(r"\1", line), place)
 
     def _keep(self, row: str, place: int) -> bool:
-        """Keep a row; return False if it is none."""
+        """Keep a text and return True if it is a row of numbers."""
         if self.rows.add_row(row.replace(",", " ")):
-            self.commands = []  # what looked like commands before it was the text of a `fix print`
+            self.commands = []  # apparent commands between rows were text of a `fix print`
             return True
         if _PART_OF_ROW.match(row):
             self.others.extend((len(self.rows), place))
         return False
 
     def _end_record(self) -> None:
-        """Keep a record as a row."""
+        """Keep the collected lines of `thermo_modify line multi` as one row."""
         record, self.record = self.record, []
         if not record:
             return
@@ -294,10 +294,10 @@ class _Reader:
     def _refuse_damaged(
         self, table: ThermoTable, steps: Array, chosen: NDArray[np.bool_], at_last_step: bool
     ) -> None:
-        """Raise `QuorumError` for a line of numbers in the place of a row that is missing.
+        """Raise `QuorumError` for a line with numbers in the place of a missing row.
 
-        Others are from `fix print`. Behind the last row of a killed run they are left out with a
-        warning.
+        Other such lines are from `fix print`. Those after the last row of a killed run are left out
+        with a warning.
         """
         n_before, lines = np.array(self.others).reshape(-1, 2).T
         stride = self.interval_now or most_common_stride(steps[chosen].astype(np.int64))
@@ -312,15 +312,15 @@ class _Reader:
                 "line, or repair it"
             )
         if n_left_out := int((place == chosen.sum()).sum()):
-            warn(f"{self.path}: left out: {n_left_out} line(s) at its end that are no whole rows")
+            warn(f"{self.path}: left out: {n_left_out} line(s) at its end, which are incomplete")
 
 
 def _rows_of_thermo(steps: Array, interval: int | None, at_last_step: bool) -> NDArray[np.bool_]:
     """Rows that LAMMPS printed as thermo output, among lines with as many numbers.
 
     `fix print` may write others between them. Thermo output is at the first step, at multiples of
-    the interval and, at the end of a run, at its last step. What `fix print` writes at the same
-    step stands before it.
+    the interval and, at the end of a run, at its last step. At the same step, `fix print`
+    writes first.
     """
     rising = bool((np.diff(steps) > 0).all())
     if interval is None:
@@ -332,14 +332,14 @@ def _rows_of_thermo(steps: Array, interval: int | None, at_last_step: bool) -> N
     if rising and regular.all():
         return regular
     last_place = {step: place for place, step in enumerate(steps.tolist())}
-    rows, now = [0], steps[0]
+    rows, current = [0], steps[0]
     for place in (np.flatnonzero(regular[1:]) + 1).tolist():
-        step, following = steps[place], (now // interval + 1) * interval if interval else np.inf
-        if step == now and len(rows) > 1:
+        step, following = steps[place], (current // interval + 1) * interval if interval else np.inf
+        if step == current and len(rows) > 1:
             rows[-1] = place
-        elif step == following or (step > now and last_place.get(following, -1) < place):
+        elif step == following or (step > current and last_place.get(following, -1) < place):
             rows.append(place)
-            now = step
+            current = step
     return np.isin(np.arange(len(steps)), rows)
 
 
@@ -348,9 +348,9 @@ def _rows_of_thermo(steps: Array, interval: int | None, at_last_step: bool) -> N
 
 def with_scripts(logs: Sequence[list[ThermoTable]]) -> list[ThermoTable]:
     """Tables of several logs, sorted by their first steps, with their settings."""
-    found: list[ThermoTable] = []
+    tables: list[ThermoTable] = []
     state = Script()
-    for log in sorted(logs, key=lambda one: int(one[0].steps[0])):
+    for log in sorted(logs, key=lambda log: int(log[0].steps[0])):
         state = another_process(state)
         for table in log:
             for words in table.commands:
@@ -362,14 +362,14 @@ def with_scripts(logs: Sequence[list[ThermoTable]]) -> list[ThermoTable]:
             }
             formulas = {name: str(state.variables.get(name, "")) for name in columns}
             script = replace(state, variables=variables, formulas=formulas)
-            found.append(replace(table, number=len(found) + 1, script=script))
-    return found
+            tables.append(replace(table, number=len(tables) + 1, script=script))
+    return tables
 
 
 # --- Logs of `temper` -----------------------------------------------------------------------------
-# Every replica writes its own log, which states its first temperature only. The log of all replicas
-# has the temperature of each after every exchange ("Step T0 T1 …"). A `run` after `temper`
-# continues at the last one.
+# Every replica writes its own log, which states only its first temperature. The main log has the
+# temperature of each replica after every exchange ("Step T0 T1 …"). A `run` after `temper`
+# continues at the last temperature.
 
 _TEMPERS = ("temper", "temper/npt")
 
@@ -380,22 +380,22 @@ def at_one_temperature(
     """Replace logs of replicas that exchanged temperatures by their rows at one temperature.
 
     The other replicas are found beside the one given, whose first temperature is the default.
-    Returns logs, notes, and the log of all replicas; "" without any.
+    Returns the logs, notes, and the path of the main log ("" if there was no `temper`).
     """
-    given: dict[Path, set[int]] = {}  # numbers of replicas, by the log of all
+    given: dict[Path, set[int]] = {}  # numbers of the replicas given, by their main log
     plain = []
     for log in logs:
         path = Path(log[0].path)
-        if _is_of_all(log):
+        if _is_main_log(log):
             given.setdefault(path, set())
         elif any(words[0] in _TEMPERS for table in log for words in table.commands):
-            of_all, number = path.with_suffix(""), path.suffix[1:]
-            if not number.isdecimal() or not of_all.is_file() or not _is_of_all(read_log(of_all)):
+            main, number = path.with_suffix(""), path.suffix[1:]
+            if not number.isdecimal() or not main.is_file() or not _is_main_log(read_log(main)):
                 raise QuorumError(
                     f"{path}: holds no molecular dynamics at one temperature; put the log of all "
-                    f"replicas ({of_all.name}) beside it"
+                    f"replicas ({main.name}) beside it"
                 )
-            given.setdefault(of_all, set()).add(int(number))
+            given.setdefault(main, set()).add(int(number))
         else:
             plain.append(log)
     notes: list[str] = []
@@ -404,14 +404,15 @@ def at_one_temperature(
 
 
 def exchanged_K(logs: Sequence[list[ThermoTable]]) -> list[float]:
-    """Temperatures that replicas exchanged, if the first log is that of all of them."""
-    if not _is_of_all(logs[0]):
+    """Temperatures that replicas exchanged; empty unless the first log is a main log of
+    `temper`."""
+    if not _is_main_log(logs[0]):
         return []
     path, n_replicas = logs[0][0].path, len(logs[0][0].names) - 1
     return [_first_temperature(read_log(f"{path}.{k}")) for k in range(n_replicas)]
 
 
-def _is_of_all(log: list[ThermoTable]) -> bool:
+def _is_main_log(log: list[ThermoTable]) -> bool:
     names = log[0].names
     return len(names) > 2 and names == ("Step", *(f"T{k}" for k in range(len(names) - 1)))
 
@@ -422,9 +423,9 @@ def _merged(
     """Rows of all replicas at one temperature."""
     exchanges = read_log(path)
     parts = [read_log(f"{path}.{k}") for k in range(len(exchanges[0].names) - 1)]
-    models = [{c[1] for one in log for c in one.commands if c[0] == MODEL} for log in parts]
-    for log, found in zip(parts, models, strict=True):
-        if found != models[0]:
+    models = [{c[1] for table in log for c in table.commands if c[0] == MODEL} for log in parts]
+    for log, digests in zip(parts, models, strict=True):
+        if digests != models[0]:
             raise QuorumError(f"{log[0].path}: has another model file than {path}.0; use one")
     kelvins = [_first_temperature(log) for log in parts]
     listed = ", ".join(f"{value:g}" for value in kelvins)
@@ -445,10 +446,10 @@ def _merged(
             if current is None:
                 raise QuorumError(f"{path}: lacks a `temper` of {table.path}; give logs of one job")
         elif any(words[:2] == ("fix", *thermostat) for words in table.commands):
-            current = None  # the fix whose temperature was exchanged is a new one
-        one = _rows_of(state, [log[k] for log in parts if k < len(log)], current)
-        if len(one.values):
-            tables.append(replace(one, commands=commands))
+            current = None  # the thermostat was defined again, with its own temperature
+        rows = _rows_of(state, [log[k] for log in parts if k < len(log)], current)
+        if len(rows.values):
+            tables.append(replace(rows, commands=commands))
             commands = ()
     if not tables:
         raise QuorumError(f"{path}: no replica has rows at {kelvins[state]:g} K; run longer")

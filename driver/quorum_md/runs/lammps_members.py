@@ -17,11 +17,11 @@ from .lammps_log import ThermoTable
 from .lammps_script import ACCELERATOR, Fix, Script, Words, number_of
 
 _ELEMENT = re.compile(r"([cfv]_\w+)\[[1-9][0-9]*\]")
-_ROWS = 1000  # that decide whether columns are members
+_ROWS = 1000  # rows that are used to test whether columns are members
 
 
 def potential_energy(log: ThermoTable) -> Array | None:
-    """(n,) in the unit of the log; None if no columns give it."""
+    """(n,) potential energy in the unit of the log; None if no columns give it."""
     if "PotEng" in log.names:
         return log.column("PotEng")
     if {"TotEng", "KinEng"} <= {*log.names}:
@@ -41,25 +41,23 @@ def fixes_in_energy(log: ThermoTable) -> list[Fix]:
 def with_members(
     tables: Sequence[ThermoTable], wanted: str | None, numbers: Sequence[int] | None = None
 ) -> list[ThermoTable]:
-    """Find the energies of the members, and set their names as `Script.members` and
-    `Script.member_columns`.
+    """Find the columns of the member energies; set `Script.members` and `Script.member_columns`.
 
-    They are those that the user names: a vector "c_members", or columns "c_m1,c_m2"; otherwise
-    those of `compute … pair quorum`; or the only vector, or columns of the last run, whose mean is
-    the potential energy. There may be none. Only the tables with certain `numbers` are searched, if
-    any are given. Raises `QuorumError` for names that the log does not have, and for several
-    vectors.
+    `wanted` names a vector, "c_members", or columns, "c_m1,c_m2". Without it, the members are those
+    of `compute … pair quorum`, or else a vector or columns whose mean is the potential energy.
+    There may be none. `numbers` limits the search to these tables. Raises `QuorumError` for names
+    that the log does not have, and if several vectors fit.
     """
-    searched = [one for one in tables if not numbers or one.number in numbers][::-1]
+    searched = [table for table in tables if not numbers or table.number in numbers][::-1]
     names = list(dict.fromkeys(name for table in searched for name in table.names))
     vectors = _vectors_in(names)
-    found = list(vectors.items())
+    options = list(vectors.items())
     if wanted is not None:
         named = _columns_named(wanted, names)
         likely = [named] if named else []
     else:
-        likely = [x for x in found if any(is_ours(table, x[0]) for table in searched)]
-        likely = likely or [x for x in found if any(_drives(table, x[1]) for table in searched)]
+        likely = [x for x in options if any(is_ours(table, x[0]) for table in searched)]
+        likely = likely or [x for x in options if any(_drives(table, x[1]) for table in searched)]
         if not likely:
             groups = ((table, group) for table in searched for group in _separate_columns(table))
             likely = [("", group) for table, group in groups if _drives(table, group)][:1]
@@ -73,8 +71,8 @@ def with_members(
         )
     vector, columns = likely[0] if likely else ("", ())
     return [
-        replace(one, script=replace(one.script, members=vector, member_columns=columns))
-        for one in tables
+        replace(table, script=replace(table.script, members=vector, member_columns=columns))
+        for table in tables
     ]
 
 
@@ -102,13 +100,13 @@ def member_energies_eV(log: ThermoTable) -> Array:
 
 
 def how_to_print(script: Script) -> str:
-    """What to write where members are missing."""
+    """Advice for a table that lacks the members' columns."""
     vector, columns = script.members, script.member_columns
     return f"write {f'{vector}[*]' if vector else ' '.join(columns)} in thermo_style"
 
 
 def is_ours(table: ThermoTable, vector: str) -> bool:
-    """Whether a vector is from `pair_style quorum` or `fix external`."""
+    """True if a vector is from `pair_style quorum` or `fix external`."""
     compute = table.script.computes.get(vector[2:], ())
     ours = vector.startswith("c_") and compute[:2] == ("pair", "quorum")
     return ours or table.script.is_external(vector)
@@ -119,13 +117,13 @@ def _drives(table: ThermoTable, columns: Words) -> bool:
 
 
 def last_digit_eV(log: ThermoTable, name: str) -> float:
-    """Last digit with which an energy was printed."""
+    """Size in eV of the last digit with which a column of energies was printed."""
     decimals = max(len(repr(x).partition(".")[2]) for x in log.column(name)[:40].tolist())
     return log.script.factors.energy_eV * 10.0**-decimals
 
 
 def _vectors_in(names: Iterable[str]) -> dict[str, Words]:
-    """Vectors such as "c_members", with the names of as many elements as there are."""
+    """The vectors among some columns, such as "c_members", each with the names of its elements."""
     elements = [match[1] for name in dict.fromkeys(names) if (match := _ELEMENT.fullmatch(name))]
     return {
         vector: tuple(f"{vector}[{k + 1}]" for k in range(elements.count(vector)))
@@ -134,17 +132,17 @@ def _vectors_in(names: Iterable[str]) -> dict[str, Words]:
 
 
 def _columns_named(wanted: str, names: Iterable[str]) -> tuple[str, Words] | None:
-    """A vector, or "" for several columns, and the columns that the user names; None for unknown
-    ones. The names are "c_members", "c_members[*]", "members", or "c_m1,c_m2"."""
+    """The vector ("" for separate columns) and the columns that `wanted` names; None if unknown.
+    `wanted` may be "c_members", "c_members[*]", "members", or "c_m1,c_m2"."""
     known = dict.fromkeys(names)
     vectors, words, columns = _vectors_in(known), re.split(r"[,\s]+", wanted.strip()), list[str]()
     for word in words:
         name = word.removesuffix("[*]")
         likely = [name, f"c_{name}", f"f_{name}", f"v_{name}"]
-        vector = next((one for one in likely if one in vectors), "")
+        vector = next((x for x in likely if x in vectors), "")
         if len(words) == 1 and vector:
             return vector, vectors[vector]
-        column = next((one for one in likely if one in known), "")
+        column = next((x for x in likely if x in known), "")
         if not vector and not column:
             return None
         columns += vectors[vector] if vector else [column]
@@ -155,7 +153,7 @@ def _separate_columns(log: ThermoTable) -> list[Words]:
     """Groups of columns that may be the members: parts of pair_style hybrid/scaled, and names that
     differ in their numbers alone."""
     parts = {name: factor for name, factor in _factors(log.script).items() if name in log.names}
-    if not _is_mean(parts.values()):  # what has the factor 1 is common to all members
+    if not _is_mean(parts.values()):  # a part with the factor 1 is common to all members
         parts = {name: factor for name, factor in parts.items() if factor != 1}
     alike: dict[str, list[str]] = {}
     for name in log.names:
@@ -165,8 +163,8 @@ def _separate_columns(log: ThermoTable) -> list[Words]:
 
 
 def shares(log: ThermoTable, columns: Words) -> Array | None:
-    """(K,) weights with which the energies of members are in the potential energy, both in the unit
-    of the log; None if that is no mean of them, equal or weighted."""
+    """(K,) weights of some columns in the potential energy; None unless it is their mean, with
+    equal or other weights."""
     factors = _factors(log.script)
     stated = [factors.get(_source(name, log.script), np.nan) for name in columns]
     if _is_mean(stated):
@@ -195,11 +193,11 @@ def shares(log: ThermoTable, columns: Words) -> Array | None:
 
 
 def names_of(script: Script, columns: Words) -> Words:
-    """Names of the potentials whose energies are in some columns, by their files: "Cu.eam.alloy".
+    """Names of the potentials in some columns, by their files: "Cu.eam.alloy".
 
-    Without columns that of the only potential; () where none of this is known, as of a committee.
+    Without columns, the name of the only potential. Empty if names are unknown, as in a committee.
     """
-    parts: list[tuple[str, str]] = []  # style, and which of several of that name
+    parts: list[tuple[str, str]] = []  # style, and its number if it is used several times
     for name in columns:
         kind, *args = script.computes.get(_source(name, script)[2:], ("",))
         if kind != "pair" or not args:
@@ -212,7 +210,7 @@ def names_of(script: Script, columns: Words) -> Words:
 
 
 def _file_of(script: Script, style: str, nth: str) -> str:
-    """Files of a part of the pair style, or of all of it, with coefficients where it has none."""
+    """Name the pair style, or one part of it, by its files, or else by its coefficients."""
     styles = [ACCELERATOR.sub("", word) for word in script.pair_style]
     words = [word for line in script.pair[1:] for word in line[2:]] + styles[1:]
     if style:
@@ -225,7 +223,7 @@ def _file_of(script: Script, style: str, nth: str) -> str:
                 words += line[3 + bool(nth) :]
     files = [word for word in words if "." in word and number_of(word, {}) is None]
     known = files or [*dict.fromkeys(script.models.values())]
-    return " ".join(dict.fromkeys(os.path.basename(one) for one in known)) or " ".join(
+    return " ".join(dict.fromkeys(os.path.basename(file) for file in known)) or " ".join(
         [style or "".join(script.pair_style[:1]), *words]
     )
 

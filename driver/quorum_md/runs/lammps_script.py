@@ -15,8 +15,8 @@ from ..tables import number
 from ..units import LAMMPS_UNITS, LammpsUnits
 from .run import REPLICA, Vocabulary
 
-Words = tuple[str, ...]  # of an echoed command: without its comment, with variables filled in
-MODEL = "SHA-256"  # before that of a file which our pair style read, and its name
+Words = tuple[str, ...]  # an echoed command, without its comment, with variables filled in
+MODEL = "SHA-256"  # first word of the line in which pair_style quorum names its model file
 ACCELERATOR = re.compile(r"/(omp|kk|gpu|intel|opt)$")  # at the end of a style
 
 # position of the temperature among the arguments of a style; None: after the keyword temp
@@ -27,7 +27,7 @@ _THERMOSTATS: dict[str, int | None] = {
 }
 DAMPING = ("langevin", "gjf", "gld", "gle", "ffl")  # thermostats of each atom
 _BAROSTATS = ("npt", "nph", "rigid/npt", "rigid/nph", "press/langevin")
-_MOVES = {  # of Monte Carlo
+_MOVES = {  # the same for Monte Carlo moves
     **{"atom/swap": 3, "quorum/swap": 3, "neighbor/swap": 3, "mol/swap": 5},
     **{"sgcmc": 2, "hmc": 2},
 }
@@ -42,7 +42,7 @@ NOT_CANONICAL = dict.fromkeys(
 ) | dict.fromkeys(
     "pimd pimd/nvt pimd/langevin".split(), "is a path integral, whose beads are in other logs"
 )
-# fixes that are no thermostat: with `fix nve` and only these, the energy is constant
+# fixes that are not thermostats: with `fix nve` and only these, the energy is constant
 _NO_THERMOSTAT = frozenset(
     "nve pair print momentum recenter vector halt store/state store/force numdiff "
     "numdiff/virial dt/reset balance external".split()
@@ -65,17 +65,17 @@ _CANONICAL = frozenset(
     "adapt adapt/fep aveforce enforce2d freeze lineforce planeforce property/atom rattle rigid "
     "rigid/small setforce shake widom".split()
 )
-# what exchanges no heat, besides `_NO_THERMOSTAT`
+# fixes besides `_NO_THERMOSTAT` that exchange no heat
 _KEEP_ENERGY = _CANONICAL - {"adapt", "adapt/fep", "rigid", "rigid/small"} | {"nph"}
 _ON = ("yes", "on", "true")
-# commands that make another system
+# commands that change the system
 _SYSTEM = "create_box read_data change_box create_atoms delete_atoms replicate read_dump".split()
 _OTHER_ENERGIES = tuple("bond_style angle_style dihedral_style improper_style kspace_style".split())
 
 
 @dataclass(frozen=True)
 class Fix:
-    """`fix ID group style args`."""
+    """A command `fix ID group style args`."""
 
     identity: str
     style: str  # without the suffix of an accelerator
@@ -84,7 +84,7 @@ class Fix:
 
     @property
     def name(self) -> str:
-        """For messages."""
+        """ID and style, for messages."""
         return f"fix {self.identity} ({self.style})"
 
     @property
@@ -93,20 +93,20 @@ class Fix:
 
     @property
     def is_idle(self) -> bool:
-        """Whether it neither keeps a temperature nor changes the energy."""
+        """True if the fix neither keeps a temperature nor changes the energy."""
         return self.style in _NO_THERMOSTAT or self.style.startswith(("ave/", "store/"))
 
     @property
     def adds_energy(self) -> bool:
-        """Whether it applies a potential and reports its energy."""
+        """True if the fix applies a potential and reports its energy."""
         return self.style in POTENTIALS or self.style.startswith("wall/")
 
     @property
     def is_bias(self) -> bool:
-        """Whether it applies a potential that is not part of a force field."""
+        """True if the fix applies a potential that is not part of a force field."""
         if self.style in ("quorum/swap", "atom/swap"):  # with chemical potentials
             return not {"sgc", "vcsgc", "mu"}.isdisjoint(self.args)
-        if self.style in ("spring/rg", "sgcmc"):  # whose energy is not reported
+        if self.style in ("spring/rg", "sgcmc"):  # these do not report their energy
             return True
         return self.adds_energy and self.style not in ("cmap", "mdi/qm", "mdi/qmmm")
 
@@ -128,25 +128,25 @@ class Script:
 
     echoed: bool = False  # commands are in the log
     units: str | None = None  # None if not echoed, as after read_restart
-    norm: bool | None = None  # of thermo_modify
+    norm: bool | None = None  # thermo_modify norm: energies are printed per atom
     pair: tuple[Words, ...] = ()  # arguments of pair_style and of every pair_coeff since
     others: tuple[str, ...] = ()  # bond_style and the like, which add to PotEng
     fixes: dict[str, Fix] = field(default_factory=dict)  # by ID
     computes: dict[str, Words] = field(default_factory=dict)  # (style, *args) by ID
     # by "v_name": a number, a formula, or how it changes
     variables: dict[str, float | str] = field(default_factory=dict)
-    formulas: dict[str, str] = field(default_factory=dict)  # of variables that are columns
+    formulas: dict[str, str] = field(default_factory=dict)  # of the variables that are columns
     timestep: float | None = None  # None if not echoed
     process: int = 0  # how many times LAMMPS was started
     continues: bool = False  # the process began with read_restart
     system: int = 0  # how many times the box was created or changed after the first table
-    models: dict[str, str] = field(default_factory=dict)  # of our pair style, as in `tables.Table`
+    models: dict[str, str] = field(default_factory=dict)  # files of pair_style quorum, by SHA-256
     members: str = ""  # vector of the member energies, "c_members", or "f_members" of a fix
-    member_columns: Words = ()  # with these energies, which may be columns of their own
+    member_columns: Words = ()  # columns of the member energies, in a vector or separate
 
     @property
     def factors(self) -> LammpsUnits:
-        """Of `units`, which must be one of `LAMMPS_UNITS`."""
+        """Conversion factors for `units`, which must be one of `LAMMPS_UNITS`."""
         return LAMMPS_UNITS[self.units or ""]
 
     @property
@@ -164,7 +164,7 @@ class Script:
         return own | self.computes
 
     def is_external(self, vector: str) -> bool:
-        """Whether a vector such as "f_members" belongs to `fix external`."""
+        """True if a vector such as "f_members" belongs to `fix external`."""
         fix = self.fixes.get(vector[2:])
         return vector.startswith("f_") and fix is not None and fix.style == "external"
 
@@ -185,7 +185,7 @@ class Script:
         return state, self.system, self.units, bool(self.norm), self.pair, scales, biases
 
     def _scales(self) -> list[str]:
-        """Variables in the potential, as of hybrid/scaled and `fix adapt`."""
+        """Variables that scale the potential, as in hybrid/scaled and `fix adapt`."""
         words = [word for line in self.pair for word in line]
         for fix in self.fixes.values():
             words += fix.args if fix.style in ("adapt", "adapt/fep") else ()
@@ -193,7 +193,7 @@ class Script:
 
     @property
     def one_seed(self) -> str:
-        """Two fixes that draw the same random numbers, with which averages are wrong; or ""."""
+        """A note if two fixes draw the same random numbers, which makes averages wrong; or ""."""
         first: dict[Words, Fix] = {}
         for fix in self.fixes.values():
             seed = fix.args[_SEEDS.get(fix.style, len(fix.args)) :][:1]
@@ -210,11 +210,11 @@ class Script:
         for fix in fixes:
             if fix.style in NOT_CANONICAL:
                 problems.append(f"{fix.name} {NOT_CANONICAL[fix.style]}")
-            for what, start, stop in _ranges(fix, self.variables):
+            for kind, start, stop in _ranges(fix, self.variables):
                 if start != stop:
-                    unit = " K" if what == "temperature" else ""
-                    problems.append(f"{fix.name} ramps the {what} from {start:g} to {stop:g}{unit}")
-                elif what == "temperature":
+                    unit = " K" if kind == "temperature" else ""
+                    problems.append(f"{fix.name} ramps the {kind} from {start:g} to {stop:g}{unit}")
+                elif kind == "temperature":
                     temperatures[fix.name] = start
                 else:
                     pressures.add(stop)
@@ -222,24 +222,24 @@ class Script:
         for name, other in temperatures.items():
             if abs(other - kelvin) > 1e-6 * kelvin:
                 problems.append(f"{thermostat} is at {kelvin:g} K, but {name} at {other:g} K")
-        follow = {"the potential": self._scales()}
+        followed = {"the potential": self._scales()}
         for fix in fixes:
             if fix.style in _THERMOSTATS or fix.style in _MOVES or fix.is_bias:
-                follow[fix.name] = [word for word in fix.args if word.startswith("v_")]
-        for name, words in follow.items():
+                followed[fix.name] = [word for word in fix.args if word.startswith("v_")]
+        for name, words in followed.items():
             for word in dict.fromkeys(words):
-                known = self.variables.get(word)
-                if _OF_TIME.search(str(known)):
-                    problems.append(f"{name} follows {word} ({known})")
-                elif name == "the potential" and not isinstance(known, float):
+                value = self.variables.get(word)
+                if _OF_TIME.search(str(value)):
+                    problems.append(f"{name} follows {word} ({value})")
+                elif name == "the potential" and not isinstance(value, float):
                     problems.append(f"{name} follows {word}: add {word} to thermo_style")
-                elif not isinstance(known, float):
-                    notes.append(f"{name} follows {word}, which is taken for constant")
+                elif not isinstance(value, float):
+                    notes.append(f"{name} follows {word}, which is assumed constant")
         others = [fix for fix in fixes if not (fix.is_idle or fix.is_bias)]
         moving = {fix.style for fix in fixes} & {"nve", "nph"}
         if moving and all(fix.style in _KEEP_ENERGY for fix in others):
-            what = "enthalpy (fix nph" if "nph" in moving else "energy (fix nve"
-            problems.append(f"was run at constant {what} without a thermostat)")
+            quantity = "enthalpy (fix nph" if "nph" in moving else "energy (fix nve"
+            problems.append(f"was run at constant {quantity} without a thermostat)")
         known_styles = {*_CANONICAL, *_MOVES, *NOT_CANONICAL}
         unknown = ", ".join(
             fix.name
@@ -247,7 +247,7 @@ class Script:
             if not (fix.is_thermostat or fix.adds_energy or fix.style in known_styles)
         )
         if unknown:
-            notes.append(f"{unknown}: not known here, taken for canonical and without energy")
+            notes.append(f"{unknown}: not known here, assumed canonical and without energy")
         return Ensemble(
             kelvin if temperatures else None,
             pressures.pop() if len(pressures) == 1 else None,
@@ -264,7 +264,7 @@ def another_process(s: Script) -> Script:
 
 
 def after(s: Script, words: Words, seen_table: bool) -> Script:
-    """Settings after one command; before the first table none changes the system."""
+    """Settings after one command. Changes of the system count only after the first table."""
     if words[0] == "LAMMPS":
         return replace(another_process(s), models={})
     if words[0] == MODEL:
@@ -288,7 +288,7 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         case [name, style, *_] if name in _OTHER_ENERGIES and style not in ("none", "zero"):
             return replace(s, others=(*s.others, f"{name} {style}"))
         case ["thermo_style", *_]:
-            return replace(s, norm=None)  # it forgets what thermo_modify said
+            return replace(s, norm=None)  # this command resets thermo_modify
         case ["thermo_modify", *args] if "norm" in args[:-1]:
             return replace(s, norm=dict(pairwise(args))["norm"] in _ON)
         case ["compute", name, _, *args] if args:
@@ -304,9 +304,9 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
             return replace(s, fixes={k: v for k, v in s.fixes.items() if k != name})
         case ["variable", name, "equal", *formula] if formula:
             text = " ".join(formula)
-            known = number_of(text, {})
-            now = {f"v_{name}": text if known is None else known}
-            return replace(s, variables=s.variables | now)
+            constant = number_of(text, {})
+            variable = {f"v_{name}": text if constant is None else constant}
+            return replace(s, variables=s.variables | variable)
         case ["fix_modify", name, *args] if name in s.fixes and "energy" in args[:-1]:
             fix = replace(s.fixes[name], in_energy=dict(pairwise(args))["energy"] in _ON)
             return replace(s, fixes={**s.fixes, name: fix})
@@ -316,20 +316,20 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
 def _ranges(fix: Fix, variables: Mapping[str, object]) -> Iterator[tuple[str, float, float]]:
     """Known set points of a fix: "temperature" or "pressure", its start and its end."""
     args = fix.args
-    at = (_THERMOSTATS | _MOVES).get(fix.style, len(args))
-    if at is None:
-        at = args.index("temp") + 1 if "temp" in args else len(args)
-    words = args[at : at + 2]
+    place = (_THERMOSTATS | _MOVES).get(fix.style, len(args))
+    if place is None:
+        place = args.index("temp") + 1 if "temp" in args else len(args)
+    words = args[place : place + 2]
     if fix.style in _MOVES or "".join(words).startswith("v_"):  # one stands for both
         words = 2 * words[:1]
     ranges = [("temperature", words)]
     if fix.style in _BAROSTATS:
         places = [k for k, word in enumerate(args) if word in ("iso", "aniso", "tri", *"xyz")]
         ranges += [("pressure", args[k + 1 : k + 3]) for k in places]
-    for what, ends in ranges:
+    for quantity, ends in ranges:
         known = [x for word in ends if (x := number_of(word, variables)) is not None]
         if len(known) == 2:
-            yield what, known[0], known[1]
+            yield quantity, known[0], known[1]
 
 
 def _moving_edges(fix: Fix) -> str:
@@ -361,7 +361,7 @@ _CLOCKS = tuple(
     "Step Elapsed Elaplong Dt Time CPU T/CPU S/CPU CPULeft Part TimeoutLeft Atoms Bonds Nbuild "
     "Ndanger".split()
 )
-# list of `Vocabulary` for a compute, by the first part of its style
+# field of `Vocabulary` for a compute, by the first part of its style
 _DEPEND = {
     **dict.fromkeys(("temp", "ke"), "momenta"),
     **dict.fromkeys(("pressure", "stress", "heat"), "forces"),
@@ -402,7 +402,7 @@ def unit_of(name: str, script: Script) -> str:
 
 
 def vocabulary(script: Script) -> Vocabulary:
-    """Classify the columns; computes and fixes by their styles."""
+    """Sort the columns of a log by their meaning; those of computes and fixes by their styles."""
     lists = {
         "positions": [*_POSITIONS],
         "with_driving": ["TotEng", "Enthalpy", "Econserve", DRIVING],
@@ -411,7 +411,7 @@ def vocabulary(script: Script) -> Vocabulary:
         "with_members": [script.members] if script.members else [],
         "no_observable": [REPLICA, *_CLOCKS, "Ecouple", "Econserve"],
     }
-    # what `fix external` adds is no energy of pairs
+    # the energy of `fix external` is not part of E_pair
     own = "positions" if script.is_external(script.members) else "with_members"
     lists[own] += ["E_pair", "E_vdwl"]
     for name, (style, *args) in script.all_computes.items():
@@ -430,7 +430,7 @@ def vocabulary(script: Script) -> Vocabulary:
         elif fix.adds_energy or n_counters:
             lists["positions"].append(f"f_{name}")
     counted = [f"f_{name}" for name, fix in script.fixes.items() if fix.style in _COUNTERS]
-    for name, formula in script.formulas.items():  # a part of the trials that was accepted
+    for name, formula in script.formulas.items():  # acceptance ratios of Monte Carlo moves
         sources = re.findall(r"\b[cfv]_\w+|\b(?:vol|pe|temp|press)\b", formula)
         if sources and {*sources} <= {*counted}:
             lists["no_observable"].append(name)

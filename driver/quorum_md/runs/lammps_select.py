@@ -12,9 +12,7 @@ import numpy as np
 
 from ..errors import QuorumError, few
 from ..tables import current_branch
-from .lammps_log import (
-    ThermoTable,
-)
+from .lammps_log import ThermoTable
 from .lammps_members import how_to_print
 from .run import most_common_stride
 
@@ -31,52 +29,53 @@ def select(
     numbers: Sequence[int] | None = None,
     commands: Sequence[str] = ("run", ""),
 ) -> ThermoTable:
-    """Rows of one run: the last at this temperature, with these numbers and commands.
+    """Join the last table at a temperature with all tables that have the same settings.
 
-    Adds what was left out to `notes`; raises `QuorumError` if nothing remains, or independent runs.
+    Only tables with these `numbers` and `commands` count. Notes on the others are added to `notes`.
+    Raises `QuorumError` if no table is left, or if they are independent runs.
     """
     path = few(table.path for table in tables)
     if numbers and not 1 <= min(numbers) <= max(numbers) <= len(tables):
         raise QuorumError(f"{path}: has no run {max(numbers)}, expected 1 to {len(tables)}")
-    known, tables = tables, [one for one in tables if not numbers or one.number in numbers]
+    every, tables = tables, [table for table in tables if not numbers or table.number in numbers]
     members = tables[0].script.member_columns
     left_out: dict[str, list[ThermoTable]] = {}  # by the reason
     chosen, same = list[ThermoTable](), list[ThermoTable]()
-    for one in tables:
-        kelvin, reason = one.script.ensemble.temperature_K, ""
-        if not one.script.echoed:
+    for table in tables:
+        kelvin, reason = table.script.ensemble.temperature_K, ""
+        if not table.script.echoed:
             reason = "without commands, as on the screen: give the log"
-        elif one.command not in commands:
-            reason = f"no molecular dynamics: {one.command}"
-        elif lacking := [name for name in members if name not in one.names]:
-            reason = f"without {lacking[0]}: {how_to_print(one.script)}"
+        elif table.command not in commands:
+            reason = f"no molecular dynamics: {table.command}"
+        elif lacking := [name for name in members if name not in table.names]:
+            reason = f"without {lacking[0]}: {how_to_print(table.script)}"
         elif temperature_K and kelvin and abs(kelvin / temperature_K - 1) > 1e-3:
             reason = f"at {kelvin:g} K"
         if reason:
-            left_out.setdefault(reason, []).append(one)
+            left_out.setdefault(reason, []).append(table)
         else:
-            chosen.append(one)
+            chosen.append(table)
     if not chosen:
         raise QuorumError(f"{path}: {'; '.join(_listed(left_out))}; nothing is left to average")
     # a last `run 0` is an evaluation, not a run
-    last = ([one for one in chosen if len(one.values) > 1] or chosen)[-1]
-    for one in chosen:
-        models = [table.script.models.keys() for table in (one, last)]
+    last = ([table for table in chosen if len(table.values) > 1] or chosen)[-1]
+    for table in chosen:
+        models = [x.script.models.keys() for x in (table, last)]
         one_model = models[0] == models[1] or not all(models)
-        if one_model and one.script.settings() == last.script.settings():
-            same.append(one)
+        if one_model and table.script.settings() == last.script.settings():
+            same.append(table)
         else:
-            own, others = _describe(one), _describe(last)
+            own, others = _describe(table), _describe(last)
             reason = f"with other settings ({own}) than the last one ({others})"
             reason = "in a box that was made or changed later" if own == others else reason
             left_out.setdefault(
                 f"{reason}; --runs, --temperature or --each takes others", []
-            ).append(one)
+            ).append(table)
     notes += _listed(left_out)
-    later = [t for t in known if t.number > last.number and t.path == last.path]
+    later = [t for t in every if t.number > last.number and t.path == last.path]
     if again := [str(t.number) for t in later if t.steps[0] < min(last.steps[-1], t.steps[-1])]:
         notes.append(f"run {again[-1]} has the same steps: give a --trajectory without its frames")
-    if len({one.script.timestep for one in same}) > 1:
+    if len({table.script.timestep for table in same}) > 1:
         notes.append("the time step changes between the runs; for motion choose one by --runs")
         last = replace(last, script=replace(last.script, timestep=None))
     return _join(path, same, last, notes)
@@ -94,11 +93,11 @@ def _listed(left_out: dict[str, list[ThermoTable]]) -> list[str]:
 
 def _describe(table: ThermoTable) -> str:
     """Settings of a table, for messages."""
-    script, one = table.script, table.script.ensemble
-    words = ["no thermostat" if one.temperature_K is None else f"{one.temperature_K:g} K"]
-    words.append("constant volume" if one.constant_volume else f"pressure {one.pressure}")
+    script, ensemble = table.script, table.script.ensemble
+    words = ["no thermostat" if ensemble.temperature_K is None else f"{ensemble.temperature_K:g} K"]
+    words.append("constant volume" if ensemble.constant_volume else f"pressure {ensemble.pressure}")
     words += [fix.name for fix in script.fixes.values() if fix.is_bias]
-    words += [one.problem, " ".join(("pair_style", *script.pair_style[:2]))]
+    words += [ensemble.problem, " ".join(("pair_style", *script.pair_style[:2]))]
     words += ["energies per atom"] * bool(script.norm)
     words += [f"SHA-256 {digest[:12]}" for digest in script.models]
     return ", ".join(filter(None, words))
@@ -107,9 +106,9 @@ def _describe(table: ThermoTable) -> str:
 def _join(path: str, same: list[ThermoTable], last: ThermoTable, notes: list[str]) -> ThermoTable:
     """Concatenate the tables of a run and its restarts."""
     for before, after in pairwise(same):
-        apart = before.script.process != after.script.process
+        restarted = before.script.process != after.script.process
         overlap = after.steps[0] <= before.steps[-1]
-        if apart and overlap and after.script.echoed and not after.script.continues:
+        if restarted and overlap and after.script.echoed and not after.script.continues:
             raise QuorumError(
                 f"{after.where} starts without read_restart at a step that {before.where} has, "
                 "too; average independent runs one by one"
@@ -121,18 +120,18 @@ def _join(path: str, same: list[ThermoTable], last: ThermoTable, notes: list[str
     abandoned = int((~keep).sum()) - repeated
     if abandoned > 0:
         notes.append(f"left out: {abandoned} rows whose steps a later run or restart repeated")
-    found = dict.fromkeys(name for table in same for name in table.names)
-    if lost := [name for name in found if any(name not in table.names for table in same)]:
+    names = dict.fromkeys(name for table in same for name in table.names)
+    if lost := [name for name in names if any(name not in table.names for table in same)]:
         notes.append(
             f"left out: {', '.join(lost)}, not in all runs; --runs chooses those that have it"
         )
     # thermo output is at multiples of the interval, and at the first and last step of a run
-    stride = max((most_common_stride(one.steps) for one in same if len(one.steps) > 2), default=1)
+    stride = max((most_common_stride(t.steps) for t in same if len(t.steps) > 2), default=1)
     phases, counts = np.unique(steps % stride, return_counts=True)
-    off = keep & (steps % stride != phases[counts.argmax()])
-    if off.any() and (keep & ~off).sum() >= 2:
-        keep &= ~off
-        notes.append(f"left out: {off.sum()} rows between the regular output every {stride} steps")
+    odd = keep & (steps % stride != phases[counts.argmax()])
+    if odd.any() and (keep & ~odd).sum() >= 2:
+        keep &= ~odd
+        notes.append(f"left out: {odd.sum()} rows between the regular output every {stride} steps")
     if keep.sum() < 2:
         raise QuorumError(f"{last.where} has {keep.sum()} row(s) of thermo output; see --runs")
     parts = np.split(keep, np.cumsum([len(table.steps) for table in same])[:-1])
@@ -148,38 +147,38 @@ def table_groups(
     numbers: Sequence[int] | None,
     notes: list[str],
 ) -> list[Sequence[int] | None]:
-    """Numbers of the tables of each run, or those given if there are no canonical runs; adds what
-    belongs to none to `notes`."""
+    """Numbers of the tables in the run of each temperature or potential; `[numbers]` if no run is
+    canonical. Notes on the other tables are added to `notes`."""
 
-    def settings(one: ThermoTable) -> tuple[object, object]:
-        """What the runs may differ in, and what they must have in common."""
-        script = one.script
+    def settings(table: ThermoTable) -> tuple[object, object]:
+        """The setting in which the runs may differ, and those that they must share."""
+        script = table.script
         potential = script.pair, tuple(script.models)
         state = replace(script.ensemble, notes=(), problem="")
-        others = one.n_atoms, script.units, [fix for fix in script.fixes.values() if fix.is_bias]
+        others = table.n_atoms, script.units, [fix for fix in script.fixes.values() if fix.is_bias]
         if each == "potential":
             return potential, (state, *others)
         return state.temperature_K, (replace(state, temperature_K=None), potential, *others)
 
     dynamics = [
-        one
-        for one in tables
-        if one.command in ("run", "")
-        and one.script.echoed
-        and not one.script.ensemble.problem
-        and (not numbers or one.number in numbers)
-        and (temperature_K is None or one.script.ensemble.temperature_K == temperature_K)
+        table
+        for table in tables
+        if table.command in ("run", "")
+        and table.script.echoed
+        and not table.script.ensemble.problem
+        and (not numbers or table.number in numbers)
+        and (temperature_K is None or table.script.ensemble.temperature_K == temperature_K)
     ]
     if not dynamics:
         return [numbers]
-    last = ([one for one in dynamics if len(one.values) > 1] or dynamics)[-1]
+    last = ([table for table in dynamics if len(table.values) > 1] or dynamics)[-1]
     groups: dict[object, list[int]] = {}
-    for one in dynamics:
-        own, common = settings(one)
+    for table in dynamics:
+        own, common = settings(table)
         if common == settings(last)[1]:
-            groups.setdefault(own, []).append(one.number)
+            groups.setdefault(own, []).append(table.number)
     used = {number for group in groups.values() for number in group}
-    if not numbers and (others := [one for one in tables if one.number not in used]):
-        what = f"differ from the last one in more than the {each}; --runs chooses others"
-        notes += _listed({what: others})
+    if not numbers and (others := [table for table in tables if table.number not in used]):
+        reason = f"differ from the last one in more than the {each}; --runs chooses others"
+        notes += _listed({reason: others})
     return [*groups.values()]

@@ -29,10 +29,10 @@ from .same_run import Watched, check_same_run
 
 
 def without_bias(run: Run, bias_eV: Array, name: str) -> Run:
-    """Remove a bias (n,): weight the frames by e^{+V_bias/kT}.
+    """Remove a bias (n,) from a run, by weighting its frames with e^{+V_bias/kT}.
 
-    `name` is its column, or FILE:COLUMN. Raises `QuorumError` for weighted frames, a bias of
-    another length, or one that may be in the energies.
+    `name` is the column of the bias, or FILE:COLUMN. Raises `QuorumError` for weighted frames, a
+    bias of another length, or if it is unclear whether the energies contain it.
     """
     if run.weights is not None:
         raise QuorumError(f"{run.table.path}: its frames are weighted already; give one bias")
@@ -41,10 +41,10 @@ def without_bias(run: Run, bias_eV: Array, name: str) -> Run:
     run = _taken_off(run, bias_eV, name)
     weights = ensemble.bias_weights(bias_eV, kT_eV=run.kT_eV)
     weights = replace(weights, exchanges=exchanges_of_runs([run]))
-    left = weights.values.sum() ** 2 / (weights.values**2).sum()
+    n_effective = weights.values.sum() ** 2 / (weights.values**2).sum()
     note = (
         f"freed of the bias {name} ({bias_eV.min():.3g} to {bias_eV.max():.3g} eV): "
-        f"{left:.0f} of {len(bias_eV)} frames are left"
+        f"{n_effective:.0f} of {len(bias_eV)} frames are left"
     )
     return replace(run, weights=weights, bias_eV=bias_eV).with_note(note)
 
@@ -52,22 +52,22 @@ def without_bias(run: Run, bias_eV: Array, name: str) -> Run:
 def _taken_off(run: Run, bias_eV: Array, name: str) -> Run:
     """Subtract a bias from the energies that contain it, and drop it from `Run.biases`."""
     column = name.split("[")[0]
-    same = [one for one in run.biases if one.column == name]
-    same = same or [one for one in run.biases if _is_energy_of(one, run, bias_eV, name)]
-    known = [one for one in run.biases if one.column]
-    likely = same or [one for one in known if one.column == column] or known[: len(known) == 1]
+    same = [bias for bias in run.biases if bias.column == name]
+    same = same or [bias for bias in run.biases if _is_energy_of(bias, run, bias_eV, name)]
+    known = [bias for bias in run.biases if bias.column]
+    likely = same or [bias for bias in known if bias.column == column] or known[: len(known) == 1]
     if not likely:
-        held = [one for one in run.biases if one.in_energies]
+        held = [bias for bias in run.biases if bias.in_energies]
         if not held:
             return run
         raise QuorumError(
             f"--bias {name}: {run.words.driving} holds the energies of "
-            f"{', '.join(one.name for one in held)}; give the column of one, {held[0].column}"
+            f"{', '.join(bias.name for bias in held)}; give the column of one, {held[0].column}"
         )
-    found = likely[0]
-    if same or not run.table.has(found.column):  # otherwise it may be a part of that bias
-        run = replace(run, biases=tuple(one for one in run.biases if one is not found))
-    if not found.in_energies:
+    removed = likely[0]
+    if same or not run.table.has(removed.column):  # otherwise it may be a part of that bias
+        run = replace(run, biases=tuple(bias for bias in run.biases if bias is not removed))
+    if not removed.in_energies:
         return run
     reference = run.reference
     return replace(
@@ -78,7 +78,7 @@ def _taken_off(run: Run, bias_eV: Array, name: str) -> Run:
 
 
 def _is_energy_of(bias: Bias, run: Run, bias_eV: Array, name: str) -> bool:
-    """Whether an energy equals the column of a bias; raises `QuorumError` for a wrong unit."""
+    """True if `bias_eV` equals the column of a bias; raises `QuorumError` for a wrong unit."""
     column = run.table.get(bias.column)
     unit_eV = column and energy_unit_eV(column.unit)
     if not column or not unit_eV or not bias_eV.any():
@@ -105,9 +105,9 @@ def interleaved(runs: Sequence[Run]) -> Run:
 def pooled(runs: Sequence[Run], temperature_K: float | None = None) -> Run:
     """Combine runs of one system, reweighted to one temperature and the first run's pressure.
 
-    The runs are all at constant volume or all at constant pressure; without a temperature, that of
-    the first is taken. Raises `QuorumError` for path integrals, biased runs among several, other
-    systems or potentials.
+    All runs must be at constant volume, or all at constant pressure. The default temperature is the
+    first run's. Raises `QuorumError` for path integrals, for biased runs among several, and for
+    different systems or potentials.
     """
     first = runs[0]
     target = first.temperature_K if temperature_K is None else positive_temperature(temperature_K)
@@ -148,19 +148,19 @@ def pooled(runs: Sequence[Run], temperature_K: float | None = None) -> Run:
         bias = np.concatenate(biases) if biases else 0.0
         reduced = [(enthalpy(p) + bias) / thermal_energy_eV(T) for T, p in states]
         target_u = enthalpy(wanted[1]) / thermal_energy_eV(target)
-        counts = [sum(len(run.steps) for run in runs if _state(run) == one) for one in states]
+        counts = [sum(len(run.steps) for run in runs if _state(run) == state) for state in states]
         weights = replace(ensemble.mbar_weights(reduced, counts, target_u), lengths=tuple(lengths))
-    if first.weights is not None and not biases:  # then it is alone
+    if first.weights is not None and not biases:  # a single run, with a bias removed
         weights = replace(weights, values=weights.values * first.weights.values)
     weights = replace(weights, exchanges=exchanges_of_runs(runs))
-    left = weights.values.sum() ** 2 / (weights.values**2).sum()
+    n_effective = weights.values.sum() ** 2 / (weights.values**2).sum()
     temperatures = ", ".join(f"{state[0]:g}" for state in states)
-    note = f"{len(runs)} run(s) at {temperatures} K give {left:.0f} frames at {target:g} K"
+    note = f"{len(runs)} run(s) at {temperatures} K give {n_effective:.0f} frames at {target:g} K"
     note += "" if constant_volume else f" and {first.pressure_bar:g} bar"
-    notes = [f"{run.table.path}: {one}" for run in runs for one in run.notes]
+    notes = [f"{run.table.path}: {text}" for run in runs for text in run.notes]
     joined = _joined(runs)
-    found = dict.fromkeys(column.name for run in runs for column in run.table.columns)
-    if lost := [name for name in found if not joined.table.has(name)]:
+    names = dict.fromkeys(column.name for run in runs for column in run.table.columns)
+    if lost := [name for name in names if not joined.table.has(name)]:
         notes.append(f"left out: {', '.join(lost)} (not in all runs, or in other units)")
     return replace(
         joined,
@@ -193,16 +193,16 @@ def check_models(runs: Sequence[Run]) -> None:
 
 
 def _problem(run: Run, first: Run, several: bool, one_state: bool) -> str:
-    """Why a run cannot be pooled with the first or, unless all are in `one_state`, be carried to
-    another temperature; "" if it can."""
+    """The reason why a run cannot be pooled with the first; "" if there is none. Unless all runs
+    are in `one_state`, its frames must also allow reweighting to another temperature."""
     other = first.table.path
-    n_members = [one.energies_eV.shape[1] for one in (run, first)]
-    arrays = [isinstance(one.reference, np.ndarray) for one in (run, first)]
+    n_members = [x.energies_eV.shape[1] for x in (run, first)]
+    arrays = [isinstance(x.reference, np.ndarray) for x in (run, first)]
     if run.n_beads > 1:
         return f"is a path integral of {run.n_beads} beads; expected runs with one bead"
     if run.n_atoms != first.n_atoms and None not in (run.n_atoms, first.n_atoms):
         return f"has {run.n_atoms} atoms, but {other} has {first.n_atoms}; expected one system"
-    freed = [one.weights is not None for one in (run, first)]
+    freed = [x.weights is not None for x in (run, first)]
     if several and any(freed) and not (all(freed) and run.exchange == first.exchange != ""):
         return "is biased, and other runs do not say what its bias is there; average it alone"
     if run.biases != first.biases:
@@ -246,9 +246,9 @@ def _driving(runs: Sequence[Run]) -> Array:
 
 
 def _joined(runs: Sequence[Run]) -> Run:
-    """Concatenate the frames of several runs; all else is that of the first."""
+    """Concatenate the frames of several runs. All settings are those of the first."""
     first, columns = runs[0], []
-    for column in first.table.columns:  # if all runs have it in the same unit, or in one of energy
+    for column in first.table.columns:  # keep those that all runs have, in convertible units
         parts = [part for run in runs if (part := run.table.get(column.name))]
         sizes = [first.unit_eV(part) or 0.0 for part in parts]
         if all(sizes):
@@ -265,13 +265,13 @@ def _joined(runs: Sequence[Run]) -> Run:
         models={k: v for run in runs for k, v in run.table.models.items()},
     )
     references = [run.reference for run in runs]
-    words = all(not isinstance(one, np.ndarray) for one in references)
+    named = all(not isinstance(reference, np.ndarray) for reference in references)
     return replace(
         first,
         table=table,
         steps=np.concatenate([run.steps for run in runs]),
         energies_eV=np.concatenate([run.energies_eV for run in runs]),
-        reference=references[0] if words and len(set(references)) == 1 else _driving(runs),
+        reference=references[0] if named and len(set(references)) == 1 else _driving(runs),
         n_discarded=sum(run.n_discarded for run in runs),
         committee_paths=tuple(path for run in runs for path in run.committee_paths),
         checked=all(run.checked for run in runs),
@@ -284,11 +284,11 @@ Change = Callable[[Run, Observable], tuple[Run, Observable]]
 
 
 class Along:
-    """Observables (names of `observables.RECIPES`, or functions) computed from trajectories, in the
-    frames that have positions.
+    """Observables that are computed from the trajectories of runs, in the frames with positions.
 
-    There is a trajectory for each run, of one file per bead. Raises `QuorumError` as
-    `observables.compute_many`, and for trajectories that do not fit the runs.
+    `names` are keys of `observables.RECIPES`, or functions. Each run has one trajectory, with a
+    file per bead. Raises `QuorumError` as `observables.compute_many` does, and for trajectories
+    that do not fit the runs.
     """
 
     def __init__(
@@ -302,7 +302,7 @@ class Along:
             raise QuorumError(
                 f"--trajectory: got {len(trajectories)} for {len(runs)} run(s); give one for each"
             )
-        self._found: dict[str, list[tuple[Run, Series]]] = {name: [] for name in names}
+        self._series: dict[str, list[tuple[Run, Series]]] = {name: [] for name in names}
         self._n_frames = sum(len(run.steps) for run in runs)
         for run, files in zip(runs, trajectories, strict=True):
             if len(files) not in (1, run.n_beads):
@@ -310,8 +310,8 @@ class Along:
                     f"--trajectory: got {len(files)} files for a run of {run.n_beads} bead(s), "
                     "expected one for each; join those of restarts (cat a.dump b.dump > all.dump)"
                 )
-            known = run.timestep_fs if timestep_fs is None else timestep_fs
-            requests = [_request(name, known) for name in names]
+            step_fs = run.timestep_fs if timestep_fs is None else timestep_fs
+            requests = [_request(name, step_fs) for name in names]
             moving = [x for x in names if RECIPES.get(x.partition(":")[0]) in MOVING]
             if moving and run.n_beads > 1 and not files[0].first().centroid:
                 raise QuorumError(f"{moving[0]}: needs the trajectory of the centroid (x_centroid)")
@@ -329,25 +329,25 @@ class Along:
                 # the trajectory may go on at another temperature
                 inside = run.steps + series.span < run.steps[-1] + run.stride
                 rows, values = series.match(run.steps[inside])
-                self._found[name].append((run.part(rows), replace(series, values=values)))
+                self._series[name].append((run.part(rows), replace(series, values=values)))
             check_same_run(run, watched, computed[-1] if has_volume else None)
-        for name, parts in self._found.items():
+        for name, parts in self._series.items():
             _check_alike(name, parts, [files[0].path for files in trajectories])
         self._pooled: dict[tuple[float | None, bytes], Run] = {}
         self._change: Change = lambda run, observable: (run, observable)
 
     def changed(self, change: Change) -> Along:
-        """The same observables, each with its frames passed through a function."""
+        """A copy whose `pooled` passes the frames and the observable through `change`."""
         other = copy(self)
         other._change = change
         return other
 
     def __contains__(self, name: str) -> bool:
-        return name in self._found
+        return name in self._series
 
     def pooled(self, name: str, temperature_K: float | None = None) -> tuple[Run, Observable]:
         """One observable, and the frames of all runs in which it is known; see `pool.pooled`."""
-        parts = self._found[name]
+        parts = self._series[name]
         runs = [run for run, _ in parts]
         # the weights depend on the frames only
         key = temperature_K, b"|".join(run.steps.tobytes() for run in runs)
@@ -360,9 +360,9 @@ class Along:
                 "another; give runs of one temperature without exchanges"
             )
         ordered = [parts[k][1] for k in pooled_order(runs)]
-        values = np.concatenate([one.values for one in ordered])
-        alike: dict[str, list[str]] = {}  # but for numbers
-        for note in dict.fromkeys(note for one in ordered for note in one.notes):
+        values = np.concatenate([series.values for series in ordered])
+        alike: dict[str, list[str]] = {}  # notes that differ only in their numbers
+        for note in dict.fromkeys(note for series in ordered for note in series.notes):
             alike.setdefault(re.sub(r"[\d.]+", "", note), []).append(note)
         notes = [
             f"{name}: {first}" + f" (in the first run, similar in {len(more)} more)" * bool(more)
@@ -379,7 +379,7 @@ class Along:
 
 
 def _request(name: str, timestep_fs: float | None) -> Request:
-    """Observable with its options, among them the time step if it needs one."""
+    """An observable with its options, including the time step if it needs one."""
     recipe, stated = parse(name)
     options: dict[str, Any] = {}
     if ".pt:" in f"{recipe} {stated.get('of')}":
@@ -390,8 +390,8 @@ def _request(name: str, timestep_fs: float | None) -> Request:
         if ".pt:" in recipe:
             return output
         options["of"] = output
-    known = inspect.signature(RECIPES[recipe]).parameters if recipe in RECIPES else {}
-    needed = known.get("timestep_fs")
+    parameters = inspect.signature(RECIPES[recipe]).parameters if recipe in RECIPES else {}
+    needed = parameters.get("timestep_fs")
     if needed and "timestep_fs" not in stated:
         if timestep_fs is not None:
             options["timestep_fs"] = timestep_fs
@@ -405,9 +405,9 @@ def _check_alike(name: str, parts: Sequence[tuple[Run, Series]], paths: Sequence
     first = parts[0][1]
     for (_, series), path in zip(parts[1:], paths[1:], strict=True):
         same = series.unit == first.unit and series.values.shape[1:] == first.values.shape[1:]
-        for one, other in zip(first.axes, series.axes, strict=False):
-            alike = np.array_equal if isinstance(one.values[0], str) else np.allclose
-            same = same and one.unit == other.unit and alike(one.values, other.values)
+        for axis, other in zip(first.axes, series.axes, strict=False):
+            alike = np.array_equal if isinstance(axis.values[0], str) else np.allclose
+            same = same and axis.unit == other.unit and alike(axis.values, other.values)
         if not same:
             raise QuorumError(
                 f"{name}: has other units or axes in {path} than in {paths[0]}, expected the same "

@@ -1,4 +1,4 @@
-"""What each of several potentials says, by a run of its own or from that of another one."""
+"""Choose, for each of several potentials, the run that gives its averages best."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -13,15 +13,15 @@ from .run import ALLOWED_KT, Observable, Run
 
 
 class PotentialSource(NamedTuple):
-    """A run from which averages of one potential are known best."""
+    """One potential, and the run from which its averages are computed."""
 
     name: str
     run: Run  # with all of its members
-    member: int | None  # which of them it is; None: their mean, where they have no names
-    is_own: bool  # whether it drove the run
+    member: int | None  # index of the potential; None for a whole committee of unnamed members
+    is_own: bool  # this potential drove the run
 
     def alone(self, run: Run) -> Run:
-        """Frames of this run with the energies of this potential alone."""
+        """The frames of `run`, with the energies of this potential only."""
         if self.member is None:
             return run
         return replace(
@@ -31,26 +31,26 @@ class PotentialSource(NamedTuple):
             potentials=(self.name,),
         )
 
-    def judged(self, run: Run, one: Observable, result: Reweighted) -> Reweighted:
-        """An average by this potential, which is invalid if it holds forces of another one."""
-        column = run.table.get(one.name)
+    def judged(self, run: Run, observable: Observable, result: Reweighted) -> Reweighted:
+        """Mark an average invalid if its observable is computed from another potential's forces."""
+        column = run.table.get(observable.name)
         if self.is_own or not column or not run.is_of_driving(column):
             return result
         reason = "it is computed from forces of what drove the run; run this potential by itself"
         return replace(result, verdict="invalid", reasons=[reason])
 
-    def observable(self, run: Run, one: Observable) -> tuple[Run, Observable]:
-        """The same of an observable in frames of the run with all members."""
-        if one.committee == "paired" and self.member is not None:
-            one = replace(one, values=one.values[:, [self.member]])
-        return self.alone(run), one
+    def observable(self, run: Run, observable: Observable) -> tuple[Run, Observable]:
+        """The frames and the values of an observable, for this potential only."""
+        if observable.committee == "paired" and self.member is not None:
+            observable = replace(observable, values=observable.values[:, [self.member]])
+        return self.alone(run), observable
 
 
 def potential_sources(runs: Sequence[Run]) -> list[PotentialSource]:
-    """Every potential whose energies are in some runs, with the run that it is nearest to.
+    """Every potential in some runs, each with the run whose driving potential is nearest to it.
 
-    That is its own run, if there is one. Members without names count one by one if there is one
-    run, and as one committee beside others. Raises `QuorumError` for runs at several temperatures.
+    That is its own run, if it has one. Unnamed members count singly if there is only one run, and
+    otherwise as one committee. Raises `QuorumError` for runs at several temperatures.
     """
     kelvins = sorted({run.temperature_K for run in runs})
     if len(kelvins) > 1:
@@ -67,8 +67,8 @@ def potential_sources(runs: Sequence[Run]) -> list[PotentialSource]:
             nearest.setdefault(name, (0.0, PotentialSource(name, run, None, True)))
         driving = reference_energies(run.energies_eV, run.reference)
         for k, name in enumerate(names):
-            apart = float(np.std(run.energies_eV[:, k] - driving))
-            if name not in nearest or apart < nearest[name][0]:
-                is_own = apart <= ALLOWED_KT * run.kT_eV
-                nearest[name] = apart, PotentialSource(name, run, k, is_own)
-    return [one for _, one in nearest.values()]
+            spread_eV = float(np.std(run.energies_eV[:, k] - driving))
+            if name not in nearest or spread_eV < nearest[name][0]:
+                is_own = spread_eV <= ALLOWED_KT * run.kT_eV
+                nearest[name] = spread_eV, PotentialSource(name, run, k, is_own)
+    return [source for _, source in nearest.values()]

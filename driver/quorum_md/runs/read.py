@@ -1,4 +1,4 @@
-"""Read any supported file as a `Run`; write and read records in HDF5; read PLUMED's COLVAR."""
+"""Recognise the files of a run, and pass them to the reader for their format."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ from .ipi_files import read_ipi_input
 from .records import read_records
 from .run import Run
 
-_NO_RUN = {  # files that hold no run, by `kind_of`
+_NO_RUN = {  # why a kind of file holds no run
     "deviations": "holds deviations of forces, not the energy of each member; write these with "
     "`compute pair` for every model (inputs/lammps/in.potentials), or use `quorum score`",
     "input": "is an input of LAMMPS; give the log of its run",
-    "unknown": "is no LAMMPS log, i-PI properties file, record or extended XYZ; for a trajectory "
-    "run `quorum score` first",
+    "unknown": "is not a LAMMPS log, i-PI properties file, record or extended XYZ; for a "
+    "trajectory run `quorum score` first",
 }
 
 
 @dataclass(frozen=True)
 class Request:
-    """Files of a run, and options as of `load_run` in `ipi`, `lammps` and `extxyz`."""
+    """The files of a run, and options for `load_run` of `ipi`, `lammps` or `extxyz`."""
 
-    files: tuple[PathLike, ...]  # of one run with its restarts; or an i-PI input
+    files: tuple[PathLike, ...]  # one run with its restarts, or an i-PI input
     committee: tuple[PathLike, ...] = ()  # files with the member energies
     input_path: PathLike | None = None  # i-PI's input
     temperature_K: float | None = None
@@ -45,12 +45,12 @@ class Request:
     runs: tuple[int, ...] | None = None
     every: int | None = None
     all_replicas: bool = True
-    each: str | None = None  # of LAMMPS logs a run of each "temperature", or "potential"
+    each: str | None = None  # split LAMMPS logs into a run per "temperature" or "potential"
 
 
 def kind_of(path: PathLike) -> str:
-    """ "record", "extxyz", "deviations", "LAMMPS", "input" (of LAMMPS), "i-PI" or "unknown"; raises
-    `QuorumError` for a file that cannot be read."""
+    """Kind of a file: "record", "extxyz", "deviations", "LAMMPS", "input" (of LAMMPS), "i-PI" or
+    "unknown". Raises `QuorumError` if it cannot be read."""
     name = re.sub(r"\.(gz|xz|bz2)$", "", Path(path).name)
     by_name = name.startswith("log.") or name.endswith((".log", ".lammps"))
     with open_bytes(path, "the output of a run") as file:
@@ -76,16 +76,16 @@ def kind_of(path: PathLike) -> str:
 
 
 def read_runs(request: Request) -> list[Run]:
-    """Read all runs of a record, or the run in other files.
+    """Read the runs in the files of a request: one, unless it is a record or `each` is set.
 
-    Raises `QuorumError` as the readers, and for files or options that do not belong together.
+    Raises `QuorumError` as the readers do, and for files or options that do not belong together.
     """
     request = _with_input(request)
     files, name = request.files, request.files[0] if request.files else request.input_path
     kind = kind_of(files[0]) if files else "i-PI"
     if kind == "record":
         others = *files[1:], *request.committee, request.input_path, request.temperature_K
-        if any(one is not None for one in (*others, request.reference)):
+        if any(option is not None for option in (*others, request.reference)):
             raise QuorumError(
                 f"{name}: is a record; give it alone, and leave out --temperature and --driven-by"
             )
@@ -116,7 +116,7 @@ def read_runs(request: Request) -> list[Run]:
     lammps_options = {"member-column": members, "lammps-units": units, "runs": request.runs}
     for option, value in lammps_options.items():
         if value is not None:
-            raise QuorumError(f"{name}: is no LAMMPS log, but got --{option}; leave it out")
+            raise QuorumError(f"{name}: is not a LAMMPS log, but got --{option}; leave it out")
     common |= {"committee_unit": request.committee_unit, "all_replicas": request.all_replicas}
     properties = files[0] if files else None
     return [ipi.load_run(properties, committee, input_path=request.input_path, **common)]
@@ -132,50 +132,50 @@ def _with_input(request: Request) -> Request:
 def read_pool(
     first: Request, others: Sequence[Sequence[PathLike]], *, every_state: bool = False
 ) -> list[Run]:
-    """Read several runs that are to be pooled; raises `QuorumError` for one that is given twice.
+    """Read several runs that are to be pooled; raises `QuorumError` if one is given twice.
 
-    The options of the first hold for the others, whose files are given. There an i-PI input stands
-    for all of its systems, and by `every_state` for the first as well.
+    `others` are the files of further runs, which are read with the options of `first`. An i-PI
+    input among them stands for all its systems. With `every_state`, so does one in `first`.
     """
     requests = _systems(first) if every_state else [first]
     runs = [run for request in requests for run in read_runs(request)]
     common = replace(first, files=(), committee=(), input_path=None, temperature_K=None, runs=None)
     for files in others:
         systems = _systems(replace(common, files=tuple(files)))
-        added = [run for one in systems for run in read_runs(one)]
+        added = [run for system in systems for run in read_runs(system)]
         if systems[0].input_path is not None:  # one of its systems may be the first run
             added = [run for run in added if _shared(run, runs) < 1]
-        if not added or any(_shared(run, runs) > 0.1 for run in added):  # not by chance
+        if not added or any(_shared(run, runs) > 0.1 for run in added):  # more than by chance
             raise QuorumError(f"{files[0]}: is given twice, at least in part; give each run once")
         runs += added
     return runs
 
 
 def _systems(request: Request) -> list[Request]:
-    """Requests for all systems of an i-PI input, if no file of a system is given."""
+    """A request for each system of an i-PI input, unless the file of one system is given."""
     request = _with_input(request)
     if not request.files and request.input_path is not None:
-        facts = read_ipi_input(request.input_path)
-        if len({one.forces for one in facts.systems}) > 1:
+        inputs = read_ipi_input(request.input_path)
+        if len({system.forces for system in inputs.systems}) > 1:
             raise QuorumError(
-                f"{facts.path}: its systems have other forces each; give the properties file of one"
+                f"{inputs.path}: its systems have different forces; give the properties file of one"
             )
-        if len(facts.systems) > 1 and facts.main is not None:
-            files = [facts.file(facts.main, system) for system in facts.systems]
+        if len(inputs.systems) > 1 and inputs.main is not None:
+            files = [inputs.file(inputs.main, system) for system in inputs.systems]
             return [replace(request, files=(file,)) for file in files]
     return [request]
 
 
 def _shared(run: Run, others: Sequence[Run]) -> float:
-    """Fraction of the steps that a run shares with another at which the energies are equal.
+    """Largest fraction of common steps at which a run has the same energies as another one.
 
     The first step is left out, as independent runs may begin with the same structure.
     """
-    parts = [0.0]
+    fractions = [0.0]
     for other in others:
         here, there = tables.match_steps(("", run.steps), ("", other.steps), least=0)
-        one, two = run.energies_eV[here], other.energies_eV[there]
-        if len(one) > 1 and one.shape == two.shape:
-            same = np.isclose(one, two, rtol=1e-8, atol=0)[1:].all(axis=1)
-            parts.append(float(same.mean()))
-    return max(parts)
+        ours, theirs = run.energies_eV[here], other.energies_eV[there]
+        if len(ours) > 1 and ours.shape == theirs.shape:
+            same = np.isclose(ours, theirs, rtol=1e-8, atol=0)[1:].all(axis=1)
+            fractions.append(float(same.mean()))
+    return max(fractions)

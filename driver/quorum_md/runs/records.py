@@ -54,9 +54,9 @@ _ROLES = "positions with_driving with_members no_observable momenta forces energ
 def write_records(
     path: PathLike, runs: Sequence[Run], more: Callable[[h5py.File], None] | None = None
 ) -> None:
-    """Write runs to a record, without the frames that were discarded; all or nothing.
+    """Write runs to a record atomically, without their discarded frames.
 
-    `more` writes further groups, which `read_records` ignores. Raises `QuorumError` for runs that
+    `more` writes other groups, which `read_records` ignores. Raises `QuorumError` for runs that
     are pooled or freed of a bias, and if the file cannot be written or holds other data.
     """
     import h5py
@@ -75,13 +75,13 @@ def write_records(
         if more is not None:
             more(file)
     add_seal(content)
-    # a record with `more` belongs to its run, which writes it again and again
+    # a record with `more` belongs to a simulation, which overwrites it as it goes on
     write = RecordFile(path).write if more is None else partial(write_atomically, path)
     write(content.getvalue())
 
 
 def read_records(path: PathLike, *, discard: str | float = "auto") -> list[Run]:
-    """Read the runs of a record; raises `QuorumError` if it is none, or damaged.
+    """Read the runs of a record; raises `QuorumError` if the file is not a record, or is damaged.
 
     `discard`: frames to leave out at the start of each: "auto", a number, or a fraction below 1.
     """
@@ -95,27 +95,27 @@ def read_records(path: PathLike, *, discard: str | float = "auto") -> list[Run]:
 
 @contextmanager
 def open_record(path: PathLike) -> Iterator[h5py.File]:
-    """Open a record to read it; raises `QuorumError` as `read_records`."""
+    """Open a record for reading; raises `QuorumError` if it is not a record, or is damaged."""
     import h5py
 
     sealed = False
     try:
         sealed = check_seal(path)
         with h5py.File(path, "r") as file:
-            found = file.attrs.get("format"), file.attrs.get("version")
-            if found != (FORMAT, VERSION):
+            stated = file.attrs.get("format"), file.attrs.get("version")
+            if stated != (FORMAT, VERSION):
                 raise QuorumError(
-                    f"{path}: is no record of quorum-md in version {VERSION}, but has the format "
-                    f"{found[0]}, version {found[1]}"
+                    f"{path}: is not a record of quorum-md in version {VERSION}, but has the "
+                    f"format {stated[0]}, version {stated[1]}"
                 )
             if "checksum" in file.attrs and not sealed:
                 raise ValueError("its last line, the checksum, is missing")
             yield file
     except QuorumError:
         raise
-    except Exception as error:  # h5py has one for each kind of damage
+    except Exception as error:  # h5py raises another type for each kind of damage
         if sealed and not isinstance(error, OSError):
-            raise  # the file is as it was written: this is a mistake of ours
+            raise  # the file is intact, so this is a bug
         raise QuorumError(
             f"{path}: cannot be read as a record ({error}); write it again from its run"
         ) from error
@@ -131,7 +131,7 @@ def _write(group: h5py.Group, run: Run) -> None:
     group.attrs["n_atoms"] = run.n_atoms or 0
     group.attrs["driven_by"] = run.reference_name
     group.attrs["notes"] = [str(note) for note in run.notes]  # h5py takes no subclass of str
-    group.attrs["trajectories"] = [os.path.abspath(one) for one in run.trajectories]
+    group.attrs["trajectories"] = [os.path.abspath(file) for file in run.trajectories]
     group.attrs["potentials"] = list(run.potentials)
     group.attrs["biases"] = json.dumps([asdict(bias) for bias in run.biases])
     group.attrs["models"] = json.dumps(run.table.models)
@@ -158,9 +158,9 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
     steps = group["step"][()].astype(np.int64)
     energies = group["member_energies"][()].astype(float)
     driving = group["driving_energy"][()].astype(float)
-    for what, array in {"member_energies": energies, "driving_energy": driving}.items():
+    for key, array in {"member_energies": energies, "driving_energy": driving}.items():
         if len(array) != len(steps) or not np.isfinite(array).all():
-            raise QuorumError(f"{path}: runs/{name}/{what} is not finite, or not as long as step")
+            raise QuorumError(f"{path}: runs/{name}/{key} is not finite, or not as long as step")
     columns = [
         Column(key, str(data.attrs.get("unit", "")), data[()].astype(float))
         for key, data in group.get("columns", {}).items()
@@ -180,8 +180,8 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
         for file in texts("trajectories")
     )
     driven_by = str(attributes["driven_by"])
-    off = np.abs(energies.mean(axis=1) - driving).max()
-    by_mean = driven_by == "mean" and off <= 1e-12 * np.abs(driving).max()
+    deviation_eV = np.abs(energies.mean(axis=1) - driving).max()
+    by_mean = driven_by == "mean" and deviation_eV <= 1e-12 * np.abs(driving).max()
     where = f"{path}" if name == "0" else f"{path} (run {name})"
     models = json.loads(attributes.get("models", "{}"))
     driving_column, temperature, volume = (
@@ -206,6 +206,6 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
         timestep_fs=None if np.isnan(timestep) else timestep,
         exchange=str(attributes.get("exchange", "")),
         damped=bool(attributes.get("damped", False)),
-        biases=tuple(Bias(**one) for one in json.loads(attributes.get("biases", "[]"))),
+        biases=tuple(Bias(**fields) for fields in json.loads(attributes.get("biases", "[]"))),
         trajectories=trajectories,
     )

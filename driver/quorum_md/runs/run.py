@@ -34,93 +34,93 @@ if TYPE_CHECKING:
     from ..observables import Axis
 
 
-REPLICA = "replica"  # column of runs from a replica exchange
+REPLICA = "replica"  # column with the replica that each frame of a replica exchange is from
 HEAT_CAPACITY = "heat_capacity"  # an observable without a column
 _KINETIC = ("KinEng", "kinetic_md", "kinetic")  # columns with the kinetic energy
-ALLOWED_KT = 0.1  # error of the reference, in kT, that does not change averages visibly
-_RESIDUAL = 1e-3  # of a fit to a column that contains the potential energy
+ALLOWED_KT = 0.1  # error of the driving energy, in kT, that does not change averages visibly
+_RESIDUAL = 1e-3  # relative residual below which a column is linear in the potential energy
 
 
 @dataclass(frozen=True)
 class Observable:
     """Values of one observable in all frames."""
 
-    name: str  # of the column; "cell_h[0]" for one component of a vector
+    name: str  # name of the column; "cell_h[0]" for one component of a vector
     unit: str  # as in `tables.Column`
     values: Array  # (n,), or (n, …); with a committee (n, members, …)
     committee: str | None  # "paired" with the members of the potential, "independent", or None
     note: str  # remarks for the user, one a line
-    axes: tuple[Axis, ...] = ()  # of each dimension after the first
+    axes: tuple[Axis, ...] = ()  # an axis for each dimension after the first
 
     @property
     def names(self) -> tuple[str, ...]:
-        """Of the numbers in a frame, "Mo-Nb, shell 1"; none of single numbers and curves."""
+        """A name for each number in a frame, "Mo-Nb, shell 1"; empty for scalars and curves."""
         if not self.axes or any(not isinstance(axis.values[0], str) for axis in self.axes):
             return ()
-        every = product(*(axis.labels for axis in self.axes))
-        return tuple(", ".join(sorted(one, key=lambda label: " " in label)) for one in every)
+        combinations = product(*(axis.labels for axis in self.axes))
+        return tuple(", ".join(sorted(x, key=lambda label: " " in label)) for x in combinations)
 
 
 @dataclass(frozen=True)
 class Vocabulary:
-    """Names and meaning of a program's columns; averages of others carry a remark.
+    """Names of a program's columns, by their meaning. Averages of other columns get a note.
 
-    Each name in a tuple includes its components; "name*" stands for all that begin so.
+    A name in a tuple includes its components, and "name*" matches all names that begin so.
     """
 
-    driving: str  # potential energy that drove the run
+    driving: str  # energy of the driving potential
     temperature: str
     volume: str
     positions: tuple[str, ...]  # functions of positions, cell and composition
     with_driving: tuple[str, ...]  # energies that contain `driving`
-    no_observable: tuple[str, ...]  # clocks, and what depends on the thermostat
-    momenta: tuple[str, ...]  # functions of momenta, alone or among others
+    no_observable: tuple[str, ...]  # clocks, counters and variables of the thermostat
+    momenta: tuple[str, ...]  # functions that depend on momenta
     forces: tuple[str, ...]  # functions of the forces
-    with_members: tuple[str, ...] = ()  # energies that contain that of the members, but no bias
-    energies: tuple[str, ...] = ()  # energies even in atomic units or kelvin
+    with_members: tuple[str, ...] = ()  # energies that contain the members' energy, but no bias
+    energies: tuple[str, ...] = ()  # columns that are energies even if in atomic units or kelvin
     where_pressure: str = "give --input (of i-PI), or average energy and volume"
-    pressures: tuple[str, ...] = ()  # total ones along the edges that move, whose mean changes V
+    pressures: tuple[str, ...] = ()  # total pressures along the edges that a barostat moves
 
 
 @dataclass(frozen=True)
 class Bias:
     """A bias potential that acted during a run."""
 
-    name: str  # in messages
-    column: str  # of its energy, which the run may lack; "" if there is none
-    in_energies: bool  # whether the energies of the run contain it
+    name: str  # name for messages
+    column: str  # column of its energy, which the run may lack; "" if it reports none
+    in_energies: bool  # the energies of the run contain it
     definition: str = ""  # equal for equal biases
 
 
 @dataclass(frozen=True)
 class Run:
-    """Frames of one simulation with the energies of its committee; None for what is not known."""
+    """Frames of one simulation with the energies of its committee. Unknown settings are None."""
 
     table: Table  # a row for each frame
     steps: Integers  # (n,)
-    energies_eV: Array  # (n, K) of the members; (n, 1) without a committee
+    energies_eV: Array  # (n, K) member energies; (n, 1) without a committee
     temperature_K: float
     words: Vocabulary  # meaning of the columns
-    reference: str | int | Array = "mean"  # what drove it: "mean", a member, or (n,) energies in eV
-    reference_name: str = "mean"  # in reports
-    checked: bool = False  # the reference was compared with the potential energy of the run
+    reference: str | int | Array = "mean"  # driving potential: "mean", a member, or (n,) eV
+    reference_name: str = "mean"  # its name in reports
+    checked: bool = False  # the driving energy was compared with the run's potential energy
     committee_paths: tuple[str, ...] = ()  # files of the member energies
     pressure_bar: float | None = None  # None at constant volume, too
     constant_volume: bool | None = None
     n_discarded: int = 0  # frames left out at the start
-    n_beads: int = 1  # of a path integral
+    n_beads: int = 1  # more than 1 for a path integral
     n_atoms: int | None = None
     notes: tuple[str, ...] = ()  # assumptions, and what was left out
-    weights: FrameWeights | None = None  # of pooled frames, or frames freed of a bias
-    bias_eV: Array | None = None  # (n,) of that bias
-    carried: bool = False  # from other temperatures, whose momenta the frames keep
+    weights: FrameWeights | None = None  # set if frames are pooled, or a bias is removed
+    bias_eV: Array | None = None  # (n,) energy of the removed bias
+    carried: bool = False  # reweighted from other temperatures, which momenta do not follow
     timestep_fs: float | None = None
     damped: bool = False  # a thermostat acts on each atom, and so slows its motion
     exchange: str = ""  # name of the replica exchange of which the run is a state
-    biases: tuple[Bias, ...] = ()  # that acted and were not removed
+    biases: tuple[Bias, ...] = ()  # biases that acted and were not removed
     trajectories: tuple[str, ...] = ()  # files with the positions of these frames, one per bead
     potentials: tuple[str, ...] = ()  # names of the members, if these have any
-    doubts: tuple[str, ...] = ()  # why it sampled another ensemble than it states
+    doubts: tuple[str, ...] = ()  # signs that it did not sample the ensemble that it states
 
     @property
     def rows(self) -> NDArray[np.intp]:
@@ -129,7 +129,7 @@ class Run:
 
     @property
     def frame_weights(self) -> FrameWeights | None:
-        """Weights of the frames with the replicas they are from; None for a plain run."""
+        """Weights of the frames, with their replicas; None without weights and exchanges."""
         exchanges = exchanges_of_runs([self]) if self.weights is None else ()
         if not exchanges:
             return self.weights
@@ -194,24 +194,24 @@ class Run:
         method: str = "auto",
         order: int = 1,
     ) -> tuple[Observable, Reweighted]:
-        """Average a function of an average; see `averages.function_of_average`."""
+        """Compute a function of an average; see `averages.function_of_average`."""
         if observable.name == HEAT_CAPACITY:
             raise QuorumError("--function: cannot be applied to heat_capacity; choose another")
-        of = partial(function_of_average, function)
-        result, values = self._averaged(of, observable, method, order)
+        average = partial(function_of_average, function)
+        result, values = self._averaged(average, observable, method, order)
         name = f"{getattr(function, '__name__', 'function')}({observable.name})"
         unit = str(getattr(function, "unit", ""))
         observable = replace(observable, name=name, unit=unit, values=values, axes=())
         return observable, self._doubted(result)
 
     def _doubted(self, result: Reweighted) -> Reweighted:
-        """An average with the verdict on the ensemble of the run."""
+        """Add the doubts about the run's ensemble to the verdict of an average."""
         if not self.doubts:
             return result
         verdict = worst(result.verdict, "doubtful")
         return replace(result, verdict=verdict, reasons=[*self.doubts, *result.reasons])
 
-    def _averaged(self, how: Any, observable: Observable, method: str, order: int) -> Any:
+    def _averaged(self, average: Any, observable: Observable, method: str, order: int) -> Any:
         name, values = f"column {observable.name}", observable.values
         members = self.energies_eV.shape[1:] if observable.committee == "paired" else ()
         try:
@@ -219,7 +219,7 @@ class Run:
             ensemble.finite(name, values, len(self.steps), *members, "…")
             if observable.committee == "independent":
                 expect(values.shape[1] > 1, name, values.shape[1], "at least 2 members")
-            return how(
+            return average(
                 values,
                 self.energies_eV,
                 kT_eV=self.kT_eV,
@@ -235,10 +235,10 @@ class Run:
     def names(self) -> list[str]:
         """Columns to average by default: those that fluctuate, without copies of the energy."""
         words = self.words
-        counters = tuple(one.name for one in self.table.columns if self._counts(one))
+        counters = tuple(column.name for column in self.table.columns if self._counts(column))
         others = counters + words.no_observable + words.momenta + words.forces
         others += words.with_driving + words.with_members
-        found = []
+        names = []
         for column in self.table.columns:
             shape = column.values.shape
             is_property = column.committee and np.prod(shape[2:]) <= 1000
@@ -246,18 +246,18 @@ class Run:
                 is_property = is_property and shape[1] == self.energies_eV.shape[1]
             features = len(shape) > 1 and not (column.unit or is_property)
             if features or not np.isfinite(column.values).all():
-                continue  # by name only
+                continue  # averaged only if it is asked for
             driving = column.name == words.driving
             if driving or not _is_one_of(column.name, others):
-                found += [
-                    one.name
-                    for one in _components(column)
-                    if fluctuates(one) and (driving or not self._share(one))
+                names += [
+                    part.name
+                    for part in _components(column)
+                    if fluctuates(part) and (driving or not self._share(part))
                 ]
-        return list(dict.fromkeys(found))
+        return list(dict.fromkeys(names))
 
     def _counts(self, column: Column) -> bool:
-        """Whether a column counts something since the start of each series, as trials of swaps."""
+        """True for a column that is a running count, such as the trials of swaps."""
         values = column.values
         if values.ndim > 1 or not (np.isfinite(values) & (values == np.rint(values))).all():
             return False
@@ -266,22 +266,22 @@ class Run:
         return int((changes > 0).sum()) > 10 * int((changes < 0).sum())
 
     def left_out(self) -> list[str]:
-        """Columns that `names` leaves out, other than step and time."""
-        chosen = {name for one in self.names() for name in (one, one.rpartition("[")[0])}
-        found = dict.fromkeys(column.name for column in self.table.columns)
-        return [n for n in found if n not in chosen and n.lower() not in ("step", "time")]
+        """Columns that are not averaged by default, other than step and time."""
+        chosen = {name for part in self.names() for name in (part, part.rpartition("[")[0])}
+        columns = dict.fromkeys(column.name for column in self.table.columns)
+        return [n for n in columns if n not in chosen and n.lower() not in ("step", "time")]
 
     def expand(self, name: str) -> list[str]:
         """The components of a vector column that fluctuate, or the name itself."""
         # a program may write a vector as columns name[1], name[2]
-        found = [c.name for c in self.table.columns if c.name.startswith(f"{name}[")]
-        if name == HEAT_CAPACITY or (found and not self.table.has(name)):
-            return found or [name]
+        components = [c.name for c in self.table.columns if c.name.startswith(f"{name}[")]
+        if name == HEAT_CAPACITY or (components and not self.table.has(name)):
+            return components or [name]
         column = self._column(name)
         parts = _components(column)
         if parts[0] is column:
             return [name]
-        return [one.name for one in parts if fluctuates(one)] or [parts[0].name]
+        return [part.name for part in parts if fluctuates(part)] or [parts[0].name]
 
     def observable(self, name: str, energy_unit: str | None = None) -> Observable:
         """Values of a column in its own unit or, for an energy, in `energy_unit`.
@@ -295,32 +295,32 @@ class Run:
         check_finite(self.table.path, self.steps, column.values, f"a value of {name}")
         if self.carried and _is_one_of(column.name, self.words.momenta):
             raise QuorumError(
-                f"{self.table.path}: {name} holds momenta, which frames of other temperatures do "
-                f"not have as at {self.temperature_K:g} K; average it in a run there, alone"
+                f"{self.table.path}: {name} depends on momenta, which cannot be reweighted to "
+                f"{self.temperature_K:g} K; average it over a run at that temperature alone"
             )
         if column.committee:
             return Observable(column.name, column.unit, column.values, column.committee, "")
-        if not fluctuates(column):  # it differs by rounding only
+        if not fluctuates(column):  # its values differ by rounding only
             column = replace(column, values=np.broadcast_to(column.values[:1], column.values.shape))
-        unit, own, factor = column.unit, self.unit_eV(column), 1.0
-        if energy_unit is not None and own is not None:
-            wanted = energy_unit_eV(energy_unit)
-            if wanted is None:
+        unit, own_eV, factor = column.unit, self.unit_eV(column), 1.0
+        if energy_unit is not None and own_eV is not None:
+            wanted_eV = energy_unit_eV(energy_unit)
+            if wanted_eV is None:
                 raise QuorumError(f"units: got {energy_unit!r}, expected one of energy (kj/mol)")
-            factor, unit = own / wanted, energy_unit
-        if column.name == self.words.driving and own is not None:
-            # `factor` converts the column's unit to the one wanted, `own` to eV
-            scale, several = factor / own, self.energies_eV.shape[1] > 1
+            factor, unit = own_eV / wanted_eV, energy_unit
+        if column.name == self.words.driving and own_eV is not None:
+            # `factor` converts the column's unit to `energy_unit`, `own_eV` converts it to eV
+            scale, several = factor / own_eV, self.energies_eV.shape[1] > 1
             note = f"{column.name}: the average of each member's own energy" if several else ""
             energies = self.energies_eV if scale == 1 else self.energies_eV * scale
             return Observable(column.name, unit, energies, "paired", note)
         values, label = column.values, column.name
         share, words, notes = self._share(column), self.words, []
         if share:
-            written = ensemble.reference_energies(self.energies_eV, self.reference)
+            written_eV = ensemble.reference_energies(self.energies_eV, self.reference)
             if not _is_one_of(column.name, words.with_members):
-                written = self._written_eV()
-            values = values[:, None] + share * (self.energies_eV - written[:, None])
+                written_eV = self._written_eV()
+            values = values[:, None] + share * (self.energies_eV - written_eV[:, None])
             notes.append(f"{label}: with each member's own energy in it")
         if self.is_of_driving(column, share):
             notes.append(
@@ -336,15 +336,15 @@ class Run:
         return Observable(label, unit, values * factor, "paired" if share else None, note)
 
     def is_of_driving(self, column: Column, share: float | None = None) -> bool:
-        """Whether a column holds forces, or parts of the energy, of the potential that drove the
-        run: another one would write other numbers in the same frames."""
+        """True if a column depends on the driving potential's forces or on parts of its energy.
+        Another potential would give other values in the same frames."""
         share = self._share(column) if share is None else share
         holds = _is_one_of(column.name, self.words.with_driving + self.words.with_members)
         has_forces = _is_one_of(column.name, self.words.forces)
         return (has_forces and (holds or not share)) or (holds and not share)
 
     def _written_eV(self) -> Array:
-        """(n,) potential energy as in its column, with biases that were removed since."""
+        """(n,) potential energy as the run wrote it, including any bias that was removed later."""
         column = self.table.get(self.words.driving)
         if column and (unit_eV := self.unit_eV(column)):
             return unit_eV * column.values
@@ -352,8 +352,8 @@ class Run:
 
     def unit_eV(self, column: Column) -> float | None:
         """Unit of a column in eV; None if it is not an energy."""
-        of_all = column.unit in ("atomic_unit", "kelvin")  # not of energies alone
-        known = not of_all or _is_one_of(column.name, self.words.energies)
+        ambiguous = column.unit in ("atomic_unit", "kelvin")  # units of other quantities too
+        known = not ambiguous or _is_one_of(column.name, self.words.energies)
         return energy_unit_eV(column.unit) if known else None
 
     def _share(self, column: Column) -> float:
@@ -378,13 +378,13 @@ class Run:
                 terms.append(other.values)
         if len(terms[0]) < len(terms) + 4:
             return 0.0
-        scaled = np.column_stack([(one - one.mean()) / max(one.std(), 1e-300) for one in terms])
+        scaled = np.column_stack([(term - term.mean()) / max(term.std(), 1e-300) for term in terms])
         values = column.values - column.values.mean()
         slopes = np.linalg.lstsq(scaled, values, rcond=None)[0]
         if not np.std(values - scaled @ slopes) < _RESIDUAL * abs(slopes[0]):
             return 0.0
         slope = float(slopes[0] / max(terms[0].std(), 1e-300))
-        # 1/N, as of an energy per atom; other slopes are physics, as in a harmonic model
+        # accept only 1/N, as for an energy per atom; other slopes are physical correlations
         for unit in [unit_eV] if unit_eV else dict.fromkeys(ENERGY_EV.values()):
             divisor = 1 / (abs(slope) * unit)
             if round(divisor) and abs(divisor - round(divisor)) <= max(0.01, _RESIDUAL * divisor):
@@ -431,7 +431,7 @@ class Run:
 
 
 def exchanges_of_runs(runs: Sequence[Run]) -> tuple[ExchangeFrames, ...]:
-    """Replica exchanges among runs that are concatenated, as in `FrameWeights`."""
+    """The replica exchanges among concatenated runs, for `FrameWeights.exchanges`."""
     columns = [run.table.get(REPLICA) for run in runs]
     replicas = [None if column is None else column.values for column in columns]
     names, steps = [run.exchange for run in runs], [run.steps for run in runs]
@@ -448,9 +448,10 @@ def volumes_A3(run: Run) -> Array:
 
 
 def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run:
-    """Discard frames at the start; check the ensemble and its temperature.
+    """Finish reading a run: discard its first frames, and check its ensemble and temperature.
 
-    With "auto", so are those after each of the steps at which the run `returns` from another state.
+    `returns` are steps at which the run comes back from another state. With `discard="auto"`, the
+    equilibration after each of them is discarded too.
     """
     n_frames = len(run.steps)
     starts = [0, *np.searchsorted(run.steps, returns)] if discard == "auto" else [0]
@@ -468,15 +469,14 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
 
 
 def _transient(run: Run) -> int:
-    """Frames to leave out at the start, by the energy, its differences between members, which
-    change their weights, and the volume."""
+    """Number of frames in which the energy, the volume or the members' differences equilibrate."""
     mean = run.energies_eV.mean(axis=1)
     skip = max(transient(mean), *(transient(member - mean) for member in run.energies_eV.T))
     volume = run.table.get(run.words.volume)
     return max(skip, transient(volume.values)) if volume and fluctuates(volume) else skip
 
 
-_UNKNOWN = 1.0, np.inf
+_UNKNOWN = 1.0, np.inf  # a ratio and its error, where columns for it are missing
 
 
 def _checked(run: Run) -> Run:
@@ -488,22 +488,23 @@ def _checked(run: Run) -> Run:
     if not column or column.unit != "kelvin" or column.values.ndim != 1:
         return run
     # this finds a temperature in the wrong unit, or of another run
-    found, error = column.values.mean(), np.sqrt(float(variance_of_mean(column.values)))
-    off = abs(found / run.temperature_K - 1)
-    if off <= max(0.03, 5 * error / run.temperature_K) or abs(ratio - 1) + 2 * uncertainty < off:
-        return run  # the mean counts atoms that are held, fluctuations do not
+    mean_K, error_K = column.values.mean(), np.sqrt(float(variance_of_mean(column.values)))
+    deviation = abs(mean_K / run.temperature_K - 1)
+    allowed = max(0.03, 5 * error_K / run.temperature_K)
+    if deviation <= allowed or abs(ratio - 1) + 2 * uncertainty < deviation:
+        return run  # fixed atoms lower the mean, but the fluctuations show the right T
     sentence = (
-        f"{run.table.path}: the column {column.name} averages to {found:.0f} ± {error:.0f} K, "
+        f"{run.table.path}: the column {column.name} averages to {mean_K:.0f} ± {error_K:.0f} K, "
         f"but {run.temperature_K:g} K is used for the averages; give that of the run"
     )
-    if off <= 0.2:  # a long time step has this effect
+    if deviation <= 0.2:  # a long time step has this effect
         return run.with_note(sentence)
     warn(sentence)
-    return replace(run, doubts=())  # which follow from it
+    return replace(run, doubts=())  # the wrong temperature explains them
 
 
 def heat_ratio(run: Run) -> tuple[float, float]:
-    """cov(K, K + U) over ⟨K⟩ kT with its error; K is written, or follows from the temperature."""
+    """cov(K, K + U)/(⟨K⟩ kT) and its error, of kinetic energy K; 1 in a canonical ensemble."""
     for name in (*_KINETIC, run.words.temperature):
         column = run.table.get(name)
         if not column or column.values.ndim > 1 or not fluctuates(column) or run.n_beads > 1:
@@ -519,7 +520,7 @@ def heat_ratio(run: Run) -> tuple[float, float]:
 
 
 def work_ratio(run: Run) -> tuple[float, float]:
-    """−cov(V, P) over kT with its error, at constant pressure."""
+    """−cov(V, P)/kT and its error; 1 in an ensemble at constant pressure."""
     volume, pressures_bar = run.table.get(run.words.volume), []
     for name in run.words.pressures:
         column = run.table.get(name)
@@ -536,7 +537,7 @@ def work_ratio(run: Run) -> tuple[float, float]:
 
 
 def check_atoms(given: int, known: int | None, path: str) -> None:
-    """Raise `QuorumError` unless --atoms is the number in the files of a run, where it is known."""
+    """Raise `QuorumError` if --atoms differs from the number of atoms that a run states."""
     if known not in (None, given):
         raise QuorumError(f"--atoms: got {given}, expected {known} as in {path}; correct it")
 
@@ -546,7 +547,7 @@ def rms(values: Array) -> float:
 
 
 def most_common_stride(steps: Integers) -> int:
-    """Most common distance between steps; 1 of a single one."""
+    """Most common distance between steps; 1 if there is only one step."""
     if len(steps) < 2:
         return 1
     distances, counts = np.unique(np.diff(steps), return_counts=True)
@@ -565,10 +566,10 @@ def _components(column: Column) -> list[Column]:
     if column.values.ndim == 1 or column.committee:
         return [column]
     parts = enumerate(column.values.T)
-    return [replace(column, name=f"{column.name}[{k}]", values=one) for k, one in parts]
+    return [replace(column, name=f"{column.name}[{k}]", values=values) for k, values in parts]
 
 
 def _is_one_of(name: str, words: tuple[str, ...]) -> bool:
-    """Whether a column is in a tuple of `Vocabulary`."""
+    """True if the name of a column matches a tuple of `Vocabulary`."""
     base = re.split(r"[(\[]", name)[0]
     return any(w in (base, name) or (w[-1:] == "*" and base.startswith(w[:-1])) for w in words)

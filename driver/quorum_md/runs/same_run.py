@@ -1,7 +1,7 @@
 """Refuse a trajectory that belongs to another run.
 
-Volumes tell it, and energies where the frames have them, at the steps that both have. Where the
-volume is constant and the frames have no energies, the model that drove the run computes a few.
+Volumes are compared at the common steps, and energies if the frames have them. If the volume is
+constant and the frames have no energies, the driving potential evaluates a few frames.
 """
 
 import os
@@ -20,9 +20,9 @@ from ..structures.scan import frame_format, scan
 from ..tables import in_order, match_steps, number
 from .run import ALLOWED_KT, Run, volumes_A3
 
-_KEYS = ("energy", "potential_energy")  # of extended XYZ, in any letter case
-_MOST_FRAMES = 50  # whose energies are read
-_FEW_FRAMES, _MOST_ATOMS = 8, 100_000  # that a model evaluates
+_KEYS = ("energy", "potential_energy")  # energy in extended XYZ, in any letter case
+_MOST_FRAMES = 50  # frames whose energies are read
+_FEW_FRAMES, _MOST_ATOMS = 8, 100_000  # limits on what a model evaluates
 _CURE = "give the one of this run"
 
 
@@ -34,7 +34,7 @@ class Watched(Trajectory):
         self.kept: list[Frames] = []
 
     def chunks(self, size: int | None = None) -> Iterator[Frames]:
-        """As `Trajectory.chunks`."""
+        """Read the frames as `Trajectory.chunks` does, and keep a few in `kept`."""
         self.kept = []
         for frames in super().chunks(size):
             self.kept += [frames.part(slice(k, k + 1)) for k in _spread(len(frames))]
@@ -44,9 +44,9 @@ class Watched(Trajectory):
 
 
 def check_same_run(run: Run, trajectory: Watched, volumes: Series | None) -> None:
-    """Raise `QuorumError` if a trajectory, which has been read, is not that of a run.
+    """Raise `QuorumError` if a trajectory does not belong to a run. It must have been read.
 
-    `volumes` are those of its cells, None if it has none.
+    `volumes` are the volumes of its cells; None if it has no cells.
     """
     where = f"{trajectory.path}: is of another run than {run.table.path}"
     n_atoms = trajectory.first().n_atoms
@@ -54,38 +54,38 @@ def check_same_run(run: Run, trajectory: Watched, volumes: Series | None) -> Non
         raise QuorumError(f"{where}, with {n_atoms} atoms, not {run.n_atoms}; {_CURE}")
     has_volume = run.table.has(run.words.volume)
     if volumes is not None and (has_volume or run.constant_volume):
-        here, there = match_steps(("", run.steps), ("", volumes.steps), least=0)
-        theirs = volumes.values[there]
-        ours = volumes_A3(run)[here] if has_volume else np.full(len(here), np.median(theirs))
-        off, allowed = np.abs(ours - theirs), _rounding(ours)
-        if len(off) and np.median(off) > allowed:
-            k = int(off.argmax())
+        rows, frames = match_steps(("", run.steps), ("", volumes.steps), least=0)
+        theirs = volumes.values[frames]
+        ours = volumes_A3(run)[rows] if has_volume else np.full(len(rows), np.median(theirs))
+        deviations, allowed = np.abs(ours - theirs), _rounding(ours)
+        if len(deviations) and np.median(deviations) > allowed:
+            k = int(deviations.argmax())
             expected = f"{ours[k]:.6g} Å³" if has_volume else "a constant volume"
             raise QuorumError(
-                f"{where}: at step {run.steps[here[k]]} it has {theirs[k]:.6g} Å³, not {expected}; "
+                f"{where}: at step {run.steps[rows[k]]} it has {theirs[k]:.6g} Å³, not {expected}; "
                 f"{_CURE}"
             )
-        if len(off) and np.ptp(ours) > allowed:
+        if len(deviations) and np.ptp(ours) > allowed:
             return
     if run.n_beads > 1:
         return
     for energies in (_energies_in_frames, _energies_by_model):
-        if (known := energies(trajectory, run)) is None:
+        if (sample := energies(trajectory, run)) is None:
             continue
-        here, there = match_steps(("", run.steps), ("", known[0]), least=0)
-        ours_eV, theirs_eV = run.energies_eV[here], known[1][there]
-        if len(here) > 2 and _is_another(ours_eV, theirs_eV, run.kT_eV):
+        rows, frames = match_steps(("", run.steps), ("", sample[0]), least=0)
+        ours_eV, theirs_eV = run.energies_eV[rows], sample[1][frames]
+        if len(rows) > 2 and _is_another(ours_eV, theirs_eV, run.kT_eV):
             raise QuorumError(
-                f"{where}: at step {run.steps[here[-1]]} its energy is {theirs_eV[-1].mean():.6g} "
+                f"{where}: at step {run.steps[rows[-1]]} its energy is {theirs_eV[-1].mean():.6g} "
                 f"eV, not {ours_eV[-1].mean():.6g} eV; {_CURE}"
             )
-        if len(here) > 2:
+        if len(rows) > 2:
             return
 
 
 def _energies_in_frames(trajectory: Watched, run: Run) -> tuple[Integers, Array] | None:
-    """Steps and energies (n, 1) in the first frames of an extended XYZ file that the run has, too;
-    None without any, or if they are of another size, as from another program."""
+    """Steps and energies (n, 1) of the first frames that an extended XYZ file shares with a run.
+    None if there are none, or if the energies are on another scale, as from another program."""
     if frame_format(trajectory.path) != "xyz":
         return None
     wanted, energies = {*run.steps.tolist()}, dict[int, float]()
@@ -98,16 +98,16 @@ def _energies_in_frames(trajectory: Watched, run: Run) -> tuple[Integers, Array]
         if step is not None and step in wanted:
             with suppress(ValueError):
                 energies[step] = number(texts[0])
-    found = np.array([*energies.values()])
+    values = np.array([*energies.values()])
     size = np.median(run.energies_eV)
-    if not len(found) or abs(np.median(found) - size) > 0.05 * abs(size):
+    if not len(values) or abs(np.median(values) - size) > 0.05 * abs(size):
         return None
-    return np.array([*energies], dtype=np.int64), found[:, None]
+    return np.array([*energies], dtype=np.int64), values[:, None]
 
 
 def _energies_by_model(trajectory: Watched, run: Run) -> tuple[Integers, Array] | None:
-    """Steps and member energies (n, K) of a few frames, by the model that the run names; None if it
-    is not at hand, or the system is large."""
+    """Steps and member energies (n, K) of a few frames, by the model that the run names. None if
+    the model is not available, or the system is large."""
     n_atoms, model = trajectory.first().n_atoms, _model_of(run)
     # atoms of a group lack their neighbours
     if model is None or run.n_atoms not in (None, n_atoms):
@@ -121,15 +121,15 @@ def _energies_by_model(trajectory: Watched, run: Run) -> tuple[Integers, Array] 
     try:
         structures = [frames.atoms(row) for row in rows]
         predictions = load_quietly(model).evaluate(structures, forces=False)
-    except (QuorumError, RuntimeError, ValueError, ImportError):  # averages do without the model
+    except (QuorumError, RuntimeError, ValueError, ImportError):  # the check is optional
         return None
-    energies_eV = [one.member_energies_eV for one in predictions]
+    energies_eV = [prediction.member_energies_eV for prediction in predictions]
     return (frames.steps[rows], np.array(energies_eV)) if rows else None
 
 
 def _model_of(run: Run) -> Path | None:
-    """File of the model that drove a run, if it is unchanged. Opening one runs its code, so that it
-    has to be the user's own, or come with this package."""
+    """File of the driving potential, if it is unchanged. Opening a model runs its code, so it must
+    be the user's own or come with this package."""
     from ..models.potential import DATA
 
     for digest, name in run.table.models.items() if len(run.table.models) == 1 else ():
@@ -141,8 +141,8 @@ def _model_of(run: Run) -> Path | None:
 
 
 def _rounding(volumes: Array) -> float:
-    """Largest difference between equal volumes, from the digits printed: those of i-PI's cells, or
-    fewer in a column with a short format."""
+    """Largest difference between equal volumes that rounding explains: that of i-PI's cells, or
+    more if the volumes were printed with few digits."""
     texts = [f"{x:.12g}".partition(".") for x in np.unique(volumes)[:100]]
     digit = min(
         10.0 ** -len(decimals) if decimals else 10.0 ** (len(whole) - len(whole.rstrip("0")))
@@ -153,7 +153,7 @@ def _rounding(volumes: Array) -> float:
 
 
 def _is_another(ours_eV: Array, theirs_eV: Array, kT_eV: float) -> bool:
-    """Whether energies (n, K) at the same steps fluctuate independently of each other.
+    """True if two sets of energies (n, K) at the same steps fluctuate independently.
 
     Members are compared by their differences, which hold no bias and no other potential.
     """
@@ -162,12 +162,12 @@ def _is_another(ours_eV: Array, theirs_eV: Array, kT_eV: float) -> bool:
     if ours_eV.shape[1] > 1:
         ours_eV, theirs_eV = (x - x.mean(axis=1, keepdims=True) for x in (ours_eV, theirs_eV))
     ours_eV, theirs_eV = (x - np.median(x, axis=0) for x in (ours_eV, theirs_eV))
-    # 0 for equal energies, 1.4 for independent ones
-    apart = float(np.median(np.abs(ours_eV - theirs_eV)))
-    return apart > max(0.7 * float(np.median(np.abs(ours_eV))), ALLOWED_KT * kT_eV)
+    # relative to the fluctuations: 0 for equal energies, 1.4 for independent ones
+    distance_eV = float(np.median(np.abs(ours_eV - theirs_eV)))
+    return distance_eV > max(0.7 * float(np.median(np.abs(ours_eV))), ALLOWED_KT * kT_eV)
 
 
 def _spread(n: int, most: int = _FEW_FRAMES) -> list[int]:
-    """Up to so many of n places, evenly spaced, with the last."""
+    """At most `most` evenly spaced indices below n, including the last."""
     places = np.linspace(n, 0, most, endpoint=False).round().astype(int)[::-1] - 1
     return np.unique(places[places >= 0]).tolist()

@@ -19,18 +19,18 @@ from .lammps_script import NOT_CANONICAL, Script
 CONDUCTIVITY, VISCOSITY = "thermal conductivity", "viscosity (of a liquid)"
 _FEWEST_ROWS = 100
 _FEWEST_TIMES = 50  # relaxation times
-_LITTLE = 0.2  # of the power at zero; the error is then 8 %, of one relaxation
-_FEWEST_ORDINATES = 8  # of a spectrum at low frequencies
-_GAP = 0.4  # of a solid: power of its temperature there, over that of its vibrations, at most
-_BLOCKS = 500  # whose means tell how currents are related at frequency zero
+_MOST_ALIASED = 0.2  # power at the highest frequencies over S(0); one relaxation is then 8 % off
+_FEWEST_ORDINATES = 8  # points of a spectrum at low frequencies
+_GAP = 0.4  # largest power of a solid's temperature at low frequencies, over that of its vibrations
+_BLOCKS = 500  # blocks whose means give the correlation of currents at frequency zero
 
 
 @dataclass(frozen=True)
 class Coefficient:
-    """A transport coefficient of some runs."""
+    """A transport coefficient, measured in one or more runs."""
 
-    # value and sampling error; of a conductivity the mean over the axes, and those along x, y, z;
-    # empty if the runs have no such coefficient, or do not print what it needs
+    # Pairs of value and sampling error. A conductivity has four: the mean over the axes, x, y and
+    # z. Empty if the runs have no such coefficient, or do not print what it needs.
     values: list[tuple[float, float]]
     notes: list[str]  # sentences for the user
     temperature_K: float = math.nan
@@ -64,7 +64,7 @@ def runs_at_constant_energy(logs: Sequence[PathLike]) -> list[ThermoTable]:
 def coefficient(
     runs: Sequence[ThermoTable], name: str, flux: str | None, timestep_fs: float | None
 ) -> list[tuple[float, float]] | None:
-    """The values of `measure`, or None without any; its notes become warnings."""
+    """The values of a transport coefficient (see `measure`), or None; notes become warnings."""
     measured = measure(runs, name, flux, timestep_fs)
     for note in measured.notes:
         warn(note)
@@ -80,8 +80,7 @@ def measure(
         runs: from `runs_at_constant_energy`, all with one potential and of one state. The last run
             of a log counts, and earlier ones that are like it.
         name: `CONDUCTIVITY`, from the heat flux, or `VISCOSITY`, from Pxy, Pxz and Pyz.
-        flux: "c_ID" of compute heat/flux, or "v_J" for v_Jx, v_Jy and v_Jz; found by itself if
-            None.
+        flux: "c_ID" of compute heat/flux, or "v_J" for v_Jx, v_Jy and v_Jz; None: search the log.
         timestep_fs: that of the logs if None.
 
     Raises:
@@ -124,9 +123,9 @@ def measure(
             f"{name}: the runs hold {times:.0f} relaxation times, fewer than {_FEWEST_TIMES}, so "
             "that it may be too small by more than its error; run longer"
         )
-    # sampled too rarely, faster motion counts as if it were slow: so much as is at the highest end
+    # aliasing: rare rows add about as much to S(0) as there is at the highest frequencies
     ends = [np.abs(np.fft.rfft(x, axis=0)[-1 - len(x) // 20 :]) ** 2 / len(x) for x in currents]
-    if np.concatenate(ends).mean() > _LITTLE * levels[0][0]:
+    if np.concatenate(ends).mean() > _MOST_ALIASED * levels[0][0]:
         notes.append(
             f"{name}: comes out too large, as the current changes faster than rows are printed "
             f"(every {first.step_fs:g} fs); print them more often"
@@ -140,7 +139,7 @@ def measure(
 
 
 def _along_axes(currents: Sequence[Array]) -> tuple[list[tuple[float, float]], float]:
-    """S(0) and its error, for the mean over the axes and along x, y and z; and relaxation times.
+    """S(0) with its error for the mean over the axes, x, y and z; and the relaxation times held.
 
     An axis without a current, as in two dimensions, has no part in the mean.
     """
@@ -152,22 +151,22 @@ def _along_axes(currents: Sequence[Array]) -> tuple[list[tuple[float, float]], f
         along = [current[:, axis : axis + 1] for current in currents]
         level, error, own_times = zero_frequency(along)
         levels[axis], errors[axis], times = level, level * error, min(times, own_times)
-    # currents along two axes of a crystal may be related, and then their errors are
+    # currents along two axes of a crystal may be correlated, and then so are their errors
     blocks = _long_blocks([current[:, flows] for current in currents])
-    related = blocks.T @ blocks
-    related = related**2 / np.outer(related.diagonal(), related.diagonal())
-    error = float(np.sqrt(errors[flows] @ related @ errors[flows])) / flows.sum()
+    correlation = blocks.T @ blocks
+    correlation = correlation**2 / np.outer(correlation.diagonal(), correlation.diagonal())
+    error = float(np.sqrt(errors[flows] @ correlation @ errors[flows])) / flows.sum()
     along_axes = zip(levels.tolist(), errors.tolist(), strict=True)
     return [(float(levels[flows].mean()), error), *along_axes], times
 
 
 def _long_blocks(series: Sequence[Array]) -> Array:
-    """Means over blocks of all runs, each long against the memory of a current."""
+    """Means over blocks of all runs. A block is long compared with the memory of a current."""
     length = max(1, min(sum(map(len, series)) // _BLOCKS, *map(len, series)))
     return np.concatenate([block_means(values, length) for values in series])
 
 
-# --- What a run shows -----------------------------------------------------------------------------
+# --- Currents in a log ----------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, eq=False)
@@ -175,7 +174,7 @@ class _Sample:
     """A run with the current that a coefficient needs."""
 
     table: ThermoTable
-    step_fs: float  # between rows; NaN if it varies
+    step_fs: float  # time between rows; NaN if it varies
     volume_A3: float
     temperature_K: Array  # (n,)
     current: Array  # (n, 3) heat flux over √V in eV/(fs √Å), or shear stress times √V in eV/√Å³
@@ -190,8 +189,8 @@ def _sample(
         return None
     script, volume_A3 = table.script, float(table.column("Volume").mean())
     if heat:
-        columns, over = _heat_flux(table, flux, volume_A3)
-        factor = over * script.factors.energy_eV / script.factors.time_fs / volume_A3**0.5
+        columns, to_total = _heat_flux(table, flux, volume_A3)
+        factor = to_total * script.factors.energy_eV / script.factors.time_fs / volume_A3**0.5
     else:
         columns = ["Pxy", "Pxz", "Pyz"]
         factor = script.factors.pressure_bar / EV_A3_BAR * volume_A3**0.5
@@ -204,19 +203,19 @@ def _sample(
     stride = int(np.median(np.diff(table.steps)))
     rows = (table.steps - table.steps[len(table.steps) // 2]) % stride == 0
     even = rows[1:-1].all() and (np.diff(table.steps[rows]) == stride).all()
-    groups = [np.column_stack([table.column(x)[rows] for x in one]) for one in _velocities(table)]
+    groups = [np.column_stack([table.column(x)[rows] for x in xyz]) for xyz in _velocities(table)]
     return _Sample(
         table,
         stride * step_fs if even else np.nan,
         volume_A3,
         table.column("Temp")[rows],
-        factor * np.column_stack([table.column(one)[rows] for one in columns]),
+        factor * np.column_stack([table.column(name)[rows] for name in columns]),
         np.stack(groups, axis=-1) if groups else np.empty((int(rows.sum()), 3, 0)),
     )
 
 
-# formulas of variables: a component of a heat flux, perhaps over the volume; and the velocity of a
-# group of atoms, here without its brackets
+# Formulas of variables, without parentheses: a component of the heat flux, perhaps divided by the
+# volume, and the velocity of a group of atoms.
 _FLUX = re.compile(r"c_\w+\[[123]\](?:/(.+))?")
 _VELOCITY = re.compile(r"vcm(\w+),([xyz])")
 
@@ -228,7 +227,7 @@ def _heat_flux(table: ThermoTable, flux: str | None, volume_A3: float) -> tuple[
     for vector in [flux] if flux else [*computes, "c_flux"]:
         columns = [f"{vector}[{k}]" for k in (1, 2, 3)]
         if {*columns} <= names:
-            # of an atom where thermo_modify norm says so
+            # `thermo_modify norm yes` prints it per atom
             return columns, table.n_atoms if script.norm and table.n_atoms else 1
     columns = [f"{flux or 'v_J'}{axis}" for axis in "xyz"]
     # as in LAMMPS's own example, if the log has no formula
@@ -243,13 +242,13 @@ def _velocities(table: ThermoTable) -> list[list[str]]:
     """Columns with the velocity of the centre of mass of a group along x, y and z."""
     groups: dict[str, dict[str, str]] = {}
     for name in table.names:
-        if found := _VELOCITY.fullmatch(str(table.script.variables.get(name, ""))):
-            groups.setdefault(found[1], {})[found[2]] = name
+        if match := _VELOCITY.fullmatch(str(table.script.variables.get(name, ""))):
+            groups.setdefault(match[1], {})[match[2]] = name
     return [[group[axis] for axis in "xyz"] for group in groups.values() if len(group) == 3]
 
 
 def _n_kinds(script: Script) -> int:
-    """Kinds of atoms that pair_coeff names; 1 where bonds make molecules of them."""
+    """Number of kinds of atoms that pair_coeff names; 1 if bonds join them into molecules."""
     if script.others:
         return 1
     types, elements = set[str](), set[str]()
@@ -274,7 +273,7 @@ def _of_one_state(samples: list[_Sample]) -> list[_Sample]:
 
 
 def _alike(samples: Sequence[_Sample]) -> bool:
-    """Whether runs are of one state and have one time between rows.
+    """True if runs are in the same state and have the same time between rows.
 
     At constant energy the mean temperature of a run differs from that of the thermostat before it
     by about T √(k/C), with a heat capacity C of more than 2 k per atom; so does the volume, by up
@@ -292,7 +291,7 @@ def _alike(samples: Sequence[_Sample]) -> bool:
 
 
 def _is_liquid(temperatures: Sequence[Array]) -> bool | None:
-    """Whether runs at constant energy are of a liquid; None if they are too short to tell.
+    """Tell a liquid (True) from a solid at constant energy; None if the runs are too short.
 
     The kinetic energy of a solid changes as fast as its atoms vibrate: its power spectrum has a gap
     at low frequencies, where less than a tenth is left. In a liquid it also follows the structure.
@@ -309,7 +308,7 @@ def _is_liquid(temperatures: Sequence[Array]) -> bool | None:
         power[(begin < frequency) & (frequency < end)]
         for begin, end in ((0, typical / 8), (typical / 2, 1.5 * typical), (0.45, 1))
     )
-    # printed too rarely, vibrations appear at any frequency
+    # if rows are too far apart, aliasing puts vibrations at any frequency
     if len(low) < _FEWEST_ORDINATES or high.mean() > 0.6 * middle.mean():
         return None
     # means of the logarithm, which a drift of the temperature hardly changes
@@ -317,7 +316,7 @@ def _is_liquid(temperatures: Sequence[Array]) -> bool | None:
 
 
 def _without_diffusion(currents: Sequence[Array], velocities: Sequence[Array]) -> list[Array]:
-    """Heat fluxes without what follows the diffusion of the kinds of atoms.
+    """Subtract from heat fluxes the part that the diffusion of each kind of atom carries.
 
     It is found by least squares from means over long blocks, and so at frequency zero. What remains
     does not depend on the zeros of the atoms' energies: Bertossa et al., Phys. Rev. Lett. 122,
