@@ -46,7 +46,7 @@ WORDS = Vocabulary(
         "pressure_md pressure_cv atom_v atom_p vcom".split()
     ),
     forces=(
-        *(one for one in ipi_files.PRESSURES if one not in ("ensemble_pressure", "kstress_md")),
+        *(x for x in ipi_files.PRESSURES if x not in ("ensemble_pressure", "kstress_md")),
         "potential",  # of a bead
         *"bead_potentials potential_opsc potential_tdsc pot_component pot_component_raw".split(),
         *"interaction_energy dipole kinetic_cv kinetic_prsc kinetic_tdsc kinetic_opsc".split(),

@@ -274,7 +274,7 @@ def _bias(ensemble: Element) -> Iterator[str]:
 
 
 def _pressure(ensemble: Element, by_stress: bool) -> float | None:
-    """The <pressure>, or an isotropic <stress>."""
+    """Pressure in bar of an <ensemble>: its <pressure>, or its <stress> if that is isotropic."""
     if ensemble.find("stress") is None or (ensemble.find("pressure") is not None and not by_stress):
         return _quantity(ensemble, "pressure", "pressure")
     stress = _last(ensemble, "stress")

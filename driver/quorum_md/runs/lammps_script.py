@@ -169,7 +169,7 @@ class Script:
         return vector.startswith("f_") and fix is not None and fix.style == "external"
 
     def other_styles(self) -> tuple[str, ...]:
-        """Styles other than that of the members which add to the potential energy."""
+        """Styles that add to the potential energy, besides the members' own."""
         if not self.pair_style:
             return ("the log echoes no pair_style",)
         ours = ("zero", "none") if self.is_external(self.members) else ("quorum",)
