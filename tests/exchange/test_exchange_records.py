@@ -6,9 +6,9 @@ from dataclasses import replace
 import h5py
 import numpy as np
 import pytest
-
 from exact_series import ar1, assert_unit_normal
 from exchange_rows import FREEDOM, KELVIN, carried_order, harmonic_rows, write_journal
+
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.records import (
@@ -229,7 +229,7 @@ def test_refused(folder, tmp_path):
         read_exchange(tmp_path)
     with h5py.File(tmp_path / "other.h5", "w") as file:
         file.attrs["format"] = "something else"
-    with pytest.raises(QuorumError, match="is no record of quorum-md"):
+    with pytest.raises(QuorumError, match="is not a record of quorum-md"):
         read_exchange(tmp_path / "other.h5")
     whole = (folder / NAME).read_bytes()
     (tmp_path / "half.h5").write_bytes(whole[: len(whole) // 2])

@@ -10,14 +10,14 @@ from types import ModuleType, SimpleNamespace
 
 import pytest
 import torch
-
 from lammps_tools import run_lammps
+
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.layout import run_on_all
 from quorum_md.lammps.evaluate import choose_gpu
 from quorum_md.lammps.plugin import package_folder
 from quorum_md.models import load_potential
-from quorum_md.models.metatomic import _call
+from quorum_md.models.systems import call_model
 from quorum_md.native import need_compiler
 
 GPU_SCRIPT = Path(__file__).parents[2] / "inputs" / "slurm" / "gpu.sh"
@@ -163,5 +163,5 @@ def test_the_gpu_of_members_in_python(monkeypatch):
 def test_torchscript_compiles_nothing_for_a_gpu():
     """It would do so for every number of pairs, and take minutes."""
     system = SimpleNamespace(device=torch.device("cuda"))
-    seen = _call(lambda *_, **__: torch._C._get_graph_executor_optimize(), [system], None)
+    seen = call_model(lambda *_, **__: torch._C._get_graph_executor_optimize(), [system], None)
     assert seen is False

@@ -78,14 +78,17 @@ def _show_warning(message, category, filename, lineno, file=None, line=None) -> 
 _python_showwarning = warnings.showwarning
 
 
+def as_json(report: Any) -> Any:
+    """A report in the types of JSON: arrays become lists, NaN and infinity None."""
+    text = json.dumps(report, default=methodcaller("tolist"))
+    return json.loads(text, parse_constant=lambda _: None)
+
+
 def write_report(path: str | None, report: Any) -> bool:
     """Write a report as JSON to a file, or print it for "-". Returns whether it was printed."""
     if path is None:
         return False
-    # JSON has no NaN or infinity: they become null
-    text = json.dumps(report, default=methodcaller("tolist"))
-    plain = json.loads(text, parse_constant=lambda _: None)
-    text = json.dumps(plain, indent=1, ensure_ascii=False)
+    text = json.dumps(as_json(report), indent=1, ensure_ascii=False)
     if path == "-":
         print(text)
         return True

@@ -26,7 +26,7 @@ import numpy.typing as npt
 
 from ..errors import QuorumError
 from ..files import GrowingFile, read_json, replacing, write_atomically, write_json, writing
-from ..runs.read import open_record, write_dataset, write_records
+from ..runs.records import open_record, write_dataset, write_records
 from ..runs.run import REPLICA, Bias, Run, Vocabulary
 from ..tables import Column, PathLike, Table
 from ..toml_input import from_table

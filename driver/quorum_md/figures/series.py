@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import product
 from pathlib import Path
@@ -68,6 +68,7 @@ def read_series(
     n_atoms: int | None = 0,
     momenta: bool = False,
     labels: Sequence[str] = (),
+    computed: Mapping[str, dict[str, Any]] | None = None,
 ) -> dict[str, Averages]:
     """Averages from what `quorum reweight --json` wrote, by "name / unit".
 
@@ -81,8 +82,9 @@ def read_series(
         momenta: add the 3/2 k_B of an atom's classical momenta to heat capacities.
         labels: a label for each file, such as its potential. By default all files form one line;
             if two have the same x, their names tell them apart.
+        computed: reports that take the place of the content of some of the files, by path.
     """
-    reports, owners = _read(paths)
+    reports, owners = _read(paths, computed or {})
     inputs = [report["inputs"] for report in reports]
     if at and len(at) != len(reports):
         raise QuorumError(f"--at: got {len(at)} numbers for {len(reports)} averages")
@@ -118,12 +120,14 @@ def read_series(
     return series
 
 
-def _read(paths: Sequence[str]) -> tuple[list[dict[str, Any]], list[int]]:
+def _read(
+    paths: Sequence[str], computed: Mapping[str, dict[str, Any]]
+) -> tuple[list[dict[str, Any]], list[int]]:
     """All reports in the files, and for each the index of its file."""
     reports: list[dict[str, Any]] = []
     owners: list[int] = []
     for number, path in enumerate(paths):
-        content = _averages_in(read_json(path, _SOURCE))
+        content = _averages_in(computed.get(path) or read_json(path, _SOURCE))
         parts = (content.get(name) for name in ("temperatures", "potentials"))
         reports += next(filter(None, parts), [content])
         owners += [number] * (len(reports) - len(owners))

@@ -25,7 +25,6 @@ import warnings
 import zipfile
 import zlib
 from collections.abc import Collection, Iterator, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -34,18 +33,15 @@ import numpy as np
 import torch
 from ase import Atoms
 from ase.data import chemical_symbols
-from metatensor.torch import Labels, TensorBlock, TensorMap
+from metatensor.torch import TensorBlock
 
 from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..files import sha256_of
 from ..neighbours import Neighbours
-from .frozen import Frozen
-from .potential import DATA, Evaluation, Potential, WeightedBaseline, check_gpu, find_model
+from .potential import DATA, WeightedBaseline, check_gpu, find_model
 from .probe import BASELINE_OUTPUT, check_gradient, probe, say, say_first_use
-from .systems import FrozenMetatomic, SystemBatch, dense_rows
-
-DTYPES = {"float32": torch.float32, "float64": torch.float64}
+from .systems import DTYPES, SystemBatch, SystemPotential, call_model
 
 # keys in mta.ModelMetadata.extra that belong to this package
 ALPHA_KEY, ALPHA_ERROR_KEY = "quorum:alpha", "quorum:alpha_error"
@@ -148,35 +144,14 @@ def with_dtype(model: mta.AtomisticModel, dtype: str) -> mta.AtomisticModel:
         return mta.AtomisticModel(model, model.metadata(), capabilities).to(DTYPES[dtype])
 
 
-def _call(
-    model: mta.AtomisticModel, systems: list[mta.System], options: mta.ModelEvaluationOptions
-) -> dict[str, TensorMap]:
-    """Compute the outputs of a model, without the optimiser of TorchScript.
-
-    The optimiser would compile the model again for every number of pairs, which takes minutes on a
-    GPU.
-    """
-    with torch.jit.optimized_execution(False):
-        outputs: dict[str, TensorMap] = model(systems, options, check_consistency=False)
-    return outputs
-
-
-class MetatomicPotential(Potential):
+class MetatomicPotential(SystemPotential):
     """Committee from a metatomic file.
 
     The file must have the output ``energy_ensemble`` with K members, or ``energy`` with one. When a
     file is used for the first time, `quorum_md.models.probe` measures its interaction range,
     because the declared one may be wrong. It also finds whether the model gives energies per atom,
     and whether it can compute selected atoms alone.
-
-    Attributes beyond those of `Potential`:
-        output_names: output with the members, and that of the baseline if there is one
-        cutoffs_A, cutoff_A: cutoffs of the neighbour lists, and the longest of them
-        per_atom: whether the model gives energies per atom
     """
-
-    # values for `probe`, before they are measured
-    per_atom, honours_selection, n_members = True, False, 0
 
     def __init__(
         self,
@@ -242,58 +217,6 @@ class MetatomicPotential(Potential):
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickle only the arguments: another process loads the file again."""
         return MetatomicPotential, self._arguments
-
-    def run(
-        self, systems: list[mta.System], names: list[str], per_atom: bool, selected: Labels | None
-    ) -> dict[str, TensorBlock]:
-        """Compute the outputs ``names``, with energies in eV, as one block each."""
-        kind = "atom" if per_atom else "system"
-        options = mta.ModelEvaluationOptions(
-            length_unit="angstrom",
-            outputs={name: mta.ModelOutput(unit="eV", sample_kind=kind) for name in names},
-            selected_atoms=selected,
-        )
-        result = _call(self.model, systems, options)
-        return {name: result[name].block() for name in names}
-
-    def batch(
-        self, structures: Sequence[Atoms], gradients: bool, neighbours: Any = None
-    ) -> SystemBatch:
-        """Make the systems of some structures, with their neighbour lists, for `run`."""
-        options = neighbours or self._neighbours, DTYPES[self.dtype], self.device, gradients
-        return SystemBatch(structures, self.requests, *options)
-
-    def frozen(self, atoms: Atoms) -> Frozen:
-        return FrozenMetatomic(self, atoms) if self.per_atom else Frozen(self, atoms)
-
-    def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
-        with torch.set_grad_enabled(gradients):
-            batch = self.batch(structures, gradients)
-            rows = self.columns(batch.systems)
-            totals = torch.stack([r.sum(dim=0) for r in rows])
-        tables = [r.detach().cpu().numpy() for r in rows] if self.per_atom else None
-        return Evaluation(totals.detach().cpu().numpy(), tables, partial(batch.gradient, totals))
-
-    def columns(
-        self, systems: list[mta.System], centers: Sequence[Integers] | None = None
-    ) -> Sequence[torch.Tensor]:
-        """Energies (n, M) of the atoms of each system, or only of its ``centers``.
-
-        They are (1, M) if the model gives only total energies.
-        """
-        selected = None
-        if centers is not None and self.honours_selection:
-            pairs = [np.stack([np.full(len(c), s), c], axis=1) for s, c in enumerate(centers)]
-            chosen = torch.as_tensor(np.concatenate(pairs), dtype=torch.int32, device=self.device)
-            selected = Labels(["system", "atom"], chosen, assume_unique=True)
-        blocks = self.run(systems, self.output_names, self.per_atom, selected)
-        sizes = [len(system) if self.per_atom else 1 for system in systems]
-        first = torch.as_tensor(np.cumsum([0, *sizes]), device=self.device)
-        tables = [dense_rows(block, first, sum(sizes)) for block in blocks.values()]
-        rows = torch.cat(tables, dim=1).split(sizes)
-        if centers is None:
-            return rows
-        return [r[torch.as_tensor(c, device=r.device)] for r, c in zip(rows, centers, strict=True)]
 
 
 def _members_output(model: str, outputs: Collection[str], head: str | None) -> str:
@@ -394,7 +317,7 @@ class FileOutput:
         options = mta.ModelEvaluationOptions("angstrom", outputs={self._name: self._output})
         try:
             with torch.no_grad():
-                outputs = _call(self._model, batch.systems, options)
+                outputs = call_model(self._model, batch.systems, options)
         except (RuntimeError, ValueError) as error:
             raise QuorumError(f"{self.__name__}: {str(error).strip().splitlines()[-1]}") from error
         return list(outputs[self._name].blocks())

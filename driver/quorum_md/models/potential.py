@@ -22,9 +22,8 @@ from ase.data import atomic_numbers
 from ase.stress import full_3x3_to_voigt_6_stress
 
 from .. import former
-from ..arrays import Array
+from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
-from .frozen import Frozen
 
 # Models that come with the package: data/<name>.pt
 DATA = Path(__file__).resolve().parent.parent / "data"
@@ -440,3 +439,82 @@ def offsets_table(offsets: Mapping[str, float]) -> Array:
             raise QuorumError(f"offsets: {symbol!r} is not a chemical element")
         table[atomic_numbers[symbol]] = value
     return table
+
+
+# --- Fixed positions and changing elements (see `frozen`) -----------------------------------------
+
+
+@dataclass(frozen=True)
+class Question:
+    """Question for the energies of some atoms after a change of elements.
+
+    Its answer is the energies of the atoms ``centers`` (n,) if the atoms ``sites`` (m,) had the
+    elements ``numbers``.
+    """
+
+    centers: Integers
+    sites: Sequence[int]
+    numbers: Sequence[int]
+
+
+@dataclass(frozen=True)
+class Rows:
+    """Lists of integers with different lengths, one for each atom, in a single array."""
+
+    starts: Integers
+    values: Integers
+
+    def __getitem__(self, row: int) -> Integers:
+        return self.values[self.starts[row] : self.starts[row + 1]]
+
+    def gather(self, rows: Integers) -> Integers:
+        """Values of several rows, one after the other."""
+        first = self.starts[rows]
+        counts = self.starts[rows + 1] - first
+        ends = np.cumsum(counts)
+        places = np.arange(ends[-1] if len(ends) else 0)
+        return self.values[places + np.repeat(first - (ends - counts), counts)]
+
+
+class Frozen:
+    """Energies of one structure for any elements at its fixed positions.
+
+    This base class evaluates the whole structure. Subclasses also have the energies of single
+    atoms.
+
+    Attributes:
+        potential: the potential; its M columns are the members and, if there is one, the baseline
+        n_atoms: number N of atoms
+        near: for each atom, itself and all atoms whose energies depend on its element. None if only
+            total energies are available.
+        one_hop: whether the energy of an atom depends only on its own edges
+    """
+
+    near: Rows | None = None
+    one_hop = False
+    AT_ONCE = 16  # structures in one call
+
+    def __init__(self, potential: Potential, atoms: Atoms):
+        self.potential, self.n_atoms = potential, len(atoms)
+        self._atoms = atoms.copy()
+
+    def totals(self, numbers: Integers) -> Array:
+        """(B, M) total energies in eV of the structure with the elements ``numbers`` (B, N)."""
+        structures = [self._atoms.copy() for _ in np.atleast_2d(numbers)]
+        for atoms, row in zip(structures, np.atleast_2d(numbers), strict=True):
+            atoms.numbers = row
+        self.potential.check(structures[:1])
+        parts = [
+            self.potential.forward(structures[k : k + self.AT_ONCE], False).energies_eV
+            for k in range(0, len(structures), self.AT_ONCE)
+        ]
+        totals = np.concatenate(parts)
+        self.potential.check_finite([totals])
+        return totals
+
+    def answers(self, numbers: Integers, questions: Sequence[Question]) -> list[Array]:
+        """Energies (n, M) in eV for each question.
+
+        Elements are ``numbers`` (N,), except for the changes in the question.
+        """
+        raise QuorumError(f"{self.potential.name} gives total energies only")

@@ -20,7 +20,7 @@ from dataclasses import asdict, dataclass
 from functools import cache
 from itertools import chain, combinations_with_replacement
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import numpy as np
 import torch
@@ -33,10 +33,7 @@ from ..errors import QuorumError
 from ..files import from_json, sha256_of, write_json
 from ..native import cache_folder, is_first_rank, make_folder
 from .potential import Potential
-from .systems import dense_rows
-
-if TYPE_CHECKING:
-    from .metatomic import MetatomicPotential
+from .systems import SystemPotential, dense_rows
 
 BASELINE_OUTPUT = "energy/baseline"  # output with the energy of a baseline
 
@@ -54,7 +51,7 @@ class ModelFacts:
     mean_offset_eV: float  # per atom, difference between its energy and the mean of its members
 
 
-def probe(model: MetatomicPotential) -> ModelFacts:
+def probe(model: SystemPotential) -> ModelFacts:
     """Facts of a model, from the cache or from a new measurement."""
     # measure again without a cache, with one of another version, and if other users could change it
     with suppress(OSError, ValueError, TypeError):
@@ -119,7 +116,7 @@ def rod(species: tuple[str, ...], length_A: float, seed: int = 0) -> Atoms:
     return Atoms(rng.choice(np.array(species), len(positions)), positions=1.2 * positions)
 
 
-def _measure(model: MetatomicPotential) -> ModelFacts:
+def _measure(model: SystemPotential) -> ModelFacts:
     atoms = rod(model.species, 2.2 * max(model.cutoff_A, 2.0) + 4.0)
     name = model.output_names[0]
     systems = model.batch([atoms], gradients=False).systems
@@ -145,7 +142,7 @@ def _measure(model: MetatomicPotential) -> ModelFacts:
     return ModelFacts(block.values.shape[-1], per_atom, honoured, reach, offset)
 
 
-def check_gradient(model: MetatomicPotential) -> None:
+def check_gradient(model: SystemPotential) -> None:
     """Raise QuorumError if the forces are not the gradient of the energy on this machine.
 
     Models with TorchScript extensions are checked whenever they are loaded. If a package is
@@ -170,7 +167,7 @@ def check_gradient(model: MetatomicPotential) -> None:
         )
 
 
-def _honours_selection(model: MetatomicPotential, systems: list[System], full: TensorBlock) -> bool:
+def _honours_selection(model: SystemPotential, systems: list[System], full: TensorBlock) -> bool:
     """True if the model returns two selected atoms alone, with the same energies as among all."""
     name, n_atoms = model.output_names[0], len(systems[0])
     atoms = torch.tensor([1, n_atoms // 2], dtype=torch.int32, device=model.device)
@@ -197,7 +194,7 @@ def _covering_range(reach_A: float, cutoffs_A: tuple[float, ...], hops: int) -> 
     return max(x for x in covering if x <= max(min(covering), reach_A + 1.0))
 
 
-def _range(model: MetatomicPotential) -> float:
+def _range(model: SystemPotential) -> float:
     """Interaction range: the measured or the declared one, if longer; infinite beyond 8 hops."""
     declared = model.declared_range_A
     cutoff = model.cutoff_A
@@ -213,7 +210,7 @@ def _range(model: MetatomicPotential) -> float:
     return math.inf
 
 
-def _reach(model: MetatomicPotential, length_A: float) -> float:
+def _reach(model: SystemPotential, length_A: float) -> float:
     """Largest distance at which an atom changes the energy of the first atom of a rod.
 
     Every element is tried as the first atom.

@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+import metatomic.torch as mta
 import numpy as np
 import torch
 from ase import Atoms
-from metatensor.torch import Labels, TensorBlock
+from metatensor.torch import Labels, TensorBlock, TensorMap
 from metatomic.torch import NeighborListOptions, System
 
 from ..arrays import Array, Integers
 from ..neighbours import NeighborList, Neighbours, periodic_box
 from .frozen import Frozen, Question, Rows, near_rows, rows_of
+from .potential import Evaluation, Potential
 
-if TYPE_CHECKING:
-    from .metatomic import MetatomicPotential
+DTYPES = {"float32": torch.float32, "float64": torch.float64}
 
 # most centres in one call of a model, so that its arrays fit into the caches of the processor
 CENTERS_AT_ONCE = 2048
@@ -121,6 +123,87 @@ def dense_rows(block: TensorBlock, first: torch.Tensor, n_rows: int) -> torch.Te
     return values.new_zeros([n_rows, values.shape[1]]).index_add(0, row, values)
 
 
+def call_model(
+    model: mta.AtomisticModel, systems: list[mta.System], options: mta.ModelEvaluationOptions
+) -> dict[str, TensorMap]:
+    """Compute the outputs of a model, without the optimiser of TorchScript.
+
+    The optimiser would compile the model again for every number of pairs, which takes minutes on a
+    GPU.
+    """
+    with torch.jit.optimized_execution(False):
+        outputs: dict[str, TensorMap] = model(systems, options, check_consistency=False)
+    return outputs
+
+
+class SystemPotential(Potential):
+    """Evaluates a metatomic model. `MetatomicPotential` loads and measures the model."""
+
+    model: mta.AtomisticModel
+    device: torch.device
+    dtype: str
+    requests: list[NeighborListOptions]
+    _neighbours: Neighbours
+    output_names: list[str]  # output with the members, and that of the baseline if there is one
+    cutoffs_A: tuple[float, ...]  # cutoffs of the neighbour lists
+    cutoff_A: float  # the longest of them
+    declared_range_A: float
+    # values for `probe`, before they are measured; `per_atom`: the model gives energies per atom
+    per_atom, honours_selection, n_members = True, False, 0
+
+    def run(
+        self, systems: list[System], names: list[str], per_atom: bool, selected: Labels | None
+    ) -> dict[str, TensorBlock]:
+        """Compute the outputs ``names``, with energies in eV, as one block each."""
+        kind = "atom" if per_atom else "system"
+        options = mta.ModelEvaluationOptions(
+            length_unit="angstrom",
+            outputs={name: mta.ModelOutput(unit="eV", sample_kind=kind) for name in names},
+            selected_atoms=selected,
+        )
+        result = call_model(self.model, systems, options)
+        return {name: result[name].block() for name in names}
+
+    def batch(
+        self, structures: Sequence[Atoms], gradients: bool, neighbours: Any = None
+    ) -> SystemBatch:
+        """Make the systems of some structures, with their neighbour lists, for `run`."""
+        options = neighbours or self._neighbours, DTYPES[self.dtype], self.device, gradients
+        return SystemBatch(structures, self.requests, *options)
+
+    def frozen(self, atoms: Atoms) -> Frozen:
+        return FrozenMetatomic(self, atoms) if self.per_atom else Frozen(self, atoms)
+
+    def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+        with torch.set_grad_enabled(gradients):
+            batch = self.batch(structures, gradients)
+            rows = self.columns(batch.systems)
+            totals = torch.stack([r.sum(dim=0) for r in rows])
+        tables = [r.detach().cpu().numpy() for r in rows] if self.per_atom else None
+        return Evaluation(totals.detach().cpu().numpy(), tables, partial(batch.gradient, totals))
+
+    def columns(
+        self, systems: list[System], centers: Sequence[Integers] | None = None
+    ) -> Sequence[torch.Tensor]:
+        """Energies (n, M) of the atoms of each system, or only of its ``centers``.
+
+        They are (1, M) if the model gives only total energies.
+        """
+        selected = None
+        if centers is not None and self.honours_selection:
+            pairs = [np.stack([np.full(len(c), s), c], axis=1) for s, c in enumerate(centers)]
+            chosen = torch.as_tensor(np.concatenate(pairs), dtype=torch.int32, device=self.device)
+            selected = Labels(["system", "atom"], chosen, assume_unique=True)
+        blocks = self.run(systems, self.output_names, self.per_atom, selected)
+        sizes = [len(system) if self.per_atom else 1 for system in systems]
+        first = torch.as_tensor(np.cumsum([0, *sizes]), device=self.device)
+        tables = [dense_rows(block, first, sum(sizes)) for block in blocks.values()]
+        rows = torch.cat(tables, dim=1).split(sizes)
+        if centers is None:
+            return rows
+        return [r[torch.as_tensor(c, device=r.device)] for r, c in zip(rows, centers, strict=True)]
+
+
 # --- Fixed positions and changing elements --------------------------------------------------------
 
 
@@ -147,9 +230,9 @@ class Edges:
 class FrozenMetatomic(Frozen):
     """Energies at fixed positions by a metatomic model with a finite range, atom by atom."""
 
-    def __init__(self, potential: MetatomicPotential, atoms: Atoms):
+    def __init__(self, potential: SystemPotential, atoms: Atoms):
         super().__init__(potential, atoms)
-        self.potential: MetatomicPotential = potential
+        self.potential: SystemPotential = potential
         self.near: Rows = near_rows(atoms, potential.interaction_range_A)
         self.one_hop = potential.interaction_range_A <= potential.cutoff_A + 1e-6
         self._edges = [Edges(request, atoms) for request in potential.requests]
