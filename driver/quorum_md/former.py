@@ -75,6 +75,10 @@ NAMES = {  # former module: names that it had, and the modules that have them no
         **dict.fromkeys(("Pooled", "with_errors"), "magnetism.estimates"),
         "Sampled": "magnetism.spins",
     },
+    "models.probe": dict.fromkeys(
+        ("check_model", "finite_difference_forces", "finite_difference_virial"),
+        "models.differences",
+    ),
     "models.load": {
         **dict.fromkeys(("read_frames", "read_with_ase"), "structures.read"),
         **dict.fromkeys(

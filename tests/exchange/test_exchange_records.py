@@ -6,9 +6,9 @@ from dataclasses import replace
 import h5py
 import numpy as np
 import pytest
+
 from exact_series import ar1, assert_unit_normal
 from exchange_rows import FREEDOM, KELVIN, carried_order, harmonic_rows, write_journal
-
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.records import (

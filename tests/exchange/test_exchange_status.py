@@ -69,8 +69,14 @@ def test_tables(run, tmp_path):
     trips = count_exchanges(*read_rows(tmp_path))[1].round_trips
     np.testing.assert_array_equal(ladder[:, 8], trips)
     text = status(tmp_path, attempts=5000)
-    assert "# 2000 attempts of 5000, 10 steps before each" in text and trips.sum() > 20
-    assert "momenta" not in text and "replica exchange of 4 states: 2000 attempts" in text
+    assert "# 2000 attempts of 5000, 10 steps before each" in (tmp_path / "states.dat").read_text()
+    assert "momenta" not in text and "nan" not in text and trips.sum() > 20
+    words = [line.split() for line in text.splitlines()[1:5]]
+    np.testing.assert_allclose([float(row[1]) for row in words], KELVIN, atol=0.05)
+    np.testing.assert_allclose([float(row[3]) for row in words], states[:, 4], atol=1e-3)
+    np.testing.assert_allclose(
+        [float(row[6]) for row in words[:-1]], 100 * ladder[:-1, 6], atol=0.51
+    )
 
 
 def test_status_ends_with_sentences(run, tmp_path):
@@ -125,7 +131,7 @@ def test_a_wrong_temperature_is_pointed_at(run, tmp_path):
     wrong = rows.copy()
     wrong["kinetic_K"][:, 2] *= 1.1
     write_journal(tmp_path, header, wrong)
-    assert "# state 2: momenta have 401" in status(tmp_path, 2000)
+    assert "state 2: momenta have 401" in status(tmp_path, 2000)
     write_journal(tmp_path, header, rows[:0])
     assert "no attempt yet" in status(tmp_path, 2000)
 

@@ -419,7 +419,7 @@ def test_trajectories_of_replicas(tmp_path):
     one_state = moved_A(ase.io.read(place / "state-001.extxyz", ":"))
     others = np.diff(found["replicas"][10:, 1]) != 0
     assert moved_A(frames).max() < 0.8 * one_state[others].min()
-    assert "# 20 attempts of 20" in remd(folder, 1, "--status")
+    assert "All 20 attempts are done" in remd(folder, 1, "--status")
 
 
 @pytest.mark.parametrize("thermostat", ["nvt", pytest.param("csvr", marks=pytest.mark.slow)])

@@ -10,8 +10,8 @@ from types import ModuleType, SimpleNamespace
 
 import pytest
 import torch
-from lammps_tools import run_lammps
 
+from lammps_tools import run_lammps
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.layout import run_on_all
 from quorum_md.lammps.evaluate import choose_gpu

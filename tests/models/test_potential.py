@@ -19,9 +19,10 @@ from ase.io import read
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models import load_potential
+from quorum_md.models.differences import finite_difference_forces, finite_difference_virial
 from quorum_md.models.metatomic import MetatomicPotential, load_file
 from quorum_md.models.potential import DATA
-from quorum_md.models.probe import finite_difference_forces, finite_difference_virial, is_known
+from quorum_md.models.probe import is_known
 from toy_models import (
     LJ_SCALES,
     EinsteinCrystal,

@@ -4,8 +4,9 @@ import numpy as np
 import pytest
 
 from lammps_tools import ODD_NAME
-from pin_tools import EPSILON_EV, SIGMA_A, pin, write_run
+from pin_tools import EPSILON_EV, SIGMA_A, pin, read, write_run
 from quorum_md.pinning.jobs import read_job
+from quorum_md.pinning.prepare import make_ready
 
 NAMES = ("solid-0100.0K", "liquid-0100.0K", "pinned-0100.0K-0")
 
@@ -42,3 +43,12 @@ def test_a_run_with_i_pi(folder):
     np.testing.assert_allclose(solid["lz_A"] / solid["lx_A"], 5 / 3, rtol=1e-6)
     assert solid["q"].mean() > 2 * liquid["q"].mean()
     assert abs(pinned["q"][10:].mean() - pinned.center) < 0.2 * pinned.center
+
+
+def test_a_script_that_is_not_used_does_not_hide_another_model(tmp_path):
+    potential = {"engine": "i-pi", "model": "ar.pt", "timestep_fs": 10.0}
+    digests = []
+    for content in (b"first", b"second"):
+        (tmp_path / "ar.pt").write_bytes(content)
+        digests.append(make_ready(read(tmp_path, potential=potential)).fixed)
+    assert digests[0] != digests[1]

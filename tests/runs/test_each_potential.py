@@ -72,6 +72,13 @@ def test_potentials_have_their_names_and_averages(logs, capsys):
     assert [one[1]["verdict"] for one in found.values()] == ["ok", "invalid", "invalid"]
 
 
+def test_a_function_of_an_average_has_its_own_name(logs, capsys, tmp_path):
+    (tmp_path / "f.py").write_text("def twice(x):\n    return 2 * x\n")
+    words = ["--each", "potential", "--observable", "vol", "--function", "f.py:twice"]
+    assert main(["reweight", logs[0], *words]) == 0
+    assert "twice(Volume)" in capsys.readouterr().out
+
+
 def test_a_run_of_its_own_is_taken(logs, capsys):
     text, found = averages(capsys, *logs)
     far = found["far.eam"]

@@ -134,7 +134,7 @@ def _section(
         else:
             shown, result = part.function(function, observable, **options)
         if potential is not None:
-            shown, result = observable, potential.judged(part, observable, result)
+            result = potential.judged(part, observable, result)
         results.append((shown, result))
     parts = [part for part, _ in chosen]
     return Section(frames, parts, results, potential.name if potential else "")
@@ -430,5 +430,5 @@ def _report_of_run(file: str, observables: list[str] | None) -> dict[str, Any]:
     sections = _sections(runs, options)
     for note in sections[0].frames.notes:
         if isinstance(note, LeftOutRuns):
-            warn(f"{file}: {note} in quorum reweight --json")
+            warn(f"{file}: {note} (an option of `quorum reweight`; plot its --json file)")
     return as_json(_report(sections, options))

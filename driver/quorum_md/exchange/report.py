@@ -79,22 +79,32 @@ def probabilities(header: JournalHeader, rows: Rows) -> Array:
 
 
 def status(folder: Path, attempts: int) -> str:
-    """Status of a run as text: tables of the ladder and of its states, a conclusion, and the time
-    that the rest of all `attempts` will take."""
+    """Status of a run as text: a table of its states, a conclusion, and the time that the rest of
+    all `attempts` will take."""
     header, rows = read_rows(folder)
-    counted = _counted(folder, header, rows)
-    lines = [
-        ladders.statistics_table(*counted, header.temperatures_K, header.pressures_GPa),
-        _sampled(header, rows, attempts),
-        conclusion(folder, header, *counted),
+    exchange, mixing = _counted(folder, header, rows)
+    if not len(rows):
+        return f"no attempt yet, of {attempts}\n{conclusion(folder, header, exchange, mixing)}\n"
+    means = _means(header, rows)
+    shares = ladders.acceptance(exchange.proposed, exchange.probability)
+    lines = ["state       T/K   kinetic T/K             energy/eV   exchanges with the next"]
+    for s, (kelvin, (kinetic, energy, _)) in enumerate(
+        zip(header.temperatures_K, means, strict=True)
+    ):
+        share = f"{100 * shares[s]:.0f} %" if s < len(shares) and np.isfinite(shares[s]) else "–"
+        energy_eV = f"{energy[0]:.3f} ± {energy[1]:.3f}"
+        lines.append(f"{s:5d} {kelvin:9.1f} {kinetic[0]:13.1f} {energy_eV:>21} {share:>25}")
+    lines += [
+        f"\nMeans are over the second half of the run. {folder / NAMES[0]} has more numbers.",
+        *_wrong_temperatures(header, rows, means),
+        conclusion(folder, header, exchange, mixing),
+        _time_left(folder, len(rows), attempts),
     ]
-    if len(rows):
-        lines.append(_time_left(folder, len(rows), attempts))
     return "\n".join([*lines, ""])
 
 
 def write_summary(folder: Path, attempts: int) -> None:
-    """Write the tables of `status` to the folder of the run, and a table for each state."""
+    """Write tables of the ladder, of the means of all states, and of the rows of each state."""
     header, rows = read_rows(folder)
     states = header.temperatures_K, header.pressures_GPa
     table = ladders.statistics_table(*_counted(folder, header, rows), *states)
@@ -186,22 +196,36 @@ def _sampled(header: JournalHeader, rows: Rows, attempts: int) -> str:
     if not len(rows):
         return f"{lines[0]}\n# no attempt yet\n"
     lines.append("# state temperature_K kinetic_K error energy_eV error volume_A3 error")
-    half, notes = rows[len(rows) // 2 :], []
-    for s, kelvin in enumerate(header.temperatures_K):
-        (kinetic, noise), energy, volume = (
-            _mean(half[name][:, s]) for name in ("kinetic_K", "energy_eV", "volume_A3")
-        )
+    means = _means(header, rows)
+    for s, (kinetic, energy, volume) in enumerate(means):
         lines.append(
-            f"{s:4d} {kelvin:9.2f} {kinetic:9.2f} {noise:7.2f} {energy[0]:15.6f} {energy[1]:9.2g} "
-            f"{volume[0]:12.4f} {volume[1]:9.2g}"
+            f"{s:4d} {header.temperatures_K[s]:9.2f} {kinetic[0]:9.2f} {kinetic[1]:7.2f} "
+            f"{energy[0]:15.6f} {energy[1]:9.2g} {volume[0]:12.4f} {volume[1]:9.2g}"
         )
-        allowed = max(_OFF_RELATIVE * kelvin, _OFF_SIGMA * noise)
-        if len(half) >= _FEW_ROWS and kinetic > 0 and abs(kinetic - kelvin) > allowed:
+    notes = [f"# {note}" for note in _wrong_temperatures(header, rows, means)]
+    return "\n".join([*lines, *notes]) + "\n"
+
+
+def _means(header: JournalHeader, rows: Rows) -> list[list[tuple[float, float]]]:
+    """Kinetic temperature, energy and volume of each state, with errors, over the second half."""
+    half, names = rows[len(rows) // 2 :], ("kinetic_K", "energy_eV", "volume_A3")
+    return [[_mean(half[name][:, s]) for name in names] for s in range(len(header.temperatures_K))]
+
+
+def _wrong_temperatures(
+    header: JournalHeader, rows: Rows, means: list[list[tuple[float, float]]]
+) -> list[str]:
+    """A sentence for each state whose kinetic temperature is not the one asked for."""
+    notes = []
+    for s, kelvin in enumerate(header.temperatures_K):
+        kinetic_K, noise_K = means[s][0]
+        is_off = abs(kinetic_K - kelvin) > max(_OFF_RELATIVE * kelvin, _OFF_SIGMA * noise_K)
+        if len(rows) - len(rows) // 2 >= _FEW_ROWS and kinetic_K > 0 and is_off:
             notes.append(
-                f"# state {s}: momenta have {kinetic:.1f} K, expected {kelvin:g} K: look at the "
+                f"state {s}: momenta have {kinetic_K:.1f} K, expected {kelvin:g} K: look at the "
                 "thermostat, or run longer"
             )
-    return "\n".join([*lines, *notes]) + "\n"
+    return notes
 
 
 def _mean(values: Array) -> tuple[float, float]:

@@ -121,6 +121,9 @@ def _fixed(file: PinFile, box: Box, variable: PinnedVariable) -> dict[str, Any]:
         fixed["timestep_fs"] = potential.timestep_fs
         if shipped.is_file() and not file.place(potential.model).is_file():
             fixed["potential_files"] = {shipped.name: sha256_of(shipped)[:16]}
+        elif potential.script and (model := file.place(potential.model)).is_file():
+            # "potential" has the digest of a script that i-PI does not use
+            fixed["potential_files"] = {potential.model: sha256_of(model)[:16]}
     return fixed
 
 

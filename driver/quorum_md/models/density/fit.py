@@ -471,7 +471,7 @@ def _judge(
     composition = x[:, -len(model.shift) :]
     offsets = element_offsets(composition, y, v, fitted=True) if other_source else None
     if offsets is not None and offsets.differ and offsets.kept.all():
-        warn("fit: the free atoms of the held-out data have other energies, which are no errors")
+        warn("fit: the free atoms of the held-out data have other energies, which are not errors")
         y, v = offsets.reference_eV, offsets.member_energies_eV
     alpha = math.sqrt(alpha_squared(y, v, composition, fitted=True))
     error_of_alpha = alpha_error(alpha, v, fitted=True)
