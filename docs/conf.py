@@ -47,18 +47,18 @@ def commands() -> str:
 
 
 def comments(table: type) -> dict[str, str]:
-    """What the source says beside the fields of a dataclass, or in the lines above them."""
-    found, above = {}, []
+    """Comments beside the fields of a dataclass, or in the lines above them, by field."""
+    by_field, above = {}, []
     for line in inspect.getsource(table).splitlines():
         code, _, comment = line.strip().partition("# ")
         name = re.match(r"(\w+): ", code)
         if not code:
             above.append(comment)
         elif name and (above or comment):
-            found[name[1]] = " ".join([*above, comment]).strip()
+            by_field[name[1]] = " ".join([*above, comment]).strip()
         if code:
             above = []
-    return found
+    return by_field
 
 
 def run_file(title: str, kind: type) -> str:
@@ -67,7 +67,7 @@ def run_file(title: str, kind: type) -> str:
     for table in fields(kind):
         section = get_type_hints(kind)[table.name]
         assert is_dataclass(section)
-        said = comments(section)
+        meanings = comments(section)
         parts.append(f"### `[{table.name}]`\n\n{inspect.getdoc(section)}\n")
         parts.append("| key | default | meaning |\n|---|---|---|")
         for key in fields(section):
@@ -75,7 +75,7 @@ def run_file(title: str, kind: type) -> str:
             if key.default_factory is not MISSING:
                 default = key.default_factory()
             value = "needed" if default is MISSING else f"`{default}`" if default else "–"
-            text = said[key.name].replace("|", "\\|")
+            text = meanings[key.name].replace("|", "\\|")
             parts.append(f"| `{key.name}` | {value} | {text} |")
         parts.append("")
     return "\n".join(parts)

@@ -18,7 +18,7 @@ LENGTHS = {"20 correlation times": 200, "100": 1000, "1000": 10_000}
 
 
 def run(n_frames: int, rng: np.random.Generator) -> tuple[float, float, float]:
-    """Error over claimed error of the average, and exact and found spread of the members'."""
+    """One run: z-score of its average, the exact model error, and the estimated one."""
     memory = np.exp(-1 / TAU)
     noise = np.sqrt(1 - memory**2) * rng.normal(size=n_frames)
     noise[0] = rng.normal()
@@ -36,13 +36,13 @@ def main() -> None:
     figure, (left, right) = plt.subplots(1, 2, figsize=(6.3, 2.6), layout="constrained")
     rng = np.random.default_rng(1)
     t = np.linspace(0, 3, 61)
-    left.plot(t, [erf(one / sqrt(2)) for one in t], "k--", lw=1, label="exact")
+    left.plot(t, [erf(x / sqrt(2)) for x in t], "k--", lw=1, label="exact")
     for place, (name, n_frames) in enumerate(LENGTHS.items()):
-        z, exact, found = np.array([run(n_frames, rng) for _ in range(RUNS)]).T
+        z, exact, estimated = np.array([run(n_frames, rng) for _ in range(RUNS)]).T
         inside = np.mean(np.abs(z)[:, None] < t, axis=0)
         left.plot(t, inside, lw=1.2, label=f"run of {name}" if place == 0 else name)
-        resolved = found > 0  # else there is an upper bound
-        ratios = found[resolved] / exact[resolved]
+        resolved = estimated > 0  # else there is an upper bound
+        ratios = estimated[resolved] / exact[resolved]
         box = right.boxplot(ratios, positions=[place], widths=0.5, whis=(5, 95), showfliers=False)
         box["medians"][0].set_color(f"C{place}")
     left.set(xlabel="claimed errors", ylabel="part of runs within them", xlim=(0, 3), ylim=(0, 1))

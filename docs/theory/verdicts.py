@@ -17,7 +17,7 @@ FIRST_SEED = 1000  # the limits of the verdict were chosen on runs with smaller 
 LENGTHS = (500, 2000, 10_000)  # frames
 MODES = (20, 100, 600, 3000)
 MEMORIES = (0.5, 4.0)  # correlation time in frames
-# of the other temperature: change of the mean energy over the width of its distribution
+# distances to other temperatures: change of the mean energy over the width of its distribution
 DISTANCES = (0.0, -0.5, 0.5, -1.0, 1.0, -2.0, 2.0)
 KT_EV = 0.03
 
@@ -33,15 +33,15 @@ def energies_eV(rng: np.random.Generator, n_frames: int, modes: int, memory: flo
 
 
 def run(seed: int, n_frames: int, modes: int, memory: float, distance: float) -> tuple[bool, bool]:
-    """Whether the average is ok, and whether it is within 3 claimed errors."""
+    """Test one run: is its average ok, and is it within 3 claimed errors?"""
     energy = energies_eV(np.random.default_rng([seed, n_frames, modes]), n_frames, modes, memory)
     target_eV = KT_EV / (1 - distance / (modes / 2) ** 0.5)
     weights = None
     if distance:
         weights = temperature_weights(energy, kT_eV=KT_EV, target_kT_eV=target_eV)
-    found = reweight(energy, energy[:, None], kT_eV=target_eV, weights=weights)
-    right = abs(found.mean - modes / 2 * target_eV) < 3 * found.statistical_error
-    return found.verdict == "ok", bool(right)
+    average = reweight(energy, energy[:, None], kT_eV=target_eV, weights=weights)
+    right = abs(average.mean - modes / 2 * target_eV) < 3 * average.statistical_error
+    return average.verdict == "ok", bool(right)
 
 
 def main() -> None:

@@ -19,10 +19,10 @@ SECTIONS = {
     section.partition("\n")[0]: section
     for section in re.split(r"^## ", (GALLERY / "README.md").read_text(), flags=re.M)[1:]
 }
-# with two cores, these take longer than the others together
+# with two cores, these sections take longer than the others together
 LONG = ("Replica", "A melting point", "Thermal conductivity", "A Curie", "Errors against DFT")
-# of commands without input files
-SHORTLY = {
+# options that shorten commands without input files
+SHORT_COMMANDS = {
     "quorum curie": "quorum curie --spins 64 --measurements 100",
     "quorum fit": "quorum fit --epochs 2",
 }
@@ -44,7 +44,7 @@ s/^# (.committee.)/\1/
 s/^# members = 32/members = 16/
 s/^# epochs = 100 /epochs = 20 /
 """
-# `quorum new` lets its inputs run for seconds
+# after `quorum new`, shorten its inputs to runs of seconds
 PRELUDE = """set -e
 quorum() {
   command quorum "$@"
@@ -79,8 +79,8 @@ def test_the_commands_draw_the_pictures(title, folder):
     (script,) = re.findall(r"^```sh\n(.*?)^```", section, flags=re.M | re.S)
     env = environment()
     env["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{env['PATH']}"
-    for command, shortly in SHORTLY.items():
-        script = script.replace(command, shortly)
+    for command, short in SHORT_COMMANDS.items():
+        script = script.replace(command, short)
     done = subprocess.run(
         ["bash", "-c", PRELUDE + script], cwd=folder, env=env, capture_output=True, text=True
     )
@@ -92,6 +92,6 @@ def test_the_commands_draw_the_pictures(title, folder):
 
 
 def test_pictures_are_small():
-    every = [name for section in SECTIONS.values() for name in pictures(section)]
-    assert {path.name for path in GALLERY.glob("*.png")} == {*every}
-    assert all((GALLERY / name).stat().st_size < 100_000 for name in every)
+    names = [name for section in SECTIONS.values() for name in pictures(section)]
+    assert {path.name for path in GALLERY.glob("*.png")} == {*names}
+    assert all((GALLERY / name).stat().st_size < 100_000 for name in names)

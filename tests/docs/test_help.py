@@ -41,7 +41,7 @@ def test_unknown_command_and_version():
 
 @pytest.mark.parametrize("named", [False, True])
 def test_modules_of_the_working_folder(named, tmp_path, monkeypatch):
-    """They are found where PYTHONPATH names it, not because a command was started there."""
+    """Modules of the working folder are found only if PYTHONPATH names it."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path) if named else os.pathsep)
     monkeypatch.setattr(sys, "path", [str(tmp_path), *sys.path])

@@ -17,8 +17,9 @@ from ase.calculators.singlepoint import SinglePointCalculator
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text()
-PAGES = ["models", "averages", "own-committee", "replica-exchange", "swaps", "python"]
-TEXT = "\n".join([README, *((ROOT / f"docs/how-to/{page}.md").read_text() for page in PAGES)])
+HOW_TO = ["models", "averages", "own-committee", "replica-exchange", "python"]
+PAGES = [*(ROOT / f"docs/how-to/{name}.md" for name in HOW_TO), ROOT / "docs/reference/python.md"]
+TEXT = "\n".join([README, *(page.read_text() for page in PAGES)])
 
 
 def blocks(language):
@@ -28,7 +29,7 @@ def blocks(language):
 def test_no_page_is_left_out():
     tested = ("```console", "```python")
     pages = [p for p in (ROOT / "docs").rglob("*.md") if any(t in p.read_text() for t in tested)]
-    assert {page.stem for page in pages} == set(PAGES)
+    assert set(pages) == set(PAGES)
 
 
 def dft_like_frames(n):
@@ -56,7 +57,9 @@ def folder(tmp_path_factory):
     (folder / "npt.xml").write_text(steps)
     for name in ("dft.extxyz", "run.xyz"):
         ase.io.write(folder / name, dft_like_frames(40))
-    np.savetxt(folder / "members.txt", np.zeros((40, 4)))
+    rng = np.random.default_rng(0)
+    np.savetxt(folder / "members.txt", 0.01 * rng.normal(size=(40, 4)))
+    np.savetxt(folder / "volumes.txt", 900 + rng.normal(size=40))
     lammps_log(folder)
     return folder
 
@@ -76,14 +79,14 @@ def environment():
 
 
 def single_model(folder):
-    """repulsion.pt of the README: any model of one member."""
+    """repulsion.pt of the manual: any model with one member."""
     from toy_models import LennardJones, export
 
     module = LennardJones(2.6, 0.4, 4.5, [1.0])
     export(module, folder / "repulsion.pt", [41, 42], 4.5, ensemble=False)
 
 
-# each command in a fork of one process, which has imported what takes most of their time
+# Each command runs in a fork of one process, so that the slow imports are done only once.
 ONE_BY_ONE = """
 import os, shlex, sys
 import ase.io, matplotlib.pyplot, metatomic.torch, scipy.optimize
@@ -91,16 +94,16 @@ from quorum_md.cli import main
 
 for k, command in enumerate(sys.argv[1:]):
     if os.fork() == 0:
-        os.dup2(os.open(f"said.{k}", os.O_WRONLY | os.O_CREAT), 1)
+        os.dup2(os.open(f"output.{k}", os.O_WRONLY | os.O_CREAT), 1)
         sys.argv = shlex.split(command)
         sys.exit(main())
     status = os.wait()[1]
-    assert status == 0 and open(f"said.{k}").read().strip(), (command, status)
+    assert status == 0 and open(f"output.{k}").read().strip(), (command, status)
 """
 
 
 def run_one_by_one(commands, folder, env):
-    """Commands `quorum …`, each of which prints something and ends well."""
+    """Run commands `quorum …`; each must print something and succeed."""
     done = subprocess.run(
         [sys.executable, "-c", ONE_BY_ONE, *commands],
         cwd=folder,
@@ -138,7 +141,7 @@ def test_what_is_named_exists():
 
 
 def test_the_demo_in_small(tmp_path):
-    """What `make demo` runs, with fewer steps and atoms: table, numbers and figure come out."""
+    """`make demo` with fewer steps and atoms gives a table, numbers and a figure."""
     import json
 
     command = ["bash", str(ROOT / "examples" / "01-uncertain-alloy" / "run.sh")]
@@ -163,7 +166,7 @@ def test_the_demo_in_small(tmp_path):
 
 
 def test_the_lammps_example_in_small(tmp_path):
-    """What examples/02-lammps-committee runs, with fewer steps and atoms."""
+    """Run examples/02-lammps-committee with fewer steps and atoms."""
     import json
 
     from lammps_tools import environment as with_plugin
@@ -189,10 +192,8 @@ def test_the_lammps_example_in_small(tmp_path):
 
 
 def test_the_short_range_order_example_in_small(tmp_path):
-    """What examples/03-short-range-order runs, with fewer steps, atoms and temperatures."""
+    """Run examples/03-short-range-order with fewer steps, atoms and temperatures."""
     import json
-
-    import numpy as np
 
     from lammps_tools import environment as with_plugin
 
@@ -218,10 +219,8 @@ def test_the_short_range_order_example_in_small(tmp_path):
 
 @pytest.mark.slow
 def test_the_replica_exchange_example_in_small(tmp_path):
-    """What examples/04-cantor-remd runs, with fewer attempts."""
+    """Run examples/04-cantor-remd with fewer attempts."""
     import json
-
-    import numpy as np
 
     from lammps_tools import environment as with_plugin
 
@@ -246,8 +245,7 @@ def test_the_replica_exchange_example_in_small(tmp_path):
 
 @pytest.mark.parametrize("five", [(), pytest.param(("cantor", "noble"), marks=pytest.mark.slow)])
 def test_the_alloy_of_25_elements_in_small(five, tmp_path):
-    """What examples/08-cantor-25 runs, with three states and a few attempts; and that its slab
-    is one, with its layers along z."""
+    """Run examples/08-cantor-25 with three states and a few attempts, its slab included."""
     import json
 
     from lammps_tools import environment as with_plugin
@@ -255,11 +253,11 @@ def test_the_alloy_of_25_elements_in_small(five, tmp_path):
     source = ROOT / "examples" / "08-cantor-25"
     work = tmp_path / "alloy"
     shutil.copytree(source, work, ignore=shutil.ignore_patterns("*.png"))
-    known = with_plugin() | {"PATH": environment()["PATH"]}
+    env = with_plugin() | {"PATH": environment()["PATH"]}
 
     def run(command):
         done = subprocess.run(
-            shlex.split(command), cwd=work, env=known, capture_output=True, text=True
+            shlex.split(command), cwd=work, env=env, capture_output=True, text=True
         )
         assert done.returncode == 0, f"{command}\n{done.stdout}\n{done.stderr}"
 
@@ -279,10 +277,10 @@ def test_the_alloy_of_25_elements_in_small(five, tmp_path):
         about = f"{name}/records.h5 --observable {observable} --discard 0"
         commands.append(f"quorum reweight {about} --at-temperature 500 550 --json {name}.json")
     commands.append("quorum plot bulk.json -o order.png")
-    # SevenNet is no part of this environment: the committee about itself
+    # SevenNet is not installed here, so the committee scores its own run
     about = "truth/trajectories/state-000.extxyz --models hea25 --driven-by mean"
     commands.append(f"quorum score {about} -o scored.extxyz")
-    run_one_by_one(commands, work, known)
+    run_one_by_one(commands, work, env)
     order = json.loads((work / "bulk.json").read_text())["temperatures"][0]["observables"][0]
     assert np.shape(order["mean"]) == (1, 325) and len(order["members"]) == 32
     layers = json.loads((work / "surface.json").read_text())["temperatures"][0]["observables"][0]
@@ -319,8 +317,8 @@ def test_a_metal_with_hot_electrons_in_small(tmp_path):
         text=True,
     )
     assert done.returncode == 0, done.stdout[-2000:] + done.stderr
-    (found,) = json.loads((work / "found.json").read_text())["observables"]
-    assert found["name"] == "heat_capacity(dos.pt:dos)" and 0.3 < found["mean"] < 0.5
+    (capacity,) = json.loads((work / "found.json").read_text())["observables"]
+    assert capacity["name"] == "heat_capacity(dos.pt:dos)" and 0.3 < capacity["mean"] < 0.5
     # the mean of the members drives LAMMPS, and energies are those of Python
     from quorum_md.models import load_potential
     from quorum_md.observables import Trajectory
