@@ -1,10 +1,10 @@
-<!-- i-PI's own committee on top of ours: for its active learning and its weighted baseline.
+<!-- i-PI's ffcommittee, fed with the members of one model: for its active learning and its weighted baseline.
 
      Run:      the two commands under ffcommittee.xml in README.md
      Average:  quorum reweight ffcommittee.xml
 
-     Only i-PI's own baseline and its active learning need this: a plain committee runs faster from
-     nvt.xml, where K members cost one backward pass and no forces of members are sent.
+     Otherwise use nvt.xml, which is faster: there K members cost one backward pass, and their
+     forces are not sent.
 -->
 <simulation verbosity='low' safe_stride='20' floatformat='%23.15e'>
 
@@ -27,7 +27,7 @@
       <timeout> 600 </timeout>
     </ffsocket>
     <parse_json> True </parse_json>
-    <!-- the members come calibrated -->
+    <!-- the members are calibrated already -->
     <alpha> 1.0 </alpha>
   </ffcommittee>
 

@@ -6,7 +6,7 @@
 -->
 <simulation verbosity='low' safe_stride='20' floatformat='%23.15e'>
 
-  <!-- what is written. The members need the step in the properties to be matched with them -->
+  <!-- output. Keep `step` among the properties: it matches them with the members' energies -->
   <output prefix='simulation'>
     <properties filename='out' stride='10'> [ step, time{picosecond}, conserved{electronvolt},
       temperature{kelvin}, kinetic_md{electronvolt}, potential{electronvolt}, volume{angstrom3},

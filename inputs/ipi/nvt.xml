@@ -4,12 +4,12 @@
      Time:     about 1 minute
      Average:  quorum reweight nvt.xml
 
-     floatformat: members differ in the last digits of large numbers, so write them all.
-     safe_stride: how often i-PI keeps a state to restart from; 1 costs as much as a small model.
+     floatformat: write all digits, as the members differ only in the last ones.
+     safe_stride: steps between states that i-PI keeps for a restart; 1 costs as much as a small model.
 -->
 <simulation verbosity='low' safe_stride='20' floatformat='%23.15e'>
 
-  <!-- what is written. The members need the step in the properties to be matched with them -->
+  <!-- output. Keep `step` among the properties: it matches them with the members' energies -->
   <output prefix='simulation'>
     <properties filename='out' stride='10'> [ step, time{picosecond}, conserved{electronvolt},
       temperature{kelvin}, kinetic_md{electronvolt}, potential{electronvolt},

@@ -4,7 +4,7 @@
      Time:     about 2 minutes
      Average:  quorum reweight path_integrals.xml
 
-     How many beads: a few times (highest frequency in K) / (temperature in K); converge it.
+     Number of beads: a few times (highest frequency in K) / (temperature in K); converge it.
 -->
 <simulation verbosity='low' safe_stride='20' floatformat='%23.15e'>
 

@@ -30,13 +30,13 @@
     <parameters> {model: nbmotaw, template: start.xyz} </parameters>
   </ffdirect>
 
-  <!-- the order parameters of a PLUMED input: by this package's own code, or with backend: plumed by
-       the kernel (PLUMED_KERNEL). PRINT in the input writes nothing here. Actions with a memory
-       (METAD) need i-PI's own force field, which tells the kernel what a step is:
+  <!-- the bias of a PLUMED input, computed by quorum-md, or with backend: plumed by the kernel
+       (PLUMED_KERNEL). PRINT in the input writes nothing here. Actions with a memory (METAD) must
+       know when a step ends, and so need i-PI's own force field:
          <ffplumed name='bias'> <file mode='ase'> start.xyz </file>
            <plumed_dat> ../plumed/bcc.dat </plumed_dat> <compute_work> False </compute_work>
            <plumed_extras> [ cv_mean, pin.bias ] </plumed_extras> </ffplumed>
-       and its values by the same extras_bias: COLVAR of ffplumed is written only with
+       Take its values from extras_bias too: ffplumed writes COLVAR only with
        <smotion mode='metad'>, and then one step late -->
   <ffdirect name='bias'>
     <pes> custom </pes>
@@ -52,9 +52,9 @@
     <forces> <force forcefield='committee'/> </forces>
     <ensemble>
       <temperature units='kelvin'> 600 </temperature>
-      <!-- of which hfix leaves the component zz -->
+      <!-- only the component zz acts: see hfix below -->
       <stress units='gigapascal'> [ 0, 0, 0, 0, 0, 0, 0, 0, 0 ] </stress>
-      <!-- on each bead; nbeads='1' in <force> biases the centroid instead -->
+      <!-- the bias acts on each bead; nbeads='1' in <force> biases the centroid instead -->
       <bias> <force forcefield='bias'/> </bias>
     </ensemble>
     <motion mode='dynamics'>

@@ -3,10 +3,9 @@
 
      Run:      quorum i-pi remd.xml
      Time:     about 5 minutes
-     Look:     simulation.remd_statistics (does the ladder work), simulation.remd (who is where)
-     Restart:  quorum i-pi RESTART, after raising total_steps in it; exchanges go on in it
-     Average:  quorum reweight remd.xml: each file belongs to
-               one temperature
+     Look:     simulation.remd_statistics (how the ladder mixes), simulation.remd (replica in each state)
+     Restart:  quorum i-pi RESTART, after raising total_steps in it; the exchanges continue
+     Average:  quorum reweight remd.xml: each file belongs to one temperature
 
      Plain i-PI runs this input too. Its files then follow replicas from one temperature to another:
      `quorum reweight` sorts their rows if simulation.remd_idx or a column ensemble_temperature is
@@ -24,9 +23,9 @@
     <checkpoint filename='restart' stride='1000'/>
   </output>
 
-  <!-- What else may stand here: scheme="random_neighbors", "all_pairs" or "gibbs", per_attempt="3"
+  <!-- More options: scheme="random_neighbors", "all_pairs" or "gibbs", per_attempt="3"
        (several rounds in one attempt), stride="1000" (attempts between two writings of the
-       statistics), filename="remd". Plain i-PI passes over this line -->
+       statistics), filename="remd". Plain i-PI ignores this line -->
   <?quorum-remd scheme="neighbors"?>
 
   <total_steps> 10000 </total_steps>

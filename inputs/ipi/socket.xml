@@ -4,7 +4,7 @@
      Average:  quorum reweight socket.xml
 
      In a batch job put the number of the job into the address, so that two jobs on one machine do
-     not meet. Several clients share the work of several beads or systems.
+     not share a socket. Several clients share the work of several beads or systems.
 -->
 <simulation verbosity='low' safe_stride='20' floatformat='%23.15e'>
 

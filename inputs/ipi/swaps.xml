@@ -2,7 +2,7 @@
 
      Run:      quorum i-pi swaps.xml
      Time:     about 1 minute
-     Restart:  quorum i-pi RESTART, after raising total_steps in it; the chain goes on in it
+     Restart:  quorum i-pi RESTART, after raising total_steps in it; the chain continues
      Average:  quorum reweight swaps.xml
 
      Plain i-PI runs this input too, but counts nothing, and leaves the bias and the springs of ring
@@ -19,9 +19,9 @@
     <checkpoint filename='restart' stride='1000'/>
   </output>
 
-  <!-- simulation.swaps: trials and acceptances by pair of elements, and the members' energies. What
-       else may stand here: energies="full" (never by local energies), neighbors_A="3.0" (only
-       atoms that near), filename="swaps". Plain i-PI passes over this line -->
+  <!-- simulation.swaps: trials and acceptances by pair of elements, and the members' energies.
+       More options: energies="full" (evaluate the whole system in every trial), neighbors_A="3.0"
+       (swap only atoms that near), filename="swaps". Plain i-PI ignores this line -->
   <?quorum-swaps stride="10"?>
 
   <total_steps> 10000 </total_steps>
@@ -52,7 +52,7 @@
           </thermostat>
         </dynamics>
       </motion>
-      <!-- nxc: trials per step on average. All pairs of unlike atoms are as likely; for some pairs
+      <!-- nxc: trials per step on average. All unlike pairs are equally likely; for some pairs
            only, or weights of your own, write one atomswap per pair of elements, each with its nxc -->
       <motion mode='atomswap'>
         <atomswap>

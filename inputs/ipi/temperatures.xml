@@ -4,7 +4,7 @@
      Time:     about 2 minutes
      Average:  quorum reweight temperatures.xml
 
-     threading='true' is what lets the systems meet in one batch. They then share one stream of
+     threading='true' puts the systems into one batch. They then share one stream of
      random numbers, so the same seed does not give the same run twice.
 -->
 <simulation verbosity='low' safe_stride='20' threading='true' floatformat='%23.15e'>

@@ -3,8 +3,8 @@
      Run:  i-pi ipi.xml &
            mpiexec -n 2 lmp -in in.ipi
 
-     LAMMPS sends the mean of the committee only: for the energies of the members in i-PI's output take
-     i-PI's own driver of this package (inputs/ipi), or let LAMMPS write them (in.ipi does).
+     LAMMPS sends only the mean of the committee. in.ipi writes the energies of the members to the log
+     of LAMMPS; to have them in i-PI's output, use the inputs of inputs/ipi.
      In a batch job put the number of the job into the address, here and in in.ipi.
 -->
 <simulation verbosity='low' safe_stride='20'>

@@ -4,18 +4,18 @@
 
 #SBATCH --job-name=remd-array
 #SBATCH --array=1-8%4                # runs 1 to 8, at most 4 at a time
-#SBATCH --nodes=1                    # of each run
+#SBATCH --nodes=1                    # machines of each run
 #SBATCH --ntasks-per-node=16         # its MPI ranks
 #SBATCH --cpus-per-task=1            # cores of each rank
-#SBATCH --time=12:00:00              # of each run
+#SBATCH --time=12:00:00              # time of each run
 #SBATCH --signal=USR1@300            # 5 minutes before the end: a checkpoint (not with Open MPI)
-#SBATCH --output=run-%a/slurm-%j.out # %a is the number in the array
+#SBATCH --output=run-%a/slurm-%j.out # %a is the index in the array
 
 # your cluster: load its modules, and name the environment of quorum-md
 # module load gcc
 # export PATH=/path/of/environment/bin:$PATH
 
-set -u                               # a variable without a value is a mistake
+set -u                               # an unset variable is an error
 cd "${SLURM_SUBMIT_DIR:-.}/run-${SLURM_ARRAY_TASK_ID}"   # the folder of this run
 export OMP_NUM_THREADS="${SLURM_CPUS_PER_TASK:-1}"       # threads of each rank
 export OMP_WAIT_POLICY=passive       # threads that wait leave their core to others

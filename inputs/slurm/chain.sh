@@ -3,7 +3,7 @@
 # Use:  bash chain.sh 5
 
 for _ in $(seq "${1:-5}"); do
-    # singleton: starts when no other job of this name and user runs. Jobs that find all attempts done
-    # end at once; one that failed does not keep the next from going on
+    # singleton: a job starts when no other one of this name and user runs. It ends at once if all
+    # attempts are done. A job that failed does not block the next
     sbatch --dependency=singleton remd.sh
 done

@@ -17,15 +17,15 @@
 #SBATCH --gpu-bind=none              # all GPUs to all ranks: quorum remd chooses
 #SBATCH --time=24:00:00              # [checkpoint] time_limit is some minutes less
 #SBATCH --signal=USR1@300            # 5 minutes before the end: a checkpoint (not with Open MPI)
-#SBATCH --output=slurm-%j.out        # what is printed
+#SBATCH --output=slurm-%j.out        # file of the output
 
 # your cluster: load its modules, and name the environment of quorum-md
 # module load gcc
 # export PATH=/path/of/environment/bin:$PATH
 
-set -u                               # a variable without a value is a mistake
+set -u                               # an unset variable is an error
 cd "${SLURM_SUBMIT_DIR:-.}"          # the folder of run.toml
-export OMP_NUM_THREADS=1             # the GPU works; cores feed it
+export OMP_NUM_THREADS=1             # the GPU does the work
 export HDF5_USE_FILE_LOCKING=FALSE   # parallel file systems often have no locks
 
 mps=off                              # on: CUDA's MPS, for several ranks on one GPU

@@ -1,6 +1,6 @@
 #!/bin/bash
 # A melting point by interface pinning: all jobs shared out among the ranks of one batch job.
-# Submit it again until it ends with code 0: what is done is not done again. Copy it beside pin.toml.
+# Submit it again until it ends with code 0: finished jobs are skipped. Copy it beside pin.toml.
 
 #SBATCH --job-name=pin               # as it is listed in the queue
 #SBATCH --nodes=1                    # machines
@@ -8,13 +8,13 @@
 #SBATCH --cpus-per-task=1            # cores of each rank
 #SBATCH --time=24:00:00              # [output] time_limit in pin.toml is some minutes less
 #SBATCH --signal=USR1@300            # 5 minutes before the end: a checkpoint (not with Open MPI)
-#SBATCH --output=slurm-%j.out        # what is printed
+#SBATCH --output=slurm-%j.out        # file of the output
 
 # your cluster: load its modules, and name the environment of quorum-md
 # module load gcc
 # export PATH=/path/of/environment/bin:$PATH
 
-set -u                               # a variable without a value is a mistake
+set -u                               # an unset variable is an error
 cd "${SLURM_SUBMIT_DIR:-.}"          # the folder of pin.toml
 export OMP_NUM_THREADS="${SLURM_CPUS_PER_TASK:-1}"   # threads of each rank
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Interface pinning with a batch job for each of its jobs: bulk runs first, pinned runs when they are
+# Interface pinning with one batch job for each of its runs: bulk runs first, pinned runs when they are
 # done. `quorum pin run pin.toml --list` numbers them, bulk runs first. For 3 temperatures and 1 seed:
 #   first=$(sbatch --parsable --array=0-5 pin_array.sh)
 #   sbatch --dependency=afterany:$first --array=6-8 pin_array.sh
@@ -7,18 +7,18 @@
 # runs: if one is not done, it says which, and ends. Submit both again.
 
 #SBATCH --job-name=pin-array         # as it is listed in the queue
-#SBATCH --nodes=1                    # of each job
+#SBATCH --nodes=1                    # machines of each job
 #SBATCH --ntasks-per-node=1          # its MPI ranks: as many as ranks_per_job of pin.toml, no more
 #SBATCH --cpus-per-task=1            # cores of each rank
-#SBATCH --time=12:00:00              # of each job
+#SBATCH --time=12:00:00              # time of each job
 #SBATCH --signal=USR1@300            # 5 minutes before the end: a checkpoint (not with Open MPI)
-#SBATCH --output=slurm-%A-%a.out     # %a is the number in the array
+#SBATCH --output=slurm-%A-%a.out     # %a is the index in the array
 
 # your cluster: load its modules, and name the environment of quorum-md
 # module load gcc
 # export PATH=/path/of/environment/bin:$PATH
 
-set -u                               # a variable without a value is a mistake
+set -u                               # an unset variable is an error
 cd "${SLURM_SUBMIT_DIR:-.}"          # the folder of pin.toml
 export OMP_NUM_THREADS="${SLURM_CPUS_PER_TASK:-1}"   # threads of each rank
 

@@ -8,13 +8,13 @@
 #SBATCH --cpus-per-task=1            # cores of each rank, for OMP_NUM_THREADS
 #SBATCH --time=24:00:00              # [checkpoint] time_limit in run.toml is some minutes less
 #SBATCH --signal=USR1@300            # 5 minutes before the end: a checkpoint (not with Open MPI)
-#SBATCH --output=slurm-%j.out        # what is printed; %j is the number of the job
+#SBATCH --output=slurm-%j.out        # file of the output; %j is the number of the job
 
 # your cluster: load its modules, and name the environment of quorum-md
 # module load gcc
 # export PATH=/path/of/environment/bin:$PATH
 
-set -u                               # a variable without a value is a mistake, not an empty word
+set -u                               # an unset variable is an error
 cd "${SLURM_SUBMIT_DIR:-.}"          # the folder of run.toml
 export OMP_NUM_THREADS="${SLURM_CPUS_PER_TASK:-1}"   # threads of each rank; 1 unless asked for
 export OMP_WAIT_POLICY=passive       # threads that wait leave their core to others
@@ -25,7 +25,7 @@ if [ -e remd/journal.json ]; then    # a run is there: go on with it ([output] f
     resume="--resume"
 fi
 
-# mpiexec of the MPI that mpi4py uses: the one of pip here, `srun` where the cluster's own is used
+# use the launcher of mpi4py's MPI: `mpiexec` for that of pip, `srun` for the cluster's own
 mpiexec -n "${SLURM_NTASKS:-2}" quorum remd run.toml $resume
 code=$?
 

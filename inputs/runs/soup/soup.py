@@ -1,7 +1,7 @@
 """Random starts: one atom of each element of run.toml on fcc sites, one file per state.
 
     python soup.py                          25 Å³ per atom
-    python soup.py --model pet-mad.pt       the volume at which the first of them has no pressure
+    python soup.py --model pet-mad.pt       the volume at which the first start has no pressure
 
 All states have one volume, as a canonical ensemble has.
 """
@@ -30,10 +30,10 @@ def soup(elements, volume_A3, rng):
 
 
 def relaxed(atoms, calculator, *, cell):
-    """Nearer to a minimum; velocities do the rest."""
+    """Relax a structure roughly; the dynamics does the rest."""
     atoms.calc = calculator
-    what = FrechetCellFilter(atoms, hydrostatic_strain=True) if cell else atoms
-    BFGS(what, logfile=None, maxstep=0.1).run(fmax=0.5, steps=100)
+    target = FrechetCellFilter(atoms, hydrostatic_strain=True) if cell else atoms
+    BFGS(target, logfile=None, maxstep=0.1).run(fmax=0.5, steps=100)
     atoms.calc = None
     return atoms
 
