@@ -1,6 +1,6 @@
-// Order parameters and biases of a PLUMED input, for fix quorum/bias, and for callers outside C++
-// (quorum_md.order_parameters): what a file says, and values, bias, forces and virial of
-// structures that follow one another. Needs the standard library only.
+// Order parameters and biases of a PLUMED input, for fix quorum/bias and quorum_md.order_parameters.
+// The C interface below reads an input, and gives values, bias, forces and virial of successive
+// structures. It needs only the standard library.
 
 #include "common/cells.cpp"
 #include "order/bonds.cpp"
@@ -43,7 +43,7 @@ class Input {
  public:
   explicit Input(const std::string &file)
   {
-    // numbers with a point, whatever language the process speaks
+    // read numbers with a decimal point, whatever the locale
     const locale_t plain = newlocale(LC_NUMERIC_MASK, "C", nullptr), before = uselocale(plain);
     auto problem = problem_of([&] { read(file); });
     uselocale(before);
@@ -51,11 +51,11 @@ class Input {
     const std::string unread = ": cannot be read";
     const auto at = problem.find(unread + ";");
     if (at != std::string::npos) problem.insert(at + unread.size(), " (" + reason_ + ")");
-    if (!problem.empty()) said = "{\"error\":" + json(problem) + "}";
+    if (!problem.empty()) reply = "{\"error\":" + json(problem) + "}";
   }
 
-  std::string said;                        // of the last call; after reading an object in JSON
-  std::unique_ptr<Evaluator> evaluator;    // none where only PLUMED will do
+  std::string reply;                        // text of the last call; JSON after reading
+  std::unique_ptr<Evaluator> evaluator;    // null if the input needs PLUMED's kernel
 
  private:
   void read(const std::string &file)
@@ -69,10 +69,10 @@ class Input {
     std::string needs_kernel, units = "null";
     std::vector<std::string> centres;
     try {
-      const auto found = read_units(statements);
+      const auto given = read_units(statements);
       char numbers[80];
-      std::snprintf(numbers, sizeof(numbers), "[%.17g,%.17g,%d]", found.length_nm,
-                    found.energy_kJ_mol, int(found.natural));
+      std::snprintf(numbers, sizeof(numbers), "[%.17g,%.17g,%d]", given.length_nm,
+                    given.energy_kJ_mol, int(given.natural));
       units = numbers;
       auto program = build_program(statements, file, open);
       for (const auto &action : program.actions)
@@ -84,10 +84,11 @@ class Input {
       needs_kernel = failure.what();
     }
     std::vector<std::string> rows;
-    for (const auto &one : statements)
-      rows.push_back("[" + json(one.file) + "," + std::to_string(one.line) + "," + json(one.label) +
-                     "," + json(one.action) + "," + json(one.words) + "]");
-    said = "{\"statements\":[" + joined(rows, ",") + "],\"units\":" + units + ",\"names\":" +
+    for (const auto &statement : statements)
+      rows.push_back("[" + json(statement.file) + "," + std::to_string(statement.line) + "," +
+                     json(statement.label) + "," + json(statement.action) + "," +
+                     json(statement.words) + "]");
+    reply = "{\"statements\":[" + joined(rows, ",") + "],\"units\":" + units + ",\"names\":" +
         json(evaluator ? evaluator->program.names : std::vector<std::string>()) +
         ",\"centres\":[" + joined(centres, ",") + "],\"needs_kernel\":" + json(needs_kernel) + "}";
   }
@@ -107,13 +108,13 @@ Box box_of(const double *cell, const uint8_t *periodic)
 
 extern "C" {
 
-// `said` lives until the next call. After reading: error, or statements (file, line, label, action,
-// words), units (nm, kJ/mol, natural; null where only PLUMED knows them), names of the values, centres
-// of the actions that have some (label, number or 0 for all), and what needs the kernel, if anything.
-Input *quorum_order_open(const char *file, const char **said)
+// Reads an input. `reply` is valid until the next call. It is JSON with an error, or with statements
+// (file, line, label, action, words), units (nm, kJ/mol, natural; null if only PLUMED knows them),
+// names of the values, centres of actions (label, number or 0 for all), and what needs the kernel.
+Input *quorum_order_open(const char *file, const char **reply)
 {
   auto *input = new Input(file);
-  *said = input->said.c_str();
+  *reply = input->reply.c_str();
   return input;
 }
 
@@ -122,35 +123,35 @@ void quorum_order_close(Input *input)
   delete input;
 }
 
-// In the input's units. Writes bias, virial (9), values, forces (3 per atom), and the values of the
-// centres of each action; says warnings, one a line. Returns 1 for a failure, which is said.
+// Writes to `out`, in the input's units: bias, virial (9), values, forces (3 per atom), and the values
+// of the centres of each action. `reply` has a warning a line, or the error if 1 is returned.
 int quorum_order_evaluate(Input *input, int64_t n_atoms, const double *positions, const double *cell,
-                          const uint8_t *periodic, double *out, const char **said)
+                          const uint8_t *periodic, double *out, const char **reply)
 {
   auto &evaluator = *input->evaluator;
   const auto problem = problem_of([&] {
-    const auto &answer =
+    const auto &result =
         evaluator.evaluate({positions, positions + 3 * n_atoms}, box_of(cell, periodic));
-    *out++ = answer.bias;
-    out = std::copy(answer.virial.begin(), answer.virial.end(), out);
-    out = std::copy(answer.values.begin(), answer.values.end(), out);
-    out = std::copy(answer.forces.begin(), answer.forces.end(), out);
-    for (const auto &one : evaluator.evaluated())
-      for (size_t k = 0; one && k < one->scene.centres.size(); k++)
-        *out++ = one->values[size_t(one->scene.centres[k])];
+    *out++ = result.bias;
+    out = std::copy(result.virial.begin(), result.virial.end(), out);
+    out = std::copy(result.values.begin(), result.values.end(), out);
+    out = std::copy(result.forces.begin(), result.forces.end(), out);
+    for (const auto &parameter : evaluator.evaluated())
+      for (size_t k = 0; parameter && k < parameter->scene.centres.size(); k++)
+        *out++ = parameter->values[size_t(parameter->scene.centres[k])];
   });
-  input->said = problem.empty() ? joined(evaluator.take_warnings(), "\n") : problem;
-  *said = input->said.c_str();
+  input->reply = problem.empty() ? joined(evaluator.take_warnings(), "\n") : problem;
+  *reply = input->reply.c_str();
   return !problem.empty();
 }
 
-// Whether a cutoff is too long for the box, which is said.
+// Returns 1, and the error in `reply`, if a cutoff is too long for the box.
 int quorum_order_check_box(Input *input, const double *cell, const uint8_t *periodic,
-                           const char **said)
+                           const char **reply)
 {
-  input->said = problem_of(
+  input->reply = problem_of(
       [&] { refuse_large_cutoffs(input->evaluator->program, box_of(cell, periodic)); });
-  *said = input->said.c_str();
-  return !input->said.empty();
+  *reply = input->reply.c_str();
+  return !input->reply.empty();
 }
 }

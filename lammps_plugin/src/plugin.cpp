@@ -1,11 +1,10 @@
-// The part that LAMMPS loads by itself: it registers the styles and nothing else.
+// The library that LAMMPS loads: it only registers the styles.
 //
-// It speaks to LAMMPS in C only, so that a LAMMPS of another version, whose classes are others, loads
-// it all the same and can be told what to do. The styles and torch are opened when one is
-// used, from the libraries beside this one, with their symbols kept to themselves, and are never
-// closed (torch's threads and caches would not survive that).
+// It uses only the C interface of LAMMPS, so that another version of LAMMPS can load it and print what
+// to do. The styles and torch are in libraries beside this one, which are opened at first use, with
+// local symbols. They are never closed: torch's threads and caches would not survive that.
 
-#include "lmptype.h"    // the sizes of integers, and no class
+#include "lmptype.h"    // only sizes of integers, no class
 
 #include <dlfcn.h>
 #include <link.h>
@@ -19,7 +18,7 @@
 #endif
 
 extern "C" {
-// of LAMMPS's library.h
+// from LAMMPS's library.h
 int lammps_extract_setting(void *lmp, const char *name);
 void lammps_error(void *lmp, int type, const char *text);
 
@@ -41,8 +40,8 @@ typedef void (*lammpsplugin_regfunc)(lammpsplugin_t *, void *);
 
 static constexpr int ERROR_ON_ALL_RANKS = 2;    // LMP_ERROR_ALL
 
-// Of this library, as it is when LAMMPS loads it: a script may go to another folder later, and a path
-// from there would lead to other libraries.
+// Absolute folder of this library. It is found when LAMMPS loads it, as a script may change the working
+// folder later.
 static std::string folder;
 
 static void find_folder()
@@ -55,9 +54,9 @@ static void find_folder()
   folder.resize(folder.rfind('/') + 1);
 }
 
-// The release that runs, as "22 Jul 2025 - Update 4"; empty if it is not found. No function of
-// LAMMPS tells the update. The text of `lmp -help` does, and is found in the memory of LAMMPS's
-// library. (The git tag is unknown to a LAMMPS that was built from an archive.)
+// The running release of LAMMPS, as "22 Jul 2025 - Update 4"; empty if it is not found. No function
+// returns the update, and builds from an archive have no git tag. So the text of `lmp -help` is
+// searched for in the memory of LAMMPS's library.
 static std::string running_release()
 {
   std::string release;
@@ -84,21 +83,21 @@ static std::string running_release()
   return release;
 }
 
-// As in -D LAMMPS_SIZES=...
+// Name of the sizes of integers, as in -D LAMMPS_SIZES=...
 static std::string sizes(int bytes_of_tagint, int bytes_of_bigint)
 {
   return bytes_of_tagint == 8 ? "BIGBIG" : bytes_of_bigint == 8 ? "SMALLBIG" : "SMALLSMALL";
 }
 
-// A symbol of the pair part, for `style`; ends the run where there is none.
+// Finds a symbol of libquorum_pair.so for `style`. Ends the run without it, or in another LAMMPS.
 static void *find(const char *name, const std::string &style, void *lmp)
 {
   using namespace LAMMPS_NS;
   const std::string update = QUORUM_LAMMPS_UPDATE;
   const auto release = QUORUM_LAMMPS_VERSION + (update.empty() ? "" : " - " + update);
-  static const auto found = running_release();
+  static const auto loaded_release = running_release();
   const auto built_for = release + " " + sizes(sizeof(tagint), sizeof(bigint));
-  const auto running = (found.empty() ? release : found) + " " +
+  const auto running = (loaded_release.empty() ? release : loaded_release) + " " +
       sizes(lammps_extract_setting(lmp, "tagint"), lammps_extract_setting(lmp, "bigint"));
   if (running != built_for) {
     const auto text = style + " was built for LAMMPS " + built_for + ", but this is LAMMPS " +

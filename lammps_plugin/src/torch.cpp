@@ -1,5 +1,5 @@
-// libquorum_torch.so: a metatomic model file behind the interface of model/evaluator.h. One unit,
-// because reading the headers of torch takes most of the time.
+// libquorum_torch.so: a metatomic model file behind the interface of model/evaluator.h. It is one
+// translation unit, because the headers of torch take most of the time to compile.
 //
 // Energies are taken per atom, and rows of centers are summed in double precision: totals of a
 // float32 model would lose 10 meV at 2000 atoms. Gradients are taken with respect to positions,
@@ -26,7 +26,7 @@ namespace quorum {
 namespace mta = metatomic_torch;
 namespace mts = metatensor_torch;
 
-// One line of a message that may carry a traceback: its last line names the reason.
+// The reason of an exception in one line: the last line of a traceback, else the first.
 static std::string reason(const std::exception &failure)
 {
   std::string text = failure.what();
@@ -45,8 +45,8 @@ static std::string reason(const std::exception &failure)
   return named ? text.substr(colon + 2) : text;
 }
 
-// Warnings of torch and metatomic to their own developers would reach the user's screen from every
-// rank; what matters of them is measured (wrong gradients) or an error.
+// Silences warnings of torch and metatomic, which every rank would print. They are meant for their
+// developers; wrong gradients, which matter to users, are measured.
 class Quiet {
   struct Silence : c10::WarningHandler {
     void process(const c10::Warning &) override {}
@@ -55,7 +55,7 @@ class Quiet {
   c10::WarningUtils::WarningHandlerGuard guard_{&silence_};
 };
 
-// Names of the extensions that a file declares, as it is read by metatomic.
+// Names of the extensions that a file declares, from the record that metatomic reads.
 static std::string declared_extensions(const std::string &file)
 {
   caffe2::serialize::PyTorchStreamReader archive(file);
@@ -73,21 +73,21 @@ static std::string declared_extensions(const std::string &file)
   return names.empty() && text.find('{') != std::string::npos ? "one without a name" : names;
 }
 
-// Number of GPUs that torch sees. Without one, the error has the first sentence of torch's warning:
-// the driver may be too old. Torch warns once in a process.
+// Number of GPUs that torch sees. Without one it throws, with the first sentence of torch's warning
+// (given once in a process): the driver may be too old.
 static int count_gpus()
 {
   struct Warnings : c10::WarningHandler {
     void process(const c10::Warning &warning) override { text += " (" + warning.msg() + ")"; }
     std::string text;
-  } said;
-  const c10::WarningUtils::WarningHandlerGuard guard(&said);
+  } warnings;
+  const c10::WarningUtils::WarningHandlerGuard guard(&warnings);
   if (torch::cuda::is_available()) return int(torch::cuda::device_count());
-  auto end = said.text.find(". ");
-  while (end != std::string::npos && std::islower(said.text[end + 2]))    // e.g. this
-    end = said.text.find(". ", end + 2);
+  auto end = warnings.text.find(". ");
+  while (end != std::string::npos && std::islower(warnings.text[end + 2]))    // skip "e.g. this"
+    end = warnings.text.find(". ", end + 2);
   throw std::runtime_error("device: cuda was asked for, but torch sees no GPU" +
-                           said.text.substr(0, end) + (end == std::string::npos ? "" : ")") +
+                           warnings.text.substr(0, end) + (end == std::string::npos ? "" : ")") +
                            "; use device cpu");
 }
 
@@ -148,11 +148,11 @@ static mts::Module load(const Options &options)
   }
 }
 
-// Gradients of the operators of sphericart (SOAP-BPNN), which has them in Python only: without them
-// torch runs such models and gives wrong forces. Values and derivatives come from one operator of
-// the extension itself; here is only the product that a backward pass asks for.
+// Gradients of the operators of sphericart (SOAP-BPNN), which defines them only in Python. Without them
+// such models give wrong forces. An operator of the extension computes values and derivatives; this
+// class adds the product for the backward pass.
 //
-// (points, 3) and the largest l to (points, (l + 1)^2).
+// It maps (points, 3) and the largest l to (points, (l + 1)^2).
 class Harmonics : public torch::autograd::Function<Harmonics> {
  public:
   static torch::Tensor forward(torch::autograd::AutogradContext *context, const torch::Tensor &xyz,
@@ -182,16 +182,16 @@ static void call_harmonics(const c10::OperatorHandle &handle, torch::jit::Stack 
   torch::jit::push(*stack, Harmonics::apply(xyz, l_max, handle.schema().name()));
 }
 
-// To be called when a model, and with it its extensions, has been loaded; any number of times.
+// Call this after a model and its extensions have been loaded; it may be called again.
 static void register_extension_gradients()
 {
-  // for the life of the process, as the extensions themselves
+  // never freed, like the extensions themselves
   static auto *const libraries = new std::vector<std::unique_ptr<torch::Library>>();
   for (const std::string name : {"spherical_harmonics", "solid_harmonics"}) {
-    const auto found = c10::Dispatcher::singleton().findSchema({"sphericart_torch::" + name, ""});
-    // no such extension, or somebody (Python, an earlier model) has seen to it
-    if (!found || found->hasKernelForDispatchKey(c10::DispatchKey::AutogradCPU) ||
-        found->hasKernelForDispatchKey(c10::DispatchKey::Autograd))
+    const auto operation = c10::Dispatcher::singleton().findSchema({"sphericart_torch::" + name, ""});
+    // no such extension, or Python or an earlier model has registered its gradients
+    if (!operation || operation->hasKernelForDispatchKey(c10::DispatchKey::AutogradCPU) ||
+        operation->hasKernelForDispatchKey(c10::DispatchKey::Autograd))
       continue;
     auto library = std::make_unique<torch::Library>(
         torch::Library::IMPL, "sphericart_torch", c10::DispatchKey::Autograd, __FILE__, __LINE__);
@@ -200,7 +200,7 @@ static void register_extension_gradients()
   }
 }
 
-// As in Python: floating point numbers only. The C++ interface converts tables of indices as well.
+// Converts only floating-point buffers, as Python does; Module::to converts tables of indices too.
 static void convert(mts::Module &module, torch::Dtype dtype)
 {
   std::vector<std::pair<torch::Tensor, torch::Tensor>> others;
@@ -274,7 +274,7 @@ class TorchModel : public Evaluator {
       // the optimiser compiles again for every new number of atoms or pairs. That takes seconds on
       // a CPU, where no step is faster for it, and up to minutes on a GPU.
       const torch::jit::GraphOptimizerEnabledGuard optimiser(false);
-      auto one = system(cluster, gradients);
+      auto structure = system(cluster, gradients);
       c10::optional<mts::Labels> selected;
       if (cluster.select) {
         auto pairs = at::zeros({cluster.n_centers, 2}, at::kInt);
@@ -286,7 +286,7 @@ class TorchModel : public Evaluator {
       auto options =
           torch::make_intrusive<mta::ModelEvaluationOptionsHolder>("angstrom", outputs_, selected);
       const auto result =
-          module_.forward({std::vector<mta::System>{one}, options, false}).toGenericDict();
+          module_.forward({std::vector<mta::System>{structure}, options, false}).toGenericDict();
       std::vector<torch::Tensor> columns;
       for (const auto &name : names_) {
         auto map = result.at(name).toCustomClass<mts::TensorMapHolder>();
@@ -329,7 +329,7 @@ class TorchModel : public Evaluator {
     return gradient_;
   }
 
-  // The kernel that can take the place of this. Throws Unlike if there is none.
+  // The C++ kernel that can replace this model. Throws Unlike if there is none.
   std::unique_ptr<Evaluator> kernel()
   {
     if (!device_.is_cpu()) throw Unlike("the kernel runs on device cpu only");
@@ -339,7 +339,7 @@ class TorchModel : public Evaluator {
  private:
   torch::Tensor leaf(const torch::Tensor &values, bool gradients)
   {
-    // the memory behind `values` is the caller's
+    // copy, as the caller owns the memory of `values`
     auto own = values.to(device_, dtype_, false, true);
     own.set_requires_grad(gradients);
     leaves_.push_back(own);
@@ -378,18 +378,18 @@ class TorchModel : public Evaluator {
     return result;
   }
 
-  // (n_centers, columns) in double, in the order of the centers.
+  // Energies (n_centers, columns) in double precision, in the order of the centers.
   torch::Tensor rows_of_centers(const mts::TensorBlock &block, int n_centers) const
   {
     const auto names = block->samples()->names();
-    const auto found = std::find(names.begin(), names.end(), "atom");
-    if (found == names.end())
+    const auto column = std::find(names.begin(), names.end(), "atom");
+    if (column == names.end())
       throw std::runtime_error("it gives no energies per atom; use a model that does, or run it "
                                "with i-PI");
     auto values = block->values();
     values = values.reshape({values.size(0), -1});
     const auto atom =
-        block->samples()->values().select(1, found - names.begin()).to(at::kCPU, at::kLong);
+        block->samples()->values().select(1, column - names.begin()).to(at::kCPU, at::kLong);
     const auto *atoms = atom.data_ptr<int64_t>();
     const auto stride = atom.stride(0);
     std::vector<int64_t> row(n_centers, -1);

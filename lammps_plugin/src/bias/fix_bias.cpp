@@ -1,5 +1,5 @@
-// fix quorum/bias: a bias on order parameters, from PLUMED's input, by this package's own code on any
-// number of ranks, or by PLUMED's kernel on the first.
+// fix quorum/bias: a bias on order parameters, from an input of PLUMED. The native backend computes it
+// on all ranks, PLUMED's kernel on the first.
 
 #include "atom.h"
 #include "bias/plumed_kernel.h"
@@ -37,29 +37,29 @@ class FixBias : public Fix {
   void check_system();
   void open_kernel();
   void open_prints();
-  void say_values();
+  void log_values();
 
-  void together(const std::function<void()> &work);
+  void on_all_ranks(const std::function<void()> &work);
   void gather();
   void evaluate_native();
   void evaluate_kernel();
 
   std::string file_, backend_, kernel_file_, outfile_;
-  order::Units units_;                                 // of LAMMPS, as PLUMED counts them
+  order::Units units_;                              // LAMMPS's units, in those of PLUMED
   double length_ = 1.0, energy_ = 1.0, time_ = 1.0;    // from the input's units to LAMMPS's
-  bool said_ = false;
-  std::vector<std::string> names_;    // of the values, in the order of the vector
+  bool logged_ = false;
+  std::vector<std::string> names_;    // names of the values in the fix's vector
   std::unique_ptr<order::Evaluator> evaluator_;
   std::vector<order::PrintFile> prints_;            // on the first rank
   std::vector<double> masses_, charges_;
 
   size_t n_atoms_ = 0;
-  std::vector<double> positions_;     // of all atoms, in the order of their IDs
+  std::vector<double> positions_;     // all atoms, in the order of their IDs
   double bias_ = 0.0;                 // this and the next two in LAMMPS units
-  std::vector<double> forces_;        // of all atoms
+  std::vector<double> forces_;        // all atoms
   std::array<double, 9> strain_{};    // [a, b] = Σ x_a dV/dx_b
   std::vector<double> values_;        // in the input's units
-  // on the first rank; goes before the numbers above, whose places it knows
+  // on the first rank; declared last, as it holds pointers to the arrays above until it is destroyed
   std::unique_ptr<quorum::PlumedKernel> kernel_;
 };
 
@@ -96,12 +96,12 @@ void FixBias::read_keywords(int narg, char **arg)
     if (k + 1 == narg) error->all(FLERR, "fix quorum/bias: keyword {} has no value", arg[k]);
     *key->second = arg[k + 1];
   }
-  if (backend_ == "plumed") backend_ = "kernel";    // the word for it in Python
+  if (backend_ == "plumed") backend_ = "kernel";    // its name in Python
   if (!backend_.empty() && backend_ != "native" && backend_ != "kernel")
     error->all(FLERR, "fix quorum/bias: backend: got {}; expected native or kernel", backend_);
   if (file_.empty())
     error->all(FLERR, "fix quorum/bias: no input; expected fix ID all quorum/bias file plumed.dat");
-  // what PLUMED takes LAMMPS's units for
+  // LAMMPS's units, with PLUMED's factors
   const std::map<std::string, order::Units> known = {
       {"metal", {0.1, 96.48530749925792, 1.0}}, {"real", {0.1, 4.184, 0.001}}, {"lj", {}}};
   const auto units = known.find(update->unit_style);
@@ -111,7 +111,7 @@ void FixBias::read_keywords(int narg, char **arg)
   units_ = units->second;
 }
 
-// The text of a file, which the first rank reads.
+// Reads a file on the first rank, and gives its text to all.
 std::optional<std::string> FixBias::text_of(const std::string &file)
 {
   std::optional<std::string> text;
@@ -124,7 +124,7 @@ std::optional<std::string> FixBias::text_of(const std::string &file)
   return text;
 }
 
-// The program, or only the names of values if it is for the kernel. All ranks read alike.
+// Reads the input on all ranks, and chooses the backend. For the kernel it only finds names of values.
 void FixBias::read_input()
 {
   try {
@@ -137,9 +137,9 @@ void FixBias::read_input()
     try {
       program = order::build_program(statements, file_, open);
     } catch (const order::NeedsKernel &) {
-      int there = comm->me == 0 && quorum::open_kernel(quorum::kernel_library(kernel_file_));
-      MPI_Bcast(&there, 1, MPI_INT, 0, world);
-      if (backend_ == "native" || (backend_.empty() && !there)) throw;
+      int has_kernel = comm->me == 0 && quorum::open_kernel(quorum::kernel_library(kernel_file_));
+      MPI_Bcast(&has_kernel, 1, MPI_INT, 0, world);
+      if (backend_ == "native" || (backend_.empty() && !has_kernel)) throw;
       backend_ = "kernel";
     }
     if (backend_.empty()) backend_ = "native";
@@ -214,41 +214,41 @@ void FixBias::open_kernel()
     masses_[k] = atom->rmass ? atom->rmass[i] : atom->mass[atom->type[i]];
     if (atom->q) charges_[k] = atom->q[i];
   }
-  for (auto *one : {&masses_, &charges_})
-    MPI_Allreduce(MPI_IN_PLACE, one->data(), int(one->size()), MPI_DOUBLE, MPI_SUM, world);
-  together([&] {
+  for (auto *numbers : {&masses_, &charges_})
+    MPI_Allreduce(MPI_IN_PLACE, numbers->data(), int(numbers->size()), MPI_DOUBLE, MPI_SUM, world);
+  on_all_ranks([&] {
     if (comm->me != 0 || kernel_) return;
-    auto made = std::make_unique<quorum::PlumedKernel>(quorum::kernel_library(kernel_file_), file_);
+    auto kernel = std::make_unique<quorum::PlumedKernel>(quorum::kernel_library(kernel_file_), file_);
     const int precision = 8, n_atoms = int(n_atoms_);
-    made->command("setRealPrecision", &precision);
+    kernel->command("setRealPrecision", &precision);
     if (units_.natural)
-      made->command("setNaturalUnits", nullptr);
+      kernel->command("setNaturalUnits", nullptr);
     else {
-      made->command("setMDEnergyUnits", &units_.energy_kJ_mol);
-      made->command("setMDLengthUnits", &units_.length_nm);
-      made->command("setMDTimeUnits", &units_.time_ps);
+      kernel->command("setMDEnergyUnits", &units_.energy_kJ_mol);
+      kernel->command("setMDLengthUnits", &units_.length_nm);
+      kernel->command("setMDTimeUnits", &units_.time_ps);
     }
-    made->command("setMDEngine", "LAMMPS");
-    made->command("setNatoms", &n_atoms);
-    made->command("setTimestep", &update->dt);
-    made->command("setPlumedDat", file_.c_str());
-    made->command("setLogFile", outfile_.empty() ? "/dev/null" : outfile_.c_str());
-    made->command("init", nullptr);
-    values_.assign(names_.size(), 0.0);    // stays in its place, which PLUMED is told
+    kernel->command("setMDEngine", "LAMMPS");
+    kernel->command("setNatoms", &n_atoms);
+    kernel->command("setTimestep", &update->dt);
+    kernel->command("setPlumedDat", file_.c_str());
+    kernel->command("setLogFile", outfile_.empty() ? "/dev/null" : outfile_.c_str());
+    kernel->command("init", nullptr);
+    values_.assign(names_.size(), 0.0);    // never reallocated: PLUMED keeps its address
     for (size_t k = 0; k < names_.size(); k++) {
-      // the name under which PLUMED looks for memory, which may have no dot
+      // a label for the value, which must not contain a dot
       const auto label = "quorum" + std::to_string(k);
-      made->command("readInputLine", ("grab_" + label + ": GET ARG=" + names_[k]).c_str());
-      made->command("setMemoryForData " + label, &values_[k]);
+      kernel->command("readInputLine", ("grab_" + label + ": GET ARG=" + names_[k]).c_str());
+      kernel->command("setMemoryForData " + label, &values_[k]);
     }
-    kernel_ = std::move(made);
+    kernel_ = std::move(kernel);
   });
 }
 
-// PRINT without a file goes to that of keyword outfile, or nowhere.
+// Opens the files of PRINT. Without FILE it writes to that of keyword outfile, or nowhere.
 void FixBias::open_prints()
 {
-  together([&] {
+  on_all_ranks([&] {
     if (comm->me != 0 || !evaluator_ || !prints_.empty()) return;
     for (const auto &print : evaluator_->program.prints) {
       const auto file = print.file.empty() ? outfile_ : print.file;
@@ -259,11 +259,11 @@ void FixBias::open_prints()
   });
 }
 
-// Once: what the numbers of the vector are.
-void FixBias::say_values()
+// Logs the names of the values in the fix's vector, once.
+void FixBias::log_values()
 {
-  if (said_ || comm->me != 0) return;
-  said_ = true;
+  if (logged_ || comm->me != 0) return;
+  logged_ = true;
   std::string text = fmt::format("fix quorum/bias: {} by {}\n", file_,
                                  backend_ == "kernel" ? quorum::kernel_library(kernel_file_)
                                                       : "backend native");
@@ -279,18 +279,18 @@ void FixBias::setup(int vflag)
   check_system();
   if (backend_ == "kernel") open_kernel();
   open_prints();
-  say_values();
+  log_values();
   post_force(vflag);
 }
 
-// Work that may fail on some ranks: all leave together, with one line.
-void FixBias::together(const std::function<void()> &work)
+// Runs work that may fail on some ranks; all ranks then stop with one message.
+void FixBias::on_all_ranks(const std::function<void()> &work)
 {
   const auto problem = quorum::first_problem(world, quorum::problem_of(work));
   if (!problem.empty()) error->all(FLERR, "fix quorum/bias: {}", problem);
 }
 
-// Positions of all atoms on all ranks. In that order the sums do not depend on who owns an atom.
+// Gathers all positions on all ranks, by ID, so that sums do not depend on which rank owns an atom.
 void FixBias::gather()
 {
   positions_.assign(3 * n_atoms_ + 1, 0.0);
@@ -318,8 +318,8 @@ void FixBias::post_force(int vflag)
     for (int d = 0; d < 3; d++)
       atom->f[i][d] += forces_[3 * size_t(atom->tag[i] - 1) + size_t(d)];
   v_init(vflag);
-  // LAMMPS adds up what ranks have. Tilts move x with y, and not y with x, which are two things for a
-  // variable that knows directions.
+  // LAMMPS sums the virial over ranks, so only the first has it. It is not symmetric if a variable
+  // depends on the orientation: take the components by which tilts move x with y, not y with x.
   const int places[6] = {0, 4, 8, 3, 6, 7};
   for (int k = 0; k < 6; k++) virial[k] = comm->me == 0 ? -strain_[size_t(places[k])] : 0.0;
   const double time = double(update->ntimestep) * update->dt / time_;
@@ -334,12 +334,12 @@ void FixBias::evaluate_native()
     for (double &x : positions_) x /= length_;
   }
   try {
-    const auto &answer = evaluator_->evaluate(positions_, box);
-    bias_ = answer.bias * energy_;
-    values_ = answer.values;
-    forces_ = answer.forces;
+    const auto &result = evaluator_->evaluate(positions_, box);
+    bias_ = result.bias * energy_;
+    values_ = result.values;
+    forces_ = result.forces;
     for (double &f : forces_) f *= energy_ / length_;
-    for (size_t k = 0; k < 9; k++) strain_[k] = answer.virial[k] * energy_;
+    for (size_t k = 0; k < 9; k++) strain_[k] = result.virial[k] * energy_;
   } catch (const order::Failure &failure) {    // on all ranks alike
     error->all(FLERR, "fix quorum/bias: {}", failure.what());
   }
@@ -347,7 +347,7 @@ void FixBias::evaluate_native()
     if (comm->me == 0) error->warning(FLERR, "fix quorum/bias: {}", warning);
 }
 
-// On the first rank; the others are told.
+// Evaluates the kernel on the first rank, and broadcasts the results.
 void FixBias::evaluate_kernel()
 {
   auto box = quorum::box_of(*domain).vectors_A;
@@ -355,7 +355,7 @@ void FixBias::evaluate_kernel()
   forces_.assign(3 * n_atoms_, 0.0);
   strain_.fill(0.0);
   values_.resize(names_.size());
-  together([&] {
+  on_all_ranks([&] {
     if (!kernel_) return;
     const long long step = update->ntimestep;
     kernel_->command("setStepLongLong", &step);

@@ -12,20 +12,20 @@
 
 namespace quorum {
 
-// The library that is given, PLUMED_KERNEL, or the name under which the system's loader may know it.
+// Path of the kernel: the given one, else PLUMED_KERNEL, else its name for the system's loader.
 inline std::string kernel_library(const std::string &given)
 {
   const char *named = std::getenv("PLUMED_KERNEL");
   return !given.empty() ? given : named && *named ? named : "libplumedKernel.so";
 }
 
-// Never closed: actions of PLUMED that were loaded would not survive it.
+// The library is never closed: loaded actions of PLUMED would not survive that.
 inline void *open_kernel(const std::string &library)
 {
   return dlopen(library.c_str(), RTLD_NOW | RTLD_LOCAL);
 }
 
-// One instance, on one rank. Everything throws std::runtime_error.
+// An instance of PLUMED on one rank. All methods throw std::runtime_error.
 class PlumedKernel {
  public:
   PlumedKernel(const std::string &library, std::string input) : input_(std::move(input))

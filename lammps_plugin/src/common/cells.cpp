@@ -12,7 +12,7 @@ Cells::Cells(const std::vector<double> &positions_A, const Box &box, double cuto
   const auto inv = inverse(box.vectors_A);
   std::vector<double> fractions(3 * n_atoms);
   std::array<double, 3> lowest = {0.0, 0.0, 0.0}, length = {1.0, 1.0, 1.0};
-  const int most = 1 + int(2.0 * std::cbrt(double(n_atoms)));    // in a box that is mostly empty
+  const int most = 1 + int(2.0 * std::cbrt(double(n_atoms)));    // limit for a mostly empty box
   for (int d = 0; d < 3; d++) {
     double low = 0.0, high = 0.0;
     for (size_t i = 0; i < n_atoms; i++) {
@@ -55,13 +55,13 @@ Cells::Cells(const std::vector<double> &positions_A, const Box &box, double cuto
   for (size_t i = 0; i < n_atoms; i++) order_[size_t(next[size_t(cell_[i])]++)] = int(i);
 }
 
-// Calls visit(cell, shift, vector of the shift) for all cells that may hold neighbours of a cell, or
-// for the half of them that makes every pair of cells and shifts come once, the cell itself too.
+// Calls visit(cell, shift, vector of the shift) for all cells that may hold neighbours of a cell,
+// itself included. With `half`, a loop over all cells meets every pair of cells and images once.
 template <class Visit> void Cells::around(int cell, bool half, const Visit &visit) const
 {
   const double *h = box_.vectors_A.data();
   const std::array<int, 3> home = {cell / (n_[1] * n_[2]), cell / n_[2] % n_[1], cell % n_[2]};
-  // the cell along one direction, and how many boxes away it is; -1: there is none
+  // folds a cell index into the box, and sets the shift in boxes; -1 beyond an open end
   auto fold = [&](int d, int place, int &shift) {
     shift = int(std::floor(double(place) / n_[d]));
     return shift != 0 && !box_.periodic[d] ? -1 : place - shift * n_[d];
@@ -113,7 +113,7 @@ void Cells::pairs(int begin, int end, std::vector<int32_t> &first, std::vector<i
   for (size_t k = 0; k < order_.size(); k++)
     std::copy_n(&positions_A_[3 * size_t(order_[k])], 3, &sorted[3 * k]);
   const double squared = cutoff_A_ * cutoff_A_;
-  // half of the cells around are enough where all atoms are asked about
+  // half of the surrounding cells are enough if all atoms are wanted
   const bool all = begin <= 0 && end >= int(order_.size());
   std::vector<int> near;
   for (int cell = 0; cell + 1 < int(first_.size()); cell++)
@@ -135,7 +135,7 @@ void Cells::pairs(int begin, int end, std::vector<int32_t> &first, std::vector<i
         }
         for (size_t k = 0; k < n; k++) {
           const int j = near[k];
-          // one of the two atoms has the pair, either one as often as the other
+          // the pair belongs to one of its atoms, chosen by parity for an even share
           if (!all && (i == j ? shift <= std::array<int, 3>{} : ((i + j) % 2 == 0) != (i < j)))
             continue;
           first.push_back(i);

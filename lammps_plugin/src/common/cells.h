@@ -1,4 +1,4 @@
-// The box of a system, and neighbours in it, periodic images one by one.
+// The box of a system, and a cell list that finds neighbours with all their periodic images.
 
 #pragma once
 
@@ -33,7 +33,7 @@ inline std::array<double, 9> inverse(const std::array<double, 9> &h)
   return m;
 }
 
-// Of a few integers, for unordered containers.
+// Hash of a few integers, for unordered containers.
 struct IntegersHash {
   template <std::size_t N> std::size_t operator()(const std::array<int, N> &values) const
   {
@@ -46,25 +46,25 @@ struct IntegersHash {
 struct Near {
   int atom;
   std::array<int, 3> shift;    // cells from the atom to this image of it
-  double r_A[3];               // from the atom that was asked about
+  double r_A[3];               // vector from the central atom to this image
 };
 
-// Cells are as long as the cutoff where the box allows. In smaller ones an atom meets its own images,
-// and others several times. Out to a cutoff of 0 there are no neighbours.
+// A cell list. Cells are as long as the cutoff if the box allows. In a smaller box an atom meets its
+// own images, and several images of others. With a cutoff of 0 there are no neighbours.
 class Cells {
  public:
   Cells() = default;
   Cells(const std::vector<double> &positions_A, const Box &box, double cutoff_A);
-  // The neighbours of an atom, always in the same order, take the place of what is there.
+  // Replaces `result` by the neighbours of an atom, always in the same order.
   void find(int atom, std::vector<Near> &result) const;
-  // Pairs of the atoms from begin to end with all others, so that every pair of two atoms and every
-  // image of an atom with itself comes once if all atoms are asked about, in whatever parts. Takes
-  // the place of what is there; shifts, 3 each, lead from the first atom to an image of the second.
+  // Replaces the three lists by the pairs of the atoms from begin to end. Ranges that cover all atoms
+  // give every pair once, also that of an atom with its own image. Shifts, 3 for each pair, lead from
+  // the first atom to an image of the second.
   void pairs(int begin, int end, std::vector<int32_t> &first, std::vector<int32_t> &second,
              std::vector<int32_t> &shifts) const;
   // Positions with periodic coordinates inside the box, to which shifts refer.
   const std::vector<double> &positions_A() const { return positions_A_; }
-  // Atoms with near numbers are near each other.
+  // Index of an atom's cell; atoms with similar indices are near each other.
   int cell_of(int atom) const { return cell_[std::size_t(atom)]; }
 
  private:

@@ -34,7 +34,7 @@ inline constexpr std::array<double, 104> WEIGHTS = {
     207.2, 208.98, 208.982, 209.987, 222.018, 223.02, 226.025, 227.028, 232.038, 231.036, 238.029,
     237.048, 244.064, 243.061, 247.07, 247.07, 251.08, 252.083, 257.095, 258.098, 259.101, 262.11};
 
-// 0 for what is no element.
+// Atomic number of a symbol; 0 if it is not an element.
 inline int atomic_number(const std::string &symbol)
 {
   for (size_t z = 1; z < SYMBOLS.size(); z++)
@@ -47,20 +47,20 @@ inline std::string symbol(int atomic_number)
   return SYMBOLS.at(size_t(atomic_number));
 }
 
-// The elements that the masses of the types belong to, if these are `numbers` in another order; else
-// empty. Types with a number of 0 are ignored. Masses that fit no element, or the same element for
-// several types, are taken as deliberate (isotopes, equal masses for all).
+// Detects types whose masses are those of their elements `numbers` in another order, and returns the
+// elements of the masses; else an empty list. Types with the number 0 are ignored. Masses that fit no
+// element, or one element for several types, count as deliberate (isotopes, equal masses for all).
 inline std::vector<int> elements_of_masses(const std::vector<int> &numbers,
                                            const std::vector<double> &masses)
 {
   const size_t n = numbers.size();
-  auto off = [&](size_t t, int z) {
+  auto mismatch = [&](size_t t, int z) {
     return z < 1 || z >= int(WEIGHTS.size()) ? 1e9 : std::abs(masses[t] - WEIGHTS[size_t(z)]);
   };
   std::vector<int> nearest = numbers;
   for (size_t t = 0; t < n; t++)
     for (const int z : numbers)
-      if (numbers[t] != 0 && off(t, z) < std::min(0.6, off(t, nearest[t]))) nearest[t] = z;
+      if (numbers[t] != 0 && mismatch(t, z) < std::min(0.6, mismatch(t, nearest[t]))) nearest[t] = z;
   // One type with the mass of another may be deliberate. A ring of types, each with the mass of the
   // next, is a wrong order.
   std::vector<int> ring = numbers;

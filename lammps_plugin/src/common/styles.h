@@ -1,4 +1,4 @@
-// What the styles share: the box, work of several ranks, files.
+// Helpers of all styles: the box, work on several ranks, output files.
 
 #pragma once
 
@@ -26,7 +26,7 @@ inline Box box_of(const LAMMPS_NS::Domain &d)
           {d.xperiodic == 1, d.yperiodic == 1, d.zperiodic == 1 && d.dimension == 3}};
 }
 
-// Wait for all ranks without taking the core from the Python that one of them asks.
+// Waits for all ranks without spinning, which would take the core from the Python process.
 inline void wait_asleep(MPI_Comm world)
 {
   MPI_Request arrival;
@@ -35,7 +35,7 @@ inline void wait_asleep(MPI_Comm world)
   while (MPI_Test(&arrival, &complete, MPI_STATUS_IGNORE) == MPI_SUCCESS && !complete) ::usleep(50);
 }
 
-// All ranks; `fail` is left to the caller.
+// A team of all ranks; the caller sets `fail`.
 inline Team team_of(MPI_Comm world)
 {
   Team team;
@@ -47,7 +47,7 @@ inline Team team_of(MPI_Comm world)
   return team;
 }
 
-// On all ranks, the problem of the first rank that has one; empty if none has.
+// Gives all ranks the problem of the first rank that has one; empty if none has.
 inline std::string first_problem(MPI_Comm world, std::string problem)
 {
   const auto team = team_of(world);
@@ -62,8 +62,8 @@ inline std::string first_problem(MPI_Comm world, std::string problem)
   return problem;
 }
 
-// Rows of `width` numbers, one per atom with its ID first, of all ranks in the order of the IDs. `mine`
-// says where those of this rank are.
+// Gathers the rows `own` of all ranks, sorted by ID. A row has `width` numbers of one atom, its ID
+// first. `mine` is set to the places of this rank's rows.
 inline std::vector<double> in_order_of_ids(MPI_Comm world, const std::vector<double> &own, size_t width,
                                            std::vector<int> &mine)
 {
@@ -96,23 +96,24 @@ struct CloseFile {
 };
 using RowFile = std::unique_ptr<std::FILE, CloseFile>;
 
-// A file of these lines, open for more; a crash leaves the old one. `where` is for the error.
+// Replaces a file by these lines, atomically, and leaves it open for more. `where` begins an error.
 inline RowFile start_rows(const std::string &file, const std::vector<std::string> &lines,
                           const std::string &where)
 {
-  const auto fresh = file + ".new";
-  RowFile out(std::fopen(fresh.c_str(), "w"));
+  const auto temporary = file + ".new";
+  RowFile out(std::fopen(temporary.c_str(), "w"));
   for (size_t k = 0; out && k < lines.size(); k++)
     std::fprintf(out.get(), "%s\n", lines[k].c_str());
-  if (out && std::fflush(out.get()) == 0 && std::rename(fresh.c_str(), file.c_str()) == 0) return out;
-  const std::string why = std::strerror(errno);
-  if (out) std::remove(fresh.c_str());
-  throw std::runtime_error(where + ": " + file + " cannot be written (" + why +
+  if (out && std::fflush(out.get()) == 0 && std::rename(temporary.c_str(), file.c_str()) == 0)
+    return out;
+  const std::string reason = std::strerror(errno);
+  if (out) std::remove(temporary.c_str());
+  throw std::runtime_error(where + ": " + file + " cannot be written (" + reason +
                            "); give a file in a folder that can");
 }
 
-// What to add to "there is no such file": LAMMPS takes letters beyond ASCII apart in commands, but not
-// in the values of variables.
+// A hint for the error "no such file", if its name is not ASCII. LAMMPS changes such letters in
+// commands, but not in the values of variables.
 inline const char *hint_of_letters(const std::string &file)
 {
   const auto is_beyond = [](char c) { return static_cast<unsigned char>(c) > 127; };

@@ -1,4 +1,4 @@
-// Several ranks that do the same, each with a share of the work.
+// Ranks that run the same code, each on a share of the work.
 
 #pragma once
 
@@ -9,15 +9,15 @@
 
 namespace quorum {
 
-// `sum` adds arrays over all ranks; `fail` is called on all ranks, with the problem of those that
-// have one, and does not return.
+// `sum` adds an array over all ranks. `fail` is called on all ranks, each with its problem or "", and
+// does not return.
 struct Team {
   int rank = 0, n_ranks = 1;
   std::function<void(std::vector<double> &)> sum;
   std::function<void(const std::string &)> fail;
 };
 
-// The reason why work failed, empty if it did not.
+// Runs some work, and returns the message of its exception; empty if there was none.
 inline std::string problem_of(const std::function<void()> &work)
 {
   try {

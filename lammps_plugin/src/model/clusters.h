@@ -1,4 +1,4 @@
-// What trial moves ask models about: clusters of atoms made for that.
+// Clusters of atoms that are built to evaluate trial moves.
 
 #pragma once
 
@@ -11,23 +11,22 @@
 
 namespace quorum {
 
-// An edge, in the lists that reach so far. `again`: it is the other direction of one that is there, and
-// not for lists that have every pair once.
+// Adds an edge to all neighbour lists whose cutoff includes it. A `reverse` edge is the other direction
+// of one that is added too, and goes only into full lists.
 inline void add_edge(Cluster &cluster, const std::vector<Request> &requests, int first, int second,
-                     const std::array<int, 3> &shift, const double *r_A, bool again = false)
+                     const std::array<int, 3> &shift, const double *r_A, bool reverse = false)
 {
   const double r2 = r_A[0] * r_A[0] + r_A[1] * r_A[1] + r_A[2] * r_A[2];
   for (size_t l = 0; l < requests.size(); l++)
-    if (r2 < requests[l].cutoff_A * requests[l].cutoff_A && (requests[l].full || !again))
+    if (r2 < requests[l].cutoff_A * requests[l].cutoff_A && (requests[l].full || !reverse))
       cluster.edges[l].add(first, second, shift, r_A);
 }
 
-// Centers with neighbours of their own, many in one call of a model.
+// Many centers in one call of a model, each with its own neighbours.
 //
-// A model whose energies need no more than the edges of their own atom sees elements and vectors
-// only. So the same few atoms serve as the neighbours of every center, and centers of different trial
-// states lie side by side without seeing each other. Whether a model is such a one is measured when
-// it is loaded (Facts::environments_suffice).
+// This is for models that see only the elements and vectors of an atom's own edges, which is measured
+// when a model is loaded (Facts::environments_suffice). The same few atoms then serve as neighbours of
+// every center, and centers of different trial states do not see each other.
 class Environments {
  public:
   explicit Environments(const ModelInfo &info) :
@@ -49,15 +48,15 @@ class Environments {
   void add_center(int atomic_number)
   {
     center_numbers_.push_back(atomic_number);
-    met_.assign(elements_.size(), 0);
+    n_of_element_.assign(elements_.size(), 0);
   }
 
-  // Of the last center; beyond a cutoff it is left out of that list.
+  // Adds a neighbour of the last center, to the lists whose cutoff includes it.
   void add_neighbour(int atomic_number, const double *r_A)
   {
-    // the k-th neighbour of an element: no center has two edges to one atom
+    // the k-th neighbour of an element has its own atom: no center has two edges to one atom
     const int element = element_of_number_[size_t(atomic_number)];
-    const int neighbour = met_[size_t(element)]++ * int(elements_.size()) + element;
+    const int neighbour = n_of_element_[size_t(element)]++ * int(elements_.size()) + element;
     n_neighbours_ = std::max(n_neighbours_, neighbour + 1);
     add_edge(cluster_, requests_, size() - 1, neighbour, {}, r_A);
   }
@@ -71,11 +70,11 @@ class Environments {
     cluster_.atomic_numbers = center_numbers_;
     for (int k = 0; k < n_neighbours_; k++)
       cluster_.atomic_numbers.push_back(elements_[size_t(k) % elements_.size()]);
-    // nobody looks at positions
+    // such models ignore positions
     cluster_.positions_A.assign(3 * cluster_.atomic_numbers.size(), 0.0);
     for (size_t k = 0; k < cluster_.atomic_numbers.size(); k++)
       cluster_.positions_A[3 * k] = double(k);
-    // neighbours were counted from the first of them
+    // neighbours were counted from 0, but follow the centers
     for (auto &list : cluster_.edges)
       for (size_t k = 1; k < list.pairs.size(); k += 2) list.pairs[k] += size();
     return cluster_;
@@ -85,13 +84,13 @@ class Environments {
   std::vector<Request> requests_;
   std::vector<int> elements_, element_of_number_;
   std::vector<int32_t> center_numbers_;
-  std::vector<int> met_;    // neighbours of the last center, per element
+  std::vector<int> n_of_element_;    // neighbours of the last center, per element
   int n_neighbours_ = 0;    // atoms that serve as neighbours
   Cluster cluster_;
 };
 
-// The part of a system on which the energies of some centers depend, cut out as a cluster of its own:
-// for models that look farther than the neighbours of an atom, but not without end.
+// The part of a system on which the energies of some centers depend, as a cluster. It is for models
+// with a finite range beyond the neighbours of an atom.
 //
 // Every center is there once, and around it all atoms within the range, image by image. Edges lead
 // from any of these atoms to any other, as in the whole system.
@@ -103,10 +102,10 @@ class Surroundings {
   {
     atoms_.clear();
     index_.clear();
-    std::unordered_set<int> met;
+    std::unordered_set<int> centers;
     std::vector<Near> near;
     const auto place_center = [&](const Image &image) {
-      if (met.insert(image[0]).second) place(image);    // one image stands for all
+      if (centers.insert(image[0]).second) place(image);    // one image stands for all
     };
     for (const int site : sites) {
       const Image here = {site, 0, 0, 0};
@@ -134,19 +133,19 @@ class Surroundings {
       const Image here = atoms_[size_t(i)];
       within_cutoff.find(here[0], near);
       for (const auto &other : near) {
-        const auto found = index_.find(moved(here, other));
-        // both directions of an edge are decided at once: some models need the one for the other
-        if (found == index_.end() || found->second < i) continue;
+        const auto entry = index_.find(moved(here, other));
+        // add both directions of an edge at once: some models need them in pairs
+        if (entry == index_.end() || entry->second < i) continue;
         const double back[3] = {-other.r_A[0], -other.r_A[1], -other.r_A[2]};
-        add_edge(cluster_, requests, i, found->second, {}, other.r_A);
-        add_edge(cluster_, requests, found->second, i, {}, back, true);
+        add_edge(cluster_, requests, i, entry->second, {}, other.r_A);
+        add_edge(cluster_, requests, entry->second, i, {}, back, true);
       }
     }
   }
 
   size_t size() const { return atoms_.size(); }
 
-  // With the elements that the atoms of the system have now.
+  // The cluster, with the elements `numbers` of the system's atoms.
   const Cluster &cluster(const std::vector<int> &numbers, bool select)
   {
     cluster_.select = select;

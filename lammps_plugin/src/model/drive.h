@@ -1,5 +1,5 @@
-// How columns of energies (members, then a baseline if there is one) combine to the energy that
-// drives, and its derivatives, which one backward pass turns into forces.
+// The driving energy as a function of the columns (members, then a baseline if there is one), and its
+// derivatives, which one backward pass turns into forces.
 //
 // Weighted baseline: U = V_b + w (mean - V_b), w = sigma^2 / (sigma^2 + variance of the members), of
 // energies of the whole system (Imbalzano et al., J. Chem. Phys. 154, 074102 (2021),
@@ -30,14 +30,14 @@ inline Drive weighted_baseline(const std::vector<double> &totals_eV, double sigm
   const double sigma2 = sigma_eV * sigma_eV;
   const double sum2 = sigma2 + variance;
   const double mixing = sigma2 / sum2;
-  Drive how = {{}, mixing, base + mixing * (mean - base)};
+  Drive drive = {{}, mixing, base + mixing * (mean - base)};
   // w depends on the members as well, through their variance
   const double slope =
       n_members > 1 ? 2.0 * (mean - base) * sigma2 / (sum2 * sum2 * (k - 1.0)) : 0.0;
   for (size_t m = 0; m < n_members; m++)
-    how.cotangents.push_back(mixing / k - slope * (totals_eV[m] - mean));
-  how.cotangents.push_back(1.0 - mixing);
-  return how;
+    drive.cotangents.push_back(mixing / k - slope * (totals_eV[m] - mean));
+  drive.cotangents.push_back(1.0 - mixing);
+  return drive;
 }
 
 }    // namespace quorum

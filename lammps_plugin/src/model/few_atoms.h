@@ -37,7 +37,7 @@ inline void find_edges(Cluster &cluster, const std::vector<Request> &requests, i
       }
 }
 
-// Whether numbers are the expected ones, up to a part of the largest of these.
+// True if values differ from the expected ones by at most `tolerance` times the largest of these.
 inline bool agree(const std::vector<double> &values, const std::vector<double> &expected,
                   double tolerance)
 {

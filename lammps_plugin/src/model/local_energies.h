@@ -1,10 +1,9 @@
-// Energies of single atoms from their neighbours alone, for trial moves of Monte Carlo: exact for
-// models whose energies need no more than the edges of their own atom, wrong for others.
+// Energies of single atoms from their neighbours alone, for fix sgcmc. They are exact only for models
+// that need no more than the edges of an atom.
 //
 // A trial asks for the energies of an atom and of all its neighbours, one by one. So the neighbours
-// are evaluated with the atom that is asked for first, in one call of the model, and are remembered
-// under what their energy depends on: the elements and places of the atom and its neighbours. What
-// is remembered is never out of date.
+// are evaluated with the first atom, in one call of the model. Each energy is stored under a hash of
+// the elements and positions of the atom and its neighbours, and so is never stale.
 
 #pragma once
 
@@ -49,14 +48,14 @@ class LocalEnergies {
     if (!near.is_listed(i))
       throw std::runtime_error("the neighbours of ghosts are not listed, so that their energies are "
                                "not known");
-    const auto wanted = key(i, near, facts.cutoff_A);
-    if (const auto found = known_.find(wanted); found != known_.end()) return found->second;
+    const auto own_key = key(i, near, facts.cutoff_A);
+    if (const auto entry = known_.find(own_key); entry != known_.end()) return entry->second;
     std::vector<int> centers = {i};
     near.each(i, [&](int j, const double *, double) {
       if (near.is_listed(j) && !known_.count(key(j, near, facts.cutoff_A))) centers.push_back(j);
     });
     evaluate(centers, near, model, facts);
-    return known_.at(wanted);
+    return known_.at(own_key);
   }
   void forget() { known_.clear(); }
 

@@ -1,8 +1,8 @@
-// What a model file really does, measured when it is loaded.
+// Measurements of a model when it is loaded: its range, and which inputs it needs.
 //
-// Files declare their interaction range wrongly (a PET model declares 5 Å and reaches 10), and a
-// domain decomposition that believed them would be silently wrong. The measurement runs on a small
-// rod of atoms; it needs no Python in the LAMMPS process and takes a few model calls.
+// Files may declare a wrong interaction range (a PET model declares 5 Å and reaches 10), which would
+// make a domain decomposition silently wrong. The measurement takes a few model calls on a small rod
+// of atoms, and needs no Python.
 // quorum_md.models.probe does the same in Python.
 
 #pragma once
@@ -28,8 +28,8 @@ struct Facts {
   bool reads_positions = true;         // not only the vectors of edges
 };
 
-// Three atoms abreast along x at distances of a dense solid, in no symmetric arrangement; the
-// element of the first is given, those of the others are drawn.
+// A rod along x, three atoms thick, as dense as a solid and without symmetry. The element of its first
+// atom is given, the others are random.
 inline Cluster rod(const ModelInfo &info, double length_A, size_t first_element = 0)
 {
   std::mt19937 engine(4711);
@@ -49,7 +49,8 @@ inline Cluster rod(const ModelInfo &info, double length_A, size_t first_element 
   return cluster;
 }
 
-// Hops are whole cutoffs: the largest sum of up to `hops` of them that closes just above the reach.
+// Rounds a measured reach up to a sum of at most `hops` cutoffs, as messages pass in whole cutoffs. If
+// several sums are within 1 Å above the reach, the largest is taken.
 inline double covering_range(double reach_A, const std::vector<double> &cutoffs_A, int hops)
 {
   if (reach_A == 0.0) return 0.0;
@@ -61,8 +62,8 @@ inline double covering_range(double reach_A, const std::vector<double> &cutoffs_
   return *std::prev(sums.upper_bound(std::max(first, reach_A + 1.0)));
 }
 
-// Calls visit(atom, sign, gradient) for what every position, and either end of every edge, adds to
-// the slope of the energy.
+// Calls visit(atom, sign, gradient) for the gradient of every position, and for that of every edge at
+// both of its ends.
 template <class Visit>
 void each_slope(const Cluster &cluster, const Gradient &gradient, const Visit &visit)
 {
@@ -97,7 +98,7 @@ inline double reach_of(Evaluator &model, Cluster cluster, bool &reads_positions)
   return reach;
 }
 
-// Over all elements as centers, and never below what the file declares.
+// Interaction range: the largest reach of any element, and at least what the file declares.
 inline double measure_range(Evaluator &model, const std::vector<double> &cutoffs_A,
                             bool &reads_positions)
 {
@@ -115,9 +116,8 @@ inline double measure_range(Evaluator &model, const std::vector<double> &cutoffs
   return std::numeric_limits<double>::infinity();
 }
 
-// The slope of the energy along a random direction against a difference of energies. Whether the
-// operators of extensions know their gradients depends on what is installed, and where they do not,
-// forces are wrong without a sign.
+// Compares the slope of the energy along a random direction with a finite difference. The operators of
+// an extension may lack gradients, depending on what is installed; forces are then silently wrong.
 inline void check_gradient(Evaluator &model)
 {
   const auto &info = model.info();
@@ -155,8 +155,8 @@ inline void check_gradient(Evaluator &model)
   }
 }
 
-// The centers of a cluster, each with neighbours of its own.
-inline Cluster apart(const Cluster &cluster, const ModelInfo &info, bool select)
+// The centers of a cluster as Environments: each with its own neighbours.
+inline Cluster as_environments(const Cluster &cluster, const ModelInfo &info, bool select)
 {
   Environments centers(info);
   for (int i = 0; i < cluster.n_centers; i++) {
@@ -177,7 +177,7 @@ inline Facts measure(Evaluator &model)
   for (const auto &request : info.requests) cutoffs.push_back(request.cutoff_A);
   if (!cutoffs.empty()) facts.cutoff_A = *std::max_element(cutoffs.begin(), cutoffs.end());
 
-  // two cutoffs of centers, and as many atoms beyond them
+  // centers over two cutoffs, and as many other atoms beyond them
   auto cluster = rod(info, 2.2 * std::max(facts.cutoff_A, 2.0) + 4.0);
   const int n = cluster.n_centers;
   find_edges(cluster, info.requests, n);
@@ -188,7 +188,7 @@ inline Facts measure(Evaluator &model)
     try {
       return agree(model.forward(other, false), whole, info.single_precision ? 1e-5 : 1e-10);
     } catch (const std::runtime_error &) {
-      return false;    // a refusal is an answer as well
+      return false;    // the model refuses such input
     }
   };
   auto selected = cluster;
@@ -199,7 +199,7 @@ inline Facts measure(Evaluator &model)
   find_edges(local, info.requests, local.n_centers);
   facts.local_lists_suffice = agrees(local);
   if (facts.local_lists_suffice)
-    facts.environments_suffice = agrees(apart(local, info, facts.honours_selection));
+    facts.environments_suffice = agrees(as_environments(local, info, facts.honours_selection));
 
   facts.range_A = std::numeric_limits<double>::infinity();
   if (cutoffs.empty())

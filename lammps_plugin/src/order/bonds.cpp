@@ -1,4 +1,4 @@
-// Which atoms are near one another.
+// Pairs of atoms within a cutoff, and nearest images.
 
 #include "common/cells.h"
 #include "order/evaluate.h"
@@ -28,7 +28,7 @@ static std::vector<double> fractions_of(const std::vector<double> &positions, co
   return result;
 }
 
-// The smallest factor by which a change of the cell, rows x → x F, shrinks a distance.
+// The smallest factor by which a change of the cell, rows x → x F, multiplies a distance.
 static double smallest_stretch(const Box &before, const Box &after)
 {
   const auto inv = inverse(before.vectors_A);
@@ -49,14 +49,14 @@ static double smallest_stretch(const Box &before, const Box &after)
   return std::sqrt(std::max(0.0, mean + 2 * spread * std::cos(angle)));
 }
 
-// Positions as they have moved since the list was made, and whether it still holds: distances shrink
-// by no more than the cell's smallest stretch and twice the largest move.
+// Updates the positions without jumps between images, and returns true if the list is still valid. A
+// distance shrinks at most by the cell's smallest stretch and twice the largest move.
 bool BondFinder::follow(const std::vector<double> &positions, const Box &box)
 {
   if (start_fractions_.size() != positions.size() || box.periodic != box_.periodic) return false;
   const auto fractions = fractions_of(positions, box);
   const auto &h = box.vectors_A;
-  now_ = positions;
+  unwrapped_ = positions;
   double most = 0.0;
   for (size_t i = 0; i < positions.size(); i += 3) {
     double moved[3] = {positions[i], positions[i + 1], positions[i + 2]};
@@ -64,7 +64,7 @@ bool BondFinder::follow(const std::vector<double> &positions, const Box &box)
       const double whole =
           box.periodic[d] ? std::round(fractions[i + d] - start_fractions_[i + d]) : 0.0;
       for (int e = 0; e < 3; e++) {
-        now_[i + e] -= whole * h[3 * d + e];
+        unwrapped_[i + e] -= whole * h[3 * d + e];
         moved[e] -= (whole + start_fractions_[i + d]) * h[3 * d + e];
       }
     }
@@ -78,8 +78,8 @@ void BondFinder::make_list(const std::vector<double> &positions, const Box &box)
 {
   const Cells cells(positions, box, reach_);
   box_ = box;
-  now_ = cells.positions_A();
-  start_fractions_ = fractions_of(now_, box);
+  unwrapped_ = cells.positions_A();
+  start_fractions_ = fractions_of(unwrapped_, box);
   const int64_t n = int64_t(positions.size() / 3);
   cells.pairs(int(n * rank_ / n_ranks_), int(n * (rank_ + 1) / n_ranks_), first_, second_, shifts_);
 }
@@ -91,7 +91,7 @@ const Bonds &BondFinder::find(const std::vector<double> &positions, const Box &b
   size_t n = 0;
   const auto &h = box.vectors_A;
   for (size_t e = 0; e < first_.size(); e++) {
-    const double *a = &now_[3 * size_t(first_[e])], *b = &now_[3 * size_t(second_[e])];
+    const double *a = &unwrapped_[3 * size_t(first_[e])], *b = &unwrapped_[3 * size_t(second_[e])];
     const int32_t *s = &shifts_[3 * e];
     double v[3];
     for (size_t d = 0; d < 3; d++)
@@ -116,7 +116,7 @@ std::array<double, 3> nearest_image(const std::array<double, 3> &vector, const B
     const double n = std::round(vector[0] * inv[d] + vector[1] * inv[3 + d] + vector[2] * inv[6 + d]);
     for (int e = 0; e < 3 && box.periodic[d]; e++) best[e] -= n * h[3 * d + e];
   }
-  // a shorter one is less than its length and half a width away along every side
+  // a shorter image is at most this many cells away: the length over the cell's width, plus a half
   const auto start = best;
   double squared = start[0] * start[0] + start[1] * start[1] + start[2] * start[2];
   int most[3] = {0, 0, 0};
@@ -128,9 +128,9 @@ std::array<double, 3> nearest_image(const std::array<double, 3> &vector, const B
       for (int c = -most[2]; c <= most[2]; c++) {
         std::array<double, 3> other;
         for (int e = 0; e < 3; e++) other[e] = start[e] + a * h[e] + b * h[3 + e] + c * h[6 + e];
-        const double now = other[0] * other[0] + other[1] * other[1] + other[2] * other[2];
-        if (now >= squared) continue;
-        squared = now;
+        const double length2 = other[0] * other[0] + other[1] * other[1] + other[2] * other[2];
+        if (length2 >= squared) continue;
+        squared = length2;
         best = other;
       }
   return best;

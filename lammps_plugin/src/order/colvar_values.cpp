@@ -1,5 +1,5 @@
-// What all order parameters have in common, FCCUBIC and ENVIRONMENTSIMILARITY. Angioletti-Uberti,
-// Ceriotti, Lee & Finnis, PRB 81, 125416 (2010); Piaggi & Parrinello, JCP 150, 244119 (2019).
+// Code for all order parameters, and FCCUBIC and ENVIRONMENTSIMILARITY. Angioletti-Uberti, Ceriotti,
+// Lee & Finnis, PRB 81, 125416 (2010); Piaggi & Parrinello, JCP 150, 244119 (2019).
 
 #include "order/evaluate.h"
 
@@ -8,7 +8,7 @@
 
 namespace quorum::order {
 
-// What a value adds to a component, and its slope.
+// Contribution of one centre's value to a component, and its slope.
 static std::pair<double, double> part_of(const Component &component, double value)
 {
   const bool less = component.kind == Component::LESS_THAN;
@@ -36,7 +36,7 @@ Array Evaluated::by_atom(size_t n, const Array &at_first, const Array &at_second
   Array result(scene.n_atoms * n, 0.0);
   for (size_t e = 0; e < pairs.size(); e++) {
     double *a = &result[n * size_t(pairs.first[e])], *b = &result[n * size_t(pairs.second[e])];
-    const double forward = ahead(e), backward = back(e);
+    const double forward = first_counts(e), backward = second_counts(e);
     for (size_t k = 0; k < n; k++) {
       a[k] += forward * at_first[n * e + k];
       b[k] += backward * at_second[n * e + k];
@@ -54,7 +54,7 @@ Array Evaluated::pulled(size_t n, const Array &per_atom, const Array &first,
   for (size_t e = 0; e < pairs.size(); e++) {
     const double *a = &per_atom[n * size_t(pairs.first[e])];
     const double *b = &per_atom[n * size_t(pairs.second[e])];
-    const double forward = ahead(e), backward = back(e);
+    const double forward = first_counts(e), backward = second_counts(e);
     double total[3] = {0, 0, 0};
     for (size_t k = 0; k < n; k++)
       for (size_t d = 0; d < 3; d++)
@@ -67,7 +67,7 @@ Array Evaluated::pulled(size_t n, const Array &per_atom, const Array &first,
 
 namespace {
 
-// Every vector of an array times a matrix of these rows.
+// Multiplies every vector of an array by the matrix m, given row by row.
 void turn(Array &vectors, const std::array<double, 9> &m)
 {
   for (size_t k = 0; k < vectors.size(); k += 3) {
@@ -135,8 +135,8 @@ class FccCubic : public Evaluated {
   Array gradients_, inverse_;
 };
 
-// Gaussians of several centres are products of one factor for each axis, of which a crystal has
-// few: 9 for fcc against 12 centres, and the same ones serve the opposite direction.
+// Gaussians around the reference vectors, as products of one factor for each axis. A crystal has few
+// factors (fcc: 9 for 12 vectors), and the opposite vectors have the same ones.
 class AxisFactors {
  public:
   AxisFactors(const Array &vectors, double sigma) : exponent_(-0.25 / (sigma * sigma))
@@ -158,7 +158,7 @@ class AxisFactors {
       }
   }
 
-  // Adds Σ g and Σ g v of centre k (k + n: of its opposite) to four numbers.
+  // Adds the Gaussian g of reference vector v = k (k + n: its opposite), and g v, to four numbers.
   void add(size_t k, double *moments) const
   {
     const size_t x = index_[0][k], y = index_[1][k], z = index_[2][k];
@@ -173,8 +173,8 @@ class AxisFactors {
   size_t place(size_t axis, double value)
   {
     auto &known = value_[axis];
-    const auto found = std::find(known.begin(), known.end(), value);
-    if (found != known.end()) return size_t(found - known.begin());
+    const auto entry = std::find(known.begin(), known.end(), value);
+    if (entry != known.end()) return size_t(entry - known.begin());
     known.push_back(value);
     return known.size() - 1;
   }
@@ -184,7 +184,7 @@ class AxisFactors {
   std::vector<size_t> index_[3];
 };
 
-// Whether every environment is its own inverse, and so the same from either end.
+// True if every environment is its own inverse: a pair then looks the same from either end.
 bool is_even(const Environments &all)
 {
   std::set<std::array<double, 4>> rows;
@@ -199,7 +199,7 @@ bool is_even(const Environments &all)
   return true;
 }
 
-// s_i = log Σ_k exp(λ s_ik) / λ, with s_ik = Σ_j Σ_v exp(-|r_ij - v|²/4σ²) / n, v of k.
+// s_i = log Σ_k exp(λ s_ik) / λ, with s_ik = Σ_j Σ_v exp(-|r_ij - v|²/4σ²) / n for v of environment k.
 class Similarity : public Evaluated {
  public:
   Similarity(const Colvar &colvar, Scene given) :

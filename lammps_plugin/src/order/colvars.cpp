@@ -7,7 +7,7 @@
 
 namespace quorum::order {
 
-// Atoms by their numbers from 1, by the label of a group or an order parameter, or all.
+// Reads a list of atoms: numbers from 1, labels of groups or order parameters, or @mdatoms for all.
 static Selection atoms_of(const Keywords &keywords, const std::string &key, const std::string &text,
                           const Program &program)
 {
@@ -26,11 +26,11 @@ static Selection atoms_of(const Keywords &keywords, const std::string &key, cons
       atoms.insert(atoms.end(), group->second->begin(), group->second->end());
       continue;
     }
-    const auto found = keywords.atoms_in(key, word, room);
-    if (found.empty())
+    const auto range = keywords.atoms_in(key, word, room);
+    if (range.empty())
       throw keywords.error(key, quoted(word),
                            "atoms such as 1-108, @mdatoms, or the label of an action above");
-    for (const int atom : found) {
+    for (const int atom : range) {
       if (atom < 1) throw keywords.error(key, "0", "atoms counted from 1");
       atoms.push_back(atom - 1);
     }
@@ -76,28 +76,28 @@ Selection build_group(Keywords &keywords, const Program &program)
 
 Geometry build_geometry(Keywords &keywords, Program &program)
 {
-  Geometry made;
-  made.statement = keywords.statement;
-  made.first_value = program.names.size();
+  Geometry geometry;
+  geometry.statement = keywords.statement;
+  geometry.first_value = program.names.size();
   std::vector<std::string> ends = {""};
   if (keywords.statement.action == "CELL")
     ends = {".ax", ".ay", ".az", ".bx", ".by", ".bz", ".cx", ".cy", ".cz"};
   if (keywords.statement.action == "DISTANCE") {
-    made.pair = atoms_of(keywords, "ATOMS", keywords.needed("ATOMS", "two atoms"), program)
+    geometry.pair = atoms_of(keywords, "ATOMS", keywords.needed("ATOMS", "two atoms"), program)
                     .value_or(std::vector<int>());
-    if (made.pair.size() != 2 || made.pair[0] == made.pair[1])
-      throw keywords.error("ATOMS", std::to_string(made.pair.size()) + " atoms",
+    if (geometry.pair.size() != 2 || geometry.pair[0] == geometry.pair[1])
+      throw keywords.error("ATOMS", std::to_string(geometry.pair.size()) + " atoms",
                            "two different ones");
     if (keywords.flag("COMPONENTS")) ends = {".x", ".y", ".z"};
-    made.images = !keywords.flag("NOPBC");
+    geometry.images = !keywords.flag("NOPBC");
   }
-  made.n_values = ends.size();
+  geometry.n_values = ends.size();
   for (const auto &end : ends) program.names.push_back(keywords.statement.label + end);
-  return made;
+  return geometry;
 }
 
 // Centres and neighbours of SPECIES, or SPECIESA and SPECIESB.
-static void read_species(Keywords &keywords, Colvar &made, const Program &program)
+static void read_species(Keywords &keywords, Colvar &colvar, const Program &program)
 {
   keywords.flag("LOWMEM");
   const auto both = keywords.text("SPECIES");
@@ -105,18 +105,18 @@ static void read_species(Keywords &keywords, Colvar &made, const Program &progra
   if (both) {
     if (first || second)
       throw keywords.error("SPECIES", "SPECIESA or SPECIESB beside it", "one way or the other");
-    made.centres = made.neighbours = distinct(keywords, "SPECIES", *both, program);
+    colvar.centres = colvar.neighbours = distinct(keywords, "SPECIES", *both, program);
     return;
   }
   if (!first || !second)
     throw keywords.error("SPECIES", "nothing",
                          "SPECIES, or SPECIESA and SPECIESB: atoms such as 1-108");
-  made.centres = distinct(keywords, "SPECIESA", *first, program);
-  made.neighbours = distinct(keywords, "SPECIESB", *second, program);
+  colvar.centres = distinct(keywords, "SPECIESA", *first, program);
+  colvar.neighbours = distinct(keywords, "SPECIESB", *second, program);
 }
 
-// The one action that a LOCAL_… is of.
-static const Colvar &source(Keywords &keywords, Colvar &made, const Program &program,
+// Finds the action that a LOCAL_… takes its values from.
+static const Colvar &source(Keywords &keywords, Colvar &colvar, const Program &program,
                             const std::string &what)
 {
   for (const char *key : {"SPECIESA", "SPECIESB"})
@@ -127,29 +127,29 @@ static const Colvar &source(Keywords &keywords, Colvar &made, const Program &pro
   const auto place = program.colvars.find(names[0]);
   if (place == program.colvars.end())
     throw keywords.error("SPECIES", quoted(names[0]), "the label of a " + what + " above");
-  made.of = place->second;
-  const auto &of = std::get<Colvar>(program.actions[size_t(made.of)]);
-  made.centres = made.neighbours = of.centres;
+  colvar.of = place->second;
+  const auto &of = std::get<Colvar>(program.actions[size_t(colvar.of)]);
+  colvar.centres = colvar.neighbours = of.centres;
   return of;
 }
 
-// SWITCH, or R_0 and its like.
+// Reads the switching function: SWITCH, or R_0, D_0, NN and MM.
 static Switch contact(Keywords &keywords)
 {
   const auto text = keywords.text("SWITCH");
   if (!text) return rational_switch(keywords);
-  const auto made = switch_of(keywords, "SWITCH", *text);
+  const auto function = switch_of(keywords, "SWITCH", *text);
   for (const char *key : {"R_0", "D_0", "NN", "MM"})
     if (keywords.text(key)) throw keywords.error(key, "it beside SWITCH", "one of them");
-  return made;
+  return function;
 }
 
-// What is made of the values of all centres.
-static void read_components(Keywords &keywords, Colvar &made, Program &program)
+// Reads the components: means and sums over the centres.
+static void read_components(Keywords &keywords, Colvar &colvar, Program &program)
 {
   const auto add = [&](Component::Kind kind, const Switch &step, const std::string &name) {
-    made.components.push_back({kind, step});
-    program.names.push_back(made.statement.label + "." + name);
+    colvar.components.push_back({kind, step});
+    program.names.push_back(colvar.statement.label + "." + name);
   };
   for (const std::string key : {"LESS_THAN", "MORE_THAN"})
     for (const auto &[number, text] : keywords.numbered(key))
@@ -158,14 +158,14 @@ static void read_components(Keywords &keywords, Colvar &made, Program &program)
           (key == "LESS_THAN" ? "lessthan" : "morethan") + (number.empty() ? "" : "-" + number));
   if (keywords.flag("SUM")) add(Component::SUM, {}, "sum");
   if (keywords.flag("MEAN")) add(Component::MEAN, {}, "mean");
-  if (made.kind != Colvar::STEINHARDT) return;
+  if (colvar.kind != Colvar::STEINHARDT) return;
   if (keywords.flag("VMEAN")) add(Component::VMEAN, {}, "vmean");
   if (keywords.flag("VSUM")) add(Component::VSUM, {}, "vsum");
 }
 
 static const std::vector<std::string> CRYSTALS = {"SC", "BCC", "FCC", "HCP", "DIAMOND", "CUSTOM"};
 
-static void read_similarity(Keywords &keywords, Colvar &made, const Program &program,
+static void read_similarity(Keywords &keywords, Colvar &colvar, const Program &program,
                             const Opener &open)
 {
   const auto name = keywords.text("CRYSTAL_STRUCTURE").value_or("FCC");
@@ -183,25 +183,25 @@ static void read_similarity(Keywords &keywords, Colvar &made, const Program &pro
     if (files.empty())
       throw keywords.error("REFERENCE", "nothing",
                            "REFERENCE or REFERENCE_1, REFERENCE_2, …: PDB files");
-    made.environments = custom(files, names_file, per_A, open, made.kinds);
+    colvar.environments = custom(files, names_file, per_A, open, colvar.kinds);
   } else {
     const auto lengths = keywords.numbers("LATTICE_CONSTANTS", name == "HCP" ? 2 : 1);
     const double least = *std::min_element(lengths.begin(), lengths.end());
     if (least <= 0)
       throw keywords.error("LATTICE_CONSTANTS", short_number(least), "positive lengths");
-    made.environments = crystal(name, lengths);
+    colvar.environments = crystal(name, lengths);
   }
   const double sigma = keywords.number("SIGMA", 0.1);
   const double width = keywords.number("CUTOFF", 3.0);
-  made.inner_cutoff = keywords.number("LCUTOFF", 1e-4);
-  made.sharpness = keywords.number("LAMBDA", 100.0);
+  colvar.inner_cutoff = keywords.number("LCUTOFF", 1e-4);
+  colvar.sharpness = keywords.number("LAMBDA", 100.0);
   const std::pair<const char *, double> positive[] = {
-      {"SIGMA", sigma}, {"CUTOFF", width}, {"LAMBDA", made.sharpness}};
+      {"SIGMA", sigma}, {"CUTOFF", width}, {"LAMBDA", colvar.sharpness}};
   for (const auto &[key, value] : positive)
     if (value <= 0) throw keywords.error(key, short_number(value), "a positive number");
-  made.sigma = std::sqrt(six_digits(sigma * sigma));
-  made.cutoff = six_digits(made.environments.reach + width * sigma);
-  read_species(keywords, made, program);
+  colvar.sigma = std::sqrt(six_digits(sigma * sigma));
+  colvar.cutoff = six_digits(colvar.environments.reach + width * sigma);
+  read_species(keywords, colvar, program);
 }
 
 const std::map<std::string, Colvar::Kind> COLVAR_KINDS = {
@@ -215,18 +215,18 @@ const std::map<std::string, Colvar::Kind> COLVAR_KINDS = {
     {"LOCAL_AVERAGE", Colvar::LOCAL_AVERAGE},
     {"ENVIRONMENTSIMILARITY", Colvar::SIMILARITY}};
 
-// COORDINATION: the sum for the atoms of GROUPA, or half of it without GROUPB: every pair once.
-static void read_groups(Keywords &keywords, Colvar &made, const Program &program)
+// COORDINATION is the sum over the atoms of GROUPA. Without GROUPB it is halved: every pair once.
+static void read_groups(Keywords &keywords, Colvar &colvar, const Program &program)
 {
   keywords.flag("SERIAL");
   const auto first = keywords.needed("GROUPA", "atoms such as 1-108");
   const auto second = keywords.text("GROUPB");
-  made.centres = made.neighbours = distinct(keywords, "GROUPA", first, program);
-  if (second) made.neighbours = distinct(keywords, "GROUPB", *second, program);
-  made.components.push_back({second ? Component::SUM : Component::HALF, {}});
+  colvar.centres = colvar.neighbours = distinct(keywords, "GROUPA", first, program);
+  if (second) colvar.neighbours = distinct(keywords, "GROUPB", *second, program);
+  colvar.components.push_back({second ? Component::SUM : Component::HALF, {}});
 }
 
-// By Euler angles about z, x and z; PLUMED 2.10 has the keywords but leaves them out.
+// Rotation matrix of the Euler angles about z, x and z. PLUMED 2.10 has the keywords but ignores them.
 static std::vector<double> read_rotation(Keywords &keywords)
 {
   double c[3], s[3];
@@ -246,47 +246,47 @@ static std::vector<double> read_rotation(Keywords &keywords)
 
 Colvar build_colvar(Keywords &keywords, Program &program, const Opener &open)
 {
-  Colvar made;
+  Colvar colvar;
   const auto action = keywords.statement.action;
-  made.kind = COLVAR_KINDS.at(action);
-  made.statement = keywords.statement;
-  made.first_value = program.names.size();
-  if (made.kind == Colvar::SIMILARITY)
-    read_similarity(keywords, made, program, open);
-  else if (made.kind == Colvar::LOCAL_STEINHARDT) {
+  colvar.kind = COLVAR_KINDS.at(action);
+  colvar.statement = keywords.statement;
+  colvar.first_value = program.names.size();
+  if (colvar.kind == Colvar::SIMILARITY)
+    read_similarity(keywords, colvar, program, open);
+  else if (colvar.kind == Colvar::LOCAL_STEINHARDT) {
     const auto name = action.substr(6);
-    const auto &of = source(keywords, made, program, name).statement;
+    const auto &of = source(keywords, colvar, program, name).statement;
     if (of.action != name)
       throw keywords.error("SPECIES", quoted(of.label), "the label of a " + name + " above");
-    made.contact =
+    colvar.contact =
         switch_of(keywords, "SWITCH", keywords.needed("SWITCH", "a switching function"));
     keywords.flag("LOWMEM");
   } else {
-    if (made.kind == Colvar::LOCAL_AVERAGE) {
-      const auto &of = source(keywords, made, program, "Q4, Q6 or ENVIRONMENTSIMILARITY");
+    if (colvar.kind == Colvar::LOCAL_AVERAGE) {
+      const auto &of = source(keywords, colvar, program, "Q4, Q6 or ENVIRONMENTSIMILARITY");
       if (of.kind != Colvar::STEINHARDT && of.kind != Colvar::SIMILARITY)
         throw keywords.needs_kernel("LOCAL_AVERAGE of " + of.statement.action,
                                     "its versions differ in what they average");
     } else if (action == "COORDINATION")
-      read_groups(keywords, made, program);
+      read_groups(keywords, colvar, program);
     else
-      read_species(keywords, made, program);
-    made.contact = contact(keywords);
+      read_species(keywords, colvar, program);
+    colvar.contact = contact(keywords);
   }
-  if (made.kind == Colvar::FCCUBIC) {
-    made.alpha = keywords.number("ALPHA", 3.0);
-    if (2717 + 16 * made.alpha == 0)
-      throw keywords.error("ALPHA", short_number(made.alpha),
+  if (colvar.kind == Colvar::FCCUBIC) {
+    colvar.alpha = keywords.number("ALPHA", 3.0);
+    if (2717 + 16 * colvar.alpha == 0)
+      throw keywords.error("ALPHA", short_number(colvar.alpha),
                            "another number: 2717 + 16 ALPHA is 0");
-    made.rotation = read_rotation(keywords);
+    colvar.rotation = read_rotation(keywords);
   }
-  if (made.kind != Colvar::SIMILARITY) made.cutoff = made.contact.d_max;
-  if (made.kind == Colvar::STEINHARDT) made.degree = action == "Q4" ? 4 : 6;
+  if (colvar.kind != Colvar::SIMILARITY) colvar.cutoff = colvar.contact.d_max;
+  if (colvar.kind == Colvar::STEINHARDT) colvar.degree = action == "Q4" ? 4 : 6;
   if (action == "COORDINATION")
-    program.names.push_back(made.statement.label);
+    program.names.push_back(colvar.statement.label);
   else
-    read_components(keywords, made, program);
-  return made;
+    read_components(keywords, colvar, program);
+  return colvar;
 }
 
 }    // namespace quorum::order

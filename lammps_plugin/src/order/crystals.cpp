@@ -1,5 +1,5 @@
 // Reference environments of ENVIRONMENTSIMILARITY (Piaggi & Parrinello, J. Chem. Phys. 150, 244119
-// (2019)). PLUMED hands numbers on as text of six digits, and so do we, to get its values.
+// (2019)). Numbers are rounded to six digits, as PLUMED passes them on as text, to get its values.
 
 #include "order/program.h"
 
@@ -59,12 +59,12 @@ Environments crystal(const std::string &name, const std::vector<double> &lattice
 {
   const double a = lattice_constants[0];
   if (name == "HCP") {
-    auto made = together(hexagonal(a, lattice_constants[1]));
-    made.reach = a;
-    return made;
+    auto environments = together(hexagonal(a, lattice_constants[1]));
+    environments.reach = a;
+    return environments;
   }
   std::vector<Shell> shells(name == "DIAMOND" ? 2 : 1);
-  // vectors of 0 and ±1 with this many that are not 0, times a factor
+  // adds the vectors of 0 and ±1 with this squared length, times a factor
   const auto add = [&](int squared, double factor) {
     for (int x = -1; x <= 1; x++)
       for (int y = -1; y <= 1; y++)
@@ -123,14 +123,14 @@ Environments custom(const std::vector<std::string> &references,
   std::vector<Shell> shells;
   std::vector<int> wanted;
   for (const auto &reference : references) {
-    std::vector<std::string> found;
-    auto shell = read_pdb(reference, open, found);
-    for (const auto &name : found) {
+    std::vector<std::string> atom_names;
+    auto shell = read_pdb(reference, open, atom_names);
+    for (const auto &name : atom_names) {
       if (kinds.empty()) break;
       const auto kind = kinds.find(name);
       if (kind == kinds.end()) {
         std::string known;
-        for (const auto &one : kinds) known += (known.empty() ? "" : ", ") + one.first;
+        for (const auto &entry : kinds) known += (known.empty() ? "" : ", ") + entry.first;
         throw Failure(reference + ": an atom is named " + quoted(name) + ", expected one of the "
                       "names in ATOM_NAMES_FILE: " + known);
       }

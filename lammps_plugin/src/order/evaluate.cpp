@@ -6,17 +6,17 @@
 
 namespace quorum::order {
 
-// --- which pairs ----------------------------------------------------------------------------------
+// --- pairs of atoms -------------------------------------------------------------------------------
 
 static const Colvar *longest(const Program &program, bool finite)
 {
-  const Colvar *found = nullptr;
+  const Colvar *result = nullptr;
   for (const auto &action : program.actions) {
     const auto *colvar = std::get_if<Colvar>(&action);
     if (!colvar || (finite && std::isinf(colvar->cutoff))) continue;
-    if (!found || colvar->cutoff > found->cutoff) found = colvar;
+    if (!result || colvar->cutoff > result->cutoff) result = colvar;
   }
-  return found;
+  return result;
 }
 
 void refuse_large_cutoffs(const Program &program, const Box &box)
@@ -35,7 +35,7 @@ void refuse_large_cutoffs(const Program &program, const Box &box)
       "where there are more; take a larger cell, or check LENGTH in UNITS");
 }
 
-// What nothing can be computed on.
+// Refuses structures without atoms or volume, or with numbers that are not finite.
 static void check_structure(const std::string &file, const Array &positions, const Box &box)
 {
   if (positions.empty()) throw Failure(file + ": got a structure without atoms, expected some");
@@ -71,7 +71,7 @@ void Evaluator::find_bonds(const Array &positions, const Box &box)
   }
   if (!finder_ || finder_->cutoff() != cutoff)
     finder_ = std::make_unique<BondFinder>(cutoff, team_.rank, team_.n_ranks);
-  // no copy: the finder outlives what is made of its pairs
+  // no copy: the finder outlives all users of its pairs
   bonds_ = std::shared_ptr<const Bonds>(&finder_->find(positions, box), [](const Bonds *) {});
 }
 
@@ -97,7 +97,7 @@ Scene Evaluator::scene_of(const Colvar &colvar) const
   scene.team = &team_;
   scene.centres = atoms_of(colvar.statement, "SPECIES", colvar.centres, n_atoms_);
   const auto neighbours = atoms_of(colvar.statement, "SPECIES", colvar.neighbours, n_atoms_);
-  if (!colvar.kinds.empty()) {    // of the neighbours, after those of SPECIESA
+  if (!colvar.kinds.empty()) {    // kinds of the neighbours follow those of SPECIESA
     const size_t skipped = colvar.centres == colvar.neighbours ? 0 : scene.centres.size();
     if (colvar.kinds.size() != skipped + neighbours.size())
       throw colvar.statement.error(
@@ -140,23 +140,23 @@ Scene Evaluator::scene_of(const Colvar &colvar) const
   return scene;
 }
 
-// --- values, and the way back ---------------------------------------------------------------------
+// --- values and gradients -------------------------------------------------------------------------
 
-const Answer &Evaluator::evaluate(const Array &positions, const Box &box)
+const Result &Evaluator::evaluate(const Array &positions, const Box &box)
 {
   check_structure(program.file, positions, box);
   n_atoms_ = positions.size() / 3;
-  answer_ = {Array(program.names.size(), 0.0), 0.0, Array(positions.size(), 0.0), {}};
+  result_ = {Array(program.names.size(), 0.0), 0.0, Array(positions.size(), 0.0), {}};
   find_bonds(positions, box);
   forward(positions, box);
   backward();
   add_over_ranks();
   for (size_t k = 0; k < program.names.size(); k++)
-    if (!std::isfinite(answer_.values[k]))
+    if (!std::isfinite(result_.values[k]))
       throw Failure(program.file + ": " + program.names[k] + ": got " +
-                    short_number(answer_.values[k]) +
+                    short_number(result_.values[k]) +
                     ", expected a finite number; look at its parameters");
-  return answer_;
+  return result_;
 }
 
 void Evaluator::forward(const Array &positions, const Box &box)
@@ -180,7 +180,7 @@ void Evaluator::forward(const Array &positions, const Box &box)
     n_pairs_[k] = double(scene.bonds->size());
     evaluated_[k] = evaluate_colvar(colvar, std::move(scene), of);
     for (size_t c = 0; c < colvar.components.size(); c++)
-      answer_.values[colvar.first_value + c] = evaluated_[k]->component(colvar.components[c]);
+      result_.values[colvar.first_value + c] = evaluated_[k]->component(colvar.components[c]);
   }
 }
 
@@ -188,7 +188,7 @@ void Evaluator::forward(const Array &positions, const Box &box)
 void Evaluator::measure(const Geometry &geometry, const Array &positions, const Box &box,
                         Array &slopes)
 {
-  double *values = &answer_.values[geometry.first_value];
+  double *values = &result_.values[geometry.first_value];
   const size_t n = geometry.n_values;
   slopes.assign(12 * n, 0.0);
   const auto strain = [&](size_t k, size_t a, size_t b) -> double & {
@@ -226,13 +226,13 @@ void Evaluator::measure(const Geometry &geometry, const Array &positions, const 
   }
 }
 
-// COMBINE: its value; biases: bias and the square of their slopes. And the slopes to the arguments.
+// Value of COMBINE, or bias and force2 of a bias. `slopes` gets the derivatives by the arguments.
 void Evaluator::evaluate_function(const Function &function, Array &slopes)
 {
   const auto &c = function.columns;
   double total = 0.0, squares = 0.0;
   for (size_t k = 0; k < function.arguments.size(); k++) {
-    const double x = answer_.values[function.arguments[k]];
+    const double x = result_.values[function.arguments[k]];
     double term = 0.0, slope = 0.0;
     if (function.kind == Function::COMBINE) {
       const double away = x - c[1][k], power = c[2][k];
@@ -257,10 +257,10 @@ void Evaluator::evaluate_function(const Function &function, Array &slopes)
     squares += slope * slope;
     slopes.push_back(slope);
   }
-  answer_.values[function.first_value] = total;
+  result_.values[function.first_value] = total;
   if (function.kind == Function::COMBINE) return;
-  answer_.values[function.first_value + 1] = squares;
-  answer_.bias += total;
+  result_.values[function.first_value + 1] = squares;
+  result_.bias += total;
 }
 
 // Derivatives go back through the actions in the opposite order.
@@ -281,10 +281,10 @@ void Evaluator::backward()
         const double slope = to_values[geometry->first_value + c];
         const double *pull = &slopes_[k][3 * c], *strain = &slopes_[k][3 * geometry->n_values + 9 * c];
         for (size_t d = 0; d < 3 && !geometry->pair.empty(); d++) {
-          answer_.forces[3 * size_t(geometry->pair[0]) + d] += slope * pull[d];
-          answer_.forces[3 * size_t(geometry->pair[1]) + d] -= slope * pull[d];
+          result_.forces[3 * size_t(geometry->pair[0]) + d] += slope * pull[d];
+          result_.forces[3 * size_t(geometry->pair[1]) + d] -= slope * pull[d];
         }
-        for (size_t d = 0; d < 9; d++) answer_.virial[d] += slope * strain[d];
+        for (size_t d = 0; d < 9; d++) result_.virial[d] += slope * strain[d];
       }
       continue;
     }
@@ -299,7 +299,7 @@ void Evaluator::backward()
     if (colvar.of >= 0) touched[size_t(colvar.of)] = 1;
     const auto gradient = evaluated_[k]->backward();
     const auto &pairs = evaluated_[k]->bonds();
-    double *const forces = answer_.forces.data(), *const virial = answer_.virial.data();
+    double *const forces = result_.forces.data(), *const virial = result_.virial.data();
     for (size_t e = 0; e < pairs.size(); e++) {
       const double *v = &pairs.vectors[3 * e], *g = &gradient[3 * e];
       double *first = forces + 3 * size_t(pairs.first[e]);
@@ -313,7 +313,7 @@ void Evaluator::backward()
   }
 }
 
-// Forces and virial of all pairs; and what concerns pairs wherever they are.
+// Sums forces and virial over the ranks, and checks the pairs of all ranks.
 void Evaluator::add_over_ranks()
 {
   const auto &pairs = *bonds_;
@@ -321,16 +321,16 @@ void Evaluator::add_over_ranks()
   for (size_t e = 0; e < pairs.size() && worst == pairs.size(); e++)
     if (!(pairs.lengths[e] > 0)) worst = e;
   const bool here = worst < pairs.size();
-  // of several such pairs no one is told which
-  Array all(answer_.forces);
-  all.insert(all.end(), answer_.virial.begin(), answer_.virial.end());
+  // the atoms in one place can be named only if just one rank has such a pair
+  Array all(result_.forces);
+  all.insert(all.end(), result_.virial.begin(), result_.virial.end());
   all.insert(all.end(), n_pairs_.begin(), n_pairs_.end());
   all.insert(all.end(), {here ? 1.0 : 0.0, here ? pairs.first[worst] + 1.0 : 0.0,
                          here ? pairs.second[worst] + 1.0 : 0.0});
   team_.sum(all);
-  double *next = all.data() + answer_.forces.size();
-  std::copy(all.data(), next, answer_.forces.begin());
-  std::copy(next, next + 9, answer_.virial.begin());
+  double *next = all.data() + result_.forces.size();
+  std::copy(all.data(), next, result_.forces.begin());
+  std::copy(next, next + 9, result_.virial.begin());
   next += 9;
   const double *same = next + n_pairs_.size();
   if (same[0] == 1)
@@ -341,7 +341,7 @@ void Evaluator::add_over_ranks()
                   "between them");
   for (size_t k = 0; k < n_pairs_.size(); k++) {
     const auto *colvar = std::get_if<Colvar>(&program.actions[k]);
-    if (!colvar || next[k] > 0 || n_atoms_ < 2 || !said_.insert(k).second) continue;
+    if (!colvar || next[k] > 0 || n_atoms_ < 2 || !warned_.insert(k).second) continue;
     warnings_.push_back(colvar->statement.where() + ": [" + colvar->statement.action +
                         "] no atom has a neighbour within " + short_number(colvar->cutoff) +
                         " (the input's unit): there are no forces; check LENGTH in UNITS");

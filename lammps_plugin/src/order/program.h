@@ -11,7 +11,7 @@
 
 namespace quorum::order {
 
-// What the numbers of a file are in, as PLUMED counts: nm, kJ/mol, ps. Natural: those of LAMMPS.
+// Units of an input, in PLUMED's nm, kJ/mol and ps. Natural units are those of LAMMPS.
 struct Units {
   double length_nm = 1.0, energy_kJ_mol = 1.0, time_ps = 1.0;
   bool natural = false;
@@ -38,19 +38,19 @@ struct Switch {
 // Neighbours of the atoms of a perfect crystal, all environments together.
 struct Environments {
   std::vector<double> vectors;      // 3 per neighbour, in the input's unit
-  std::vector<int> environment;     // of each, which it belongs to
-  std::vector<int> kinds;           // what it has to be; -1 where any will do
+  std::vector<int> environment;     // environment of each neighbour
+  std::vector<int> kinds;           // kind that each neighbour must have; -1: any
   double reach = 0.0;
 };
 
-// One number made of the values of all centres.
+// A sum or mean over the values of all centres.
 struct Component {
-  enum Kind { LESS_THAN, MORE_THAN, SUM, HALF, MEAN, VMEAN, VSUM };    // HALF: of the sum
+  enum Kind { LESS_THAN, MORE_THAN, SUM, HALF, MEAN, VMEAN, VSUM };    // HALF: half the sum
   Kind kind;
   Switch step;    // of LESS_THAN and MORE_THAN
 };
 
-// One value for every centre, from its neighbours.
+// An order parameter: one value for every centre, from its neighbours.
 struct Colvar {
   enum Kind { COORDINATION, FCCUBIC, STEINHARDT, LOCAL_STEINHARDT, LOCAL_AVERAGE, SIMILARITY };
   Kind kind;
@@ -60,21 +60,21 @@ struct Colvar {
   size_t first_value = 0;
   double cutoff = 0.0;    // beyond it nothing counts; infinite for a switch without D_MAX
   Switch contact;
-  double alpha = 0.0;     // FCCUBIC, with the next one
+  double alpha = 0.0;     // FCCUBIC, as is `rotation`
   std::vector<double> rotation;    // turns bonds into the frame of the crystal; empty: none
   int degree = 0;         // STEINHARDT
-  int of = -1;            // LOCAL_…: place of the action above that it takes vectors from
+  int of = -1;            // LOCAL_…: index of the action that it takes vectors from
   Environments environments;                             // SIMILARITY, with the four below
   double sigma = 0.0, sharpness = 0.0, inner_cutoff = 0.0;
-  std::vector<int> kinds;                                // of the neighbours, in their order
+  std::vector<int> kinds;                                // kind of each neighbour
 };
 
 // VOLUME, CELL or DISTANCE.
 struct Geometry {
   Statement statement;
   size_t first_value = 0, n_values = 1;
-  std::vector<int> pair;    // of DISTANCE
-  bool images = true;       // the nearest one counts
+  std::vector<int> pair;    // atoms of DISTANCE
+  bool images = true;       // take the nearest image
 };
 
 // COMBINE, Σ c (x - p)ⁿ; RESTRAINT, Σ κ/2 (x - a)² + m (x - a); walls, Σ κ [(side (x - a) + o)/ε]ᵉ
@@ -83,7 +83,7 @@ struct Function {
   enum Kind { COMBINE, RESTRAINT, WALL };
   Kind kind;
   Statement statement;
-  size_t first_value = 0;    // its own: one, or bias and force2
+  size_t first_value = 0;    // index of its value, or of bias and force2
   int side = 0;
   std::vector<size_t> arguments;
   // COMBINE: coefficients, parameters, powers; others: at, kappa, then slope, or offset, power, ε
@@ -103,30 +103,30 @@ struct Program {
   Units units;
   std::vector<std::variant<Colvar, Geometry, Function>> actions;    // in the order of evaluation
   std::vector<Print> prints;
-  std::vector<std::string> names;                         // of all values: label.component or label
+  std::vector<std::string> names;                         // all values: label.component or label
   std::map<std::string, Selection> atoms;                 // by label: groups, and centres
   std::map<std::string, int> colvars;                     // by label: places among the actions
 };
 
-// The text of a file, nothing if it cannot be read.
+// Returns the text of a file, or nothing if it cannot be read.
 using Opener = std::function<std::optional<std::string>(const std::string &)>;
 
-// A file that an input names: from the working folder, as in PLUMED, or beside the input.
+// Reads a file that an input names: from the working folder, as in PLUMED, or beside the input.
 std::optional<std::string> text_of(const std::string &file, const std::string &input);
 
-// What the numbers of an input are in; no other action need be known.
+// Reads UNITS alone; the other actions need not be known.
 Units read_units(const std::vector<Statement> &statements);
 
-// With those of files that it includes in their places; `above`: who includes it. Throws Failure.
+// Statements of a file and of those that it includes. `above`: files that include it. Throws Failure.
 std::vector<Statement> read_statements(const std::string &file, const Opener &open,
                                        std::vector<std::string> above = {});
 
-// Throws NeedsKernel for what only PLUMED has, Failure for what PLUMED would not take either.
+// Throws NeedsKernel for actions that only PLUMED has, Failure for input that PLUMED refuses too.
 Program build_program(const std::vector<Statement> &statements, const std::string &file,
                       const Opener &open);
 
-// order/switch.cpp: the function that {KIND KEY=… …} describes, and that of the keywords R_0, D_0,
-// NN, MM beside the action, which ends where it is 1e-5.
+// order/switch.cpp: the switching function of {KIND KEY=… …}, and the rational one of an action's own
+// keywords R_0, D_0, NN and MM, which ends where it is 1e-5.
 Switch switch_of(const Keywords &keywords, const std::string &key, const std::string &text);
 Switch rational_switch(Keywords &keywords);
 
@@ -136,11 +136,11 @@ Geometry build_geometry(Keywords &keywords, Program &program);
 Colvar build_colvar(Keywords &keywords, Program &program, const Opener &open);
 Selection build_group(Keywords &keywords, const Program &program);
 
-// order/crystals.cpp; `neighbours`: their kinds, if there is a file of their names.
+// order/crystals.cpp; `neighbours` gets the kinds of the atoms in `names_file`, if there is one.
 Environments crystal(const std::string &name, const std::vector<double> &lattice_constants);
 Environments custom(const std::vector<std::string> &references,
                     const std::optional<std::string> &names_file, double scale, const Opener &open,
                     std::vector<int> &neighbours);
-double six_digits(double value);    // as PLUMED writes it down
+double six_digits(double value);    // rounded as PLUMED writes it
 
 }    // namespace quorum::order

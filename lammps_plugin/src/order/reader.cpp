@@ -11,7 +11,7 @@
 
 namespace quorum::order {
 
-// What PLUMED 2.10 takes the words of its action UNITS for.
+// Units of the action UNITS, with the factors of PLUMED 2.10.
 using Table = std::vector<std::pair<std::string, double>>;
 static const Table LENGTHS = {{"nm", 1.0}, {"A", 0.1}, {"um", 1000.0}, {"Bohr", 0.052917721067}};
 static const Table ENERGIES = {{"kj/mol", 1.0}, {"kcal/mol", 4.184}, {"j/mol", 0.001},
@@ -29,7 +29,7 @@ static double unit(Keywords &keywords, const std::string &key, const Table &tabl
   const auto value = number_of(*text);
   if (value && std::isfinite(*value) && *value > 0) return *value;
   std::vector<std::string> names;
-  for (const auto &one : table) names.push_back(one.first);
+  for (const auto &entry : table) names.push_back(entry.first);
   throw keywords.error(key, quoted(*text), joined(names, ", ") + " or a positive number");
 }
 
@@ -49,9 +49,9 @@ static Units units_of(Keywords &keywords)
 
 Units read_units(const std::vector<Statement> &statements)
 {
-  for (const auto &one : statements) {
-    Keywords keywords(one);
-    if (one.action == "UNITS") return units_of(keywords);
+  for (const auto &statement : statements) {
+    Keywords keywords(statement);
+    if (statement.action == "UNITS") return units_of(keywords);
   }
   return {};
 }
@@ -84,7 +84,7 @@ class Builder {
 
   const Opener &open_;
   bool has_units_ = false;
-  std::string restart_ = "AUTO";    // of files
+  std::string restart_ = "AUTO";    // default of PRINT
   std::set<std::string> labels_;
 };
 
@@ -112,10 +112,10 @@ void Builder::add(Statement statement)
   else if (is_geometry)
     program.actions.emplace_back(build_geometry(keywords, program));
   else if (COLVAR_KINDS.count(name)) {
-    auto made = build_colvar(keywords, program, open_);
-    program.atoms[statement.label] = made.centres;
+    auto colvar = build_colvar(keywords, program, open_);
+    program.atoms[statement.label] = colvar.centres;
     program.colvars[statement.label] = int(program.actions.size());
-    program.actions.emplace_back(std::move(made));
+    program.actions.emplace_back(std::move(colvar));
   } else if (FUNCTIONS.count(name))
     add_function(keywords);
   else
@@ -135,88 +135,88 @@ std::string Builder::new_label(const Statement &statement)
   return label;
 }
 
-// Values that an argument means: a name, label.* or *.
+// Indices of the values that an argument names: a name, label.* or *.
 std::vector<size_t> Builder::matching(const Keywords &keywords, const std::string &word,
                                       bool several)
 {
   const bool of_label = word.size() > 2 && word.substr(word.size() - 2) == ".*";
-  std::vector<size_t> found;
+  std::vector<size_t> indices;
   for (size_t k = 0; k < program.names.size(); k++) {
     const auto &name = program.names[k];
     auto other = name;    // PLUMED 2.10 calls label.mean label_mean as well
     if (other.find('.') != std::string::npos) other[other.find('.')] = '_';
     if (word == "*" || (of_label ? name.rfind(word.substr(0, word.size() - 1), 0) == 0
                                  : word == name || word == other))
-      found.push_back(k);
+      indices.push_back(k);
   }
-  if (found.empty() && program.colvars.count(word))
+  if (indices.empty() && program.colvars.count(word))
     throw keywords.needs_kernel("ARG=" + word, "the values of all atoms");
-  if (found.empty())
+  if (indices.empty())
     throw keywords.error("ARG", quoted(word), "one of the values above: " +
                          (program.names.empty() ? "none yet" : joined(program.names, ", ")));
-  if (found.size() > 1 && !several)
+  if (indices.size() > 1 && !several)
     throw keywords.error("ARG", quoted(word),
                          "names: versions of PLUMED differ in the order of a wildcard");
-  return found;
+  return indices;
 }
 
 void Builder::add_function(Keywords &keywords)
 {
-  Function made;
-  made.statement = keywords.statement;
-  const auto &name = made.statement.action, &label = made.statement.label;
+  Function function;
+  function.statement = keywords.statement;
+  const auto &name = function.statement.action, &label = function.statement.label;
   for (const auto &word : keywords.names("ARG"))
-    made.arguments.push_back(matching(keywords, word, false)[0]);
-  made.first_value = program.names.size();
+    function.arguments.push_back(matching(keywords, word, false)[0]);
+  function.first_value = program.names.size();
   if (name == "COMBINE") {
-    made.kind = Function::COMBINE;
+    function.kind = Function::COMBINE;
     const auto periodic = keywords.needed("PERIODIC", "PERIODIC=NO");
     if (upper(periodic) != "NO") throw keywords.needs_kernel("PERIODIC=" + periodic);
     program.names.push_back(label);
   } else {
-    made.kind = name == "RESTRAINT" ? Function::RESTRAINT : Function::WALL;
-    made.side = name == "UPPER_WALLS" ? 1 : -1;
+    function.kind = name == "RESTRAINT" ? Function::RESTRAINT : Function::WALL;
+    function.side = name == "UPPER_WALLS" ? 1 : -1;
     if (keywords.number("STRIDE", 1.0) != 1) throw keywords.needs_kernel("STRIDE other than 1");
     program.names.insert(program.names.end(), {label + ".bias", label + ".force2"});
   }
   for (const auto &[key, fallback] : FUNCTIONS.at(name))
-    made.columns.push_back(keywords.numbers(key, made.arguments.size(), fallback));
-  auto &first = made.columns.front(), &last = made.columns.back();
-  if (made.kind == Function::WALL && std::count(last.begin(), last.end(), 0.0))
+    function.columns.push_back(keywords.numbers(key, function.arguments.size(), fallback));
+  auto &first = function.columns.front(), &last = function.columns.back();
+  if (function.kind == Function::WALL && std::count(last.begin(), last.end(), 0.0))
     throw keywords.error("EPS", "0", "another number");
-  if (made.kind == Function::COMBINE && keywords.flag("NORMALIZE")) {
+  if (function.kind == Function::COMBINE && keywords.flag("NORMALIZE")) {
     const double total = std::accumulate(first.begin(), first.end(), 0.0);
     if (total == 0) throw keywords.error("NORMALIZE", "coefficients of sum 0", "another sum");
     for (double &value : first) value /= total;
   }
-  program.actions.emplace_back(std::move(made));
+  program.actions.emplace_back(std::move(function));
 }
 
 void Builder::add_print(Keywords &keywords)
 {
-  Print made;
-  made.statement = keywords.statement;
+  Print print;
+  print.statement = keywords.statement;
   for (const auto &word : keywords.names("ARG"))
-    for (const size_t k : matching(keywords, word, true)) made.arguments.push_back(k);
-  made.stride = keywords.whole("STRIDE", 1.0);
-  if (made.stride < 1)
-    throw keywords.error("STRIDE", std::to_string(made.stride), "a number above 0");
-  made.file = keywords.text("FILE").value_or("");
-  made.format = keywords.text("FMT").value_or("%f");
-  made.restart = upper(keywords.text("RESTART").value_or("AUTO"));
-  if (made.restart == "AUTO") made.restart = restart_;
+    for (const size_t k : matching(keywords, word, true)) print.arguments.push_back(k);
+  print.stride = keywords.whole("STRIDE", 1.0);
+  if (print.stride < 1)
+    throw keywords.error("STRIDE", std::to_string(print.stride), "a number above 0");
+  print.file = keywords.text("FILE").value_or("");
+  print.format = keywords.text("FMT").value_or("%f");
+  print.restart = upper(keywords.text("RESTART").value_or("AUTO"));
+  if (print.restart == "AUTO") print.restart = restart_;
   const double infinity = std::numeric_limits<double>::infinity();
-  made.from = keywords.number("UPDATE_FROM", -infinity);
-  made.until = keywords.number("UPDATE_UNTIL", infinity);
+  print.from = keywords.number("UPDATE_FROM", -infinity);
+  print.until = keywords.number("UPDATE_UNTIL", infinity);
   keywords.finish();
   // one conversion of a double, which goes to printf
-  const auto &f = made.format;
+  const auto &f = print.format;
   const size_t end = f.find_first_not_of("-+ #0123456789.", 1);
   if (f[0] != '%' || end != f.size() - 1 || !std::strchr("aefgAEFG", f[end]) || f.size() > 20)
     throw keywords.error("FMT", quoted(f), "a format of one number such as %f or %20.14e");
-  if (made.restart != "AUTO" && made.restart != "YES" && made.restart != "NO")
-    throw keywords.error("RESTART", quoted(made.restart), "YES, NO or AUTO");
-  program.prints.push_back(made);
+  if (print.restart != "AUTO" && print.restart != "YES" && print.restart != "NO")
+    throw keywords.error("RESTART", quoted(print.restart), "YES, NO or AUTO");
+  program.prints.push_back(print);
 }
 
 }    // namespace
@@ -233,7 +233,7 @@ std::optional<std::string> text_of(const std::string &file, const std::string &i
     const auto is_control = [](char c) { return c >= 0 && c < ' ' && !std::strchr("\t\n\v\f\r", c); };
     if (std::any_of(text.begin(), text.end(), [&](char c) { return !c || is_control(c); }))
       throw Failure(file + ": is not plain text; unpack it, or save it as UTF-8");
-    return text.substr(text.rfind("\xef\xbb\xbf", 0) == 0 ? 3 : 0);    // the mark of UTF-8
+    return text.substr(text.rfind("\xef\xbb\xbf", 0) == 0 ? 3 : 0);    // skip a byte-order mark
   }
   return std::nullopt;
 }
@@ -244,23 +244,24 @@ std::vector<Statement> read_statements(const std::string &file, const Opener &op
   const auto text = open(file);
   if (!text) throw Failure(file + ": cannot be read; expected a PLUMED input file");
   above.push_back(file);
-  std::vector<Statement> found;
-  for (const auto &one : parse_statements(*text, file)) {
-    if (one.action == "ENERGY")    // PLUMED would take 0 without a word
-      throw one.error("ENERGY", "it", "none: no bias here is told the energy of the potential; "
+  std::vector<Statement> statements;
+  for (const auto &statement : parse_statements(*text, file)) {
+    if (statement.action == "ENERGY")    // PLUMED would silently take 0
+      throw statement.error("ENERGY", "it", "none: no bias here is told the energy of the potential; "
                       "leave it out, the engine writes it");
-    if (one.action != "INCLUDE") {
-      found.push_back(one);
+    if (statement.action != "INCLUDE") {
+      statements.push_back(statement);
       continue;
     }
-    const auto word = joined(one.words, " ");
-    const auto name = one.words.size() == 1 && upper(word.substr(0, 5)) == "FILE=" ? word.substr(5) : "";
+    const auto word = joined(statement.words, " ");
+    const auto name =
+        statement.words.size() == 1 && upper(word.substr(0, 5)) == "FILE=" ? word.substr(5) : "";
     if (name.empty() || std::find(above.begin(), above.end(), name) != above.end())
-      throw one.error("FILE", quoted(word), "FILE=name of another input");
+      throw statement.error("FILE", quoted(word), "FILE=name of another input");
     const auto more = read_statements(name, open, above);
-    found.insert(found.end(), more.begin(), more.end());
+    statements.insert(statements.end(), more.begin(), more.end());
   }
-  return found;
+  return statements;
 }
 
 Program build_program(const std::vector<Statement> &statements, const std::string &file,

@@ -29,7 +29,7 @@ class Harmonics {
       for (const double c : p) of_m_[size_t(m)].push_back(norm * c);
       p = derivative(p);
     }
-    for (const auto &one : of_m_) slopes_.push_back(derivative(one));
+    for (const auto &polynomial : of_m_) slopes_.push_back(derivative(polynomial));
     c_ = s_ = std::vector<double>(of_m_.size());
   }
 
@@ -100,8 +100,8 @@ double dot(const double *a, const double *b, size_t width)
   return std::inner_product(a, a + width, b, 0.0);
 }
 
-// s_i = Σ_j σ; and what other sums over neighbours need, with weights σ(r) that fall off with the
-// distance.
+// Coordination number s_i = Σ_j σ, with weights σ(r) that fall off with the distance. It is the base of
+// all other sums over neighbours.
 class Contacts : public Evaluated {
  public:
   Contacts(const Colvar &colvar, Scene given) :
@@ -119,13 +119,13 @@ class Contacts : public Evaluated {
     const auto &pairs = bonds();
     Array gradient(3 * pairs.size(), 0.0);
     for (size_t e = 0; e < pairs.size(); e++)
-      add_along(e, weight_slopes[e] * (ahead(e) * slopes[size_t(pairs.first[e])] +
-                                       back(e) * slopes[size_t(pairs.second[e])]), gradient);
+      add_along(e, weight_slopes[e] * (first_counts(e) * slopes[size_t(pairs.first[e])] +
+                                       second_counts(e) * slopes[size_t(pairs.second[e])]), gradient);
     return gradient;
   }
 
  protected:
-  // Sums by atom of what the other atoms of its pairs have, times a factor for either end.
+  // Sums, for each atom, the numbers of its neighbours, times a factor for either end of a pair.
   Array of_others(const Array &numbers, const Array &at_first, const Array &at_second) const
   {
     const auto &pairs = bonds();
@@ -141,7 +141,7 @@ class Contacts : public Evaluated {
     scene.team->sum(result);
     return result;
   }
-  // Adds vectors of this length along the pair.
+  // Adds to the gradient of a pair a vector along it, of the length `slope`.
   void add_along(size_t e, double slope, Array &gradient) const
   {
     const auto &pairs = bonds();
@@ -212,12 +212,12 @@ class Steinhardt : public Contacts {
     for (size_t e = 0; e < pairs.size(); e++) {
       const size_t a = size_t(pairs.first[e]), b = size_t(pairs.second[e]);
       for (size_t k = 0; k < n; k++)
-        w[k] = ahead(e) * to_sums[n * a + k] + back(e) * to_sums[n * b + k];
+        w[k] = first_counts(e) * to_sums[n * a + k] + second_counts(e) * to_sums[n * b + k];
       harmonics_.gradient_of_sum(&pairs.vectors[3 * e], pairs.lengths[e], w.data(),
                                  &gradient[3 * e]);
       for (size_t d = 0; d < 3; d++) gradient[3 * e + d] *= weights[e];
-      const double slope = dot(w.data(), &y_[n * e], n) + ahead(e) * to_coordination[a] +
-          back(e) * to_coordination[b];
+      const double slope = dot(w.data(), &y_[n * e], n) + first_counts(e) * to_coordination[a] +
+          second_counts(e) * to_coordination[b];
       add_along(e, slope * weight_slopes[e], gradient);
     }
     return gradient;
@@ -263,8 +263,8 @@ class LocalSteinhardt : public Contacts {
     Array gradient(3 * pairs.size(), 0.0), factors(weights);
     for (size_t e = 0; e < pairs.size(); e++) {
       const size_t a = size_t(pairs.first[e]), b = size_t(pairs.second[e]);
-      const double first = ahead(e) * slopes[a] * inverse[a];
-      const double second = back(e) * slopes[b] * inverse[b], total = first + second;
+      const double first = first_counts(e) * slopes[a] * inverse[a];
+      const double second = second_counts(e) * slopes[b] * inverse[b], total = first + second;
       factors[e] *= total;
       const double values_too = first * values[a] + second * values[b];
       add_along(e, (total * products_[e] - values_too) * weight_slopes[e], gradient);
@@ -294,8 +294,8 @@ class LocalAverage : public Contacts {
       forward_(weights), backward_(weights), directions_(source_.size(), 1.0)
   {
     for (size_t e = 0; e < weights.size(); e++) {
-      forward_[e] *= ahead(e);
-      backward_[e] *= back(e);
+      forward_[e] *= first_counts(e);
+      backward_[e] *= second_counts(e);
     }
     averages_ = of_others(source_, forward_, backward_);
     for (size_t k = 0; k < averages_.size(); k++)
@@ -322,7 +322,7 @@ class LocalAverage : public Contacts {
       const size_t a = size_t(pairs.first[e]), b = size_t(pairs.second[e]);
       const double first = to_coordination[a] + dot(&to_sums[n_ * a], &source_[n_ * b], n_);
       const double second = to_coordination[b] + dot(&to_sums[n_ * b], &source_[n_ * a], n_);
-      add_along(e, (ahead(e) * first + back(e) * second) * weight_slopes[e], gradient);
+      add_along(e, (first_counts(e) * first + second_counts(e) * second) * weight_slopes[e], gradient);
     }
     const auto more = of_others(to_sums, backward_, forward_);
     auto &to_source = vectors_ ? vectors_->vector_slopes : of_.slopes;

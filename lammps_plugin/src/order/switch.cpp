@@ -98,60 +98,60 @@ Switch switch_of(const Keywords &keywords, const std::string &key, const std::st
     throw keywords.error(key, quoted(name), "one of " + joined(SWITCHES, ", ") + ", in capitals");
   const auto &outer = keywords.statement;
   Keywords inner(Statement{outer.file, outer.line, "", outer.action + " " + key, words});
-  Switch made;
-  made.kind = Switch::Kind(place - SWITCHES.begin());
-  made.d_0 = inner.number("D_0", 0.0);
-  made.d_max = inner.number("D_MAX", made.d_max);
+  Switch function;
+  function.kind = Switch::Kind(place - SWITCHES.begin());
+  function.d_0 = inner.number("D_0", 0.0);
+  function.d_max = inner.number("D_MAX", function.d_max);
   inner.flag("STRETCH");
   const bool stretched = !inner.flag("NOSTRETCH");
-  if (made.kind == Switch::CUBIC) {
-    if (!(made.d_max > made.d_0))
-      throw inner.error("D_MAX", short_number(made.d_max),
-                        "a number above D_0 = " + short_number(made.d_0));
-    made.r_0 = made.d_max - made.d_0;
+  if (function.kind == Switch::CUBIC) {
+    if (!(function.d_max > function.d_0))
+      throw inner.error("D_MAX", short_number(function.d_max),
+                        "a number above D_0 = " + short_number(function.d_0));
+    function.r_0 = function.d_max - function.d_0;
   } else
-    made.r_0 = inner.number("R_0");
-  if (made.r_0 <= 0) throw inner.error("R_0", short_number(made.r_0), "a positive number");
-  if (made.kind == Switch::RATIONAL) {
-    made.n = inner.whole("NN", 6.0);
-    made.m = inner.whole("MM", 0.0);
-    if (made.m == 0) made.m = 2 * made.n;
-    if (made.n < 1 || made.m < 1 || made.n == made.m)
-      throw inner.error("MM", std::to_string(made.m) + " beside NN = " + std::to_string(made.n),
+    function.r_0 = inner.number("R_0");
+  if (function.r_0 <= 0) throw inner.error("R_0", short_number(function.r_0), "a positive number");
+  if (function.kind == Switch::RATIONAL) {
+    function.n = inner.whole("NN", 6.0);
+    function.m = inner.whole("MM", 0.0);
+    if (function.m == 0) function.m = 2 * function.n;
+    if (function.n < 1 || function.m < 1 || function.n == function.m)
+      throw inner.error("MM", std::to_string(function.m) + " beside NN = " + std::to_string(function.n),
                         "two different positive numbers");
   }
-  if (made.kind == Switch::SMAP) {
-    made.n = inner.whole("A");
-    made.m = inner.whole("B");
-    if (made.n < 1 || made.m < 1)
-      throw inner.error("A", std::to_string(made.n) + " beside B = " + std::to_string(made.m),
+  if (function.kind == Switch::SMAP) {
+    function.n = inner.whole("A");
+    function.m = inner.whole("B");
+    if (function.n < 1 || function.m < 1)
+      throw inner.error("A", std::to_string(function.n) + " beside B = " + std::to_string(function.m),
                         "positive numbers");
   }
   inner.finish();
-  if (std::isfinite(made.d_max) && made.d_max <= std::max(made.d_0, 0.0))
-    throw inner.error("D_MAX", short_number(made.d_max),
-                      "a number above D_0 = " + short_number(made.d_0) + " and 0");
-  if (stretched) made.stretch();
-  return made;
+  if (std::isfinite(function.d_max) && function.d_max <= std::max(function.d_0, 0.0))
+    throw inner.error("D_MAX", short_number(function.d_max),
+                      "a number above D_0 = " + short_number(function.d_0) + " and 0");
+  if (stretched) function.stretch();
+  return function;
 }
 
 Switch rational_switch(Keywords &keywords)
 {
-  Switch made;
-  made.kind = Switch::RATIONAL;
-  made.r_0 = keywords.number("R_0");
-  made.d_0 = keywords.number("D_0", 0.0);
-  made.n = keywords.whole("NN", 6.0);
-  made.m = keywords.whole("MM", 0.0);
-  if (made.m == 0) made.m = 2 * made.n;
-  if (made.r_0 <= 0)
-    throw keywords.error("R_0", short_number(made.r_0), "a positive number, or SWITCH");
-  if (made.n < 1 || made.m <= made.n)
-    throw keywords.error("MM", std::to_string(made.m),
-                         "a number above NN = " + std::to_string(made.n) + ", which is at least 1");
-  made.d_max = made.d_0 + made.r_0 * std::pow(1e-5, 1.0 / (made.n - made.m));
-  made.stretch();
-  return made;
+  Switch function;
+  function.kind = Switch::RATIONAL;
+  function.r_0 = keywords.number("R_0");
+  function.d_0 = keywords.number("D_0", 0.0);
+  function.n = keywords.whole("NN", 6.0);
+  function.m = keywords.whole("MM", 0.0);
+  if (function.m == 0) function.m = 2 * function.n;
+  if (function.r_0 <= 0)
+    throw keywords.error("R_0", short_number(function.r_0), "a positive number, or SWITCH");
+  if (function.n < 1 || function.m <= function.n)
+    throw keywords.error("MM", std::to_string(function.m),
+                         "a number above NN = " + std::to_string(function.n) + ", which is at least 1");
+  function.d_max = function.d_0 + function.r_0 * std::pow(1e-5, 1.0 / (function.n - function.m));
+  function.stretch();
+  return function;
 }
 
 }    // namespace quorum::order

@@ -56,14 +56,14 @@ std::vector<std::string> split(const std::string &text, const char *separators)
   return parts;
 }
 
-Failure Statement::error(const std::string &keyword, const std::string &found,
+Failure Statement::error(const std::string &keyword, const std::string &got,
                          const std::string &expected) const
 {
-  return Failure(where() + ": [" + action + "] " + keyword + ": got " + found + ", expected " +
+  return Failure(where() + ": [" + action + "] " + keyword + ": got " + got + ", expected " +
                  expected);
 }
 
-// Words at brace level 0, outer braces removed; the level becomes that at the end of the line.
+// Splits a line at blanks outside braces, and removes the outer braces. Updates the brace level.
 static std::vector<std::string> split_braces(const std::string &line, int &level,
                                              const std::string &where)
 {
@@ -120,7 +120,7 @@ std::vector<Statement> parse_statements(const std::string &text, const std::stri
   std::vector<Statement> statements;
   std::vector<std::string> words;
   int start = 0, level = 0, number = 0;
-  bool open = false;    // after dots
+  bool open = false;    // inside a statement that ... has opened
   const auto line_of = [&](int n) { return file + ", line " + std::to_string(n); };
   const char *const blank = " \t\r\f\v";
   std::istringstream lines(text);
@@ -132,24 +132,24 @@ std::vector<Statement> parse_statements(const std::string &text, const std::stri
     line.erase(0, line.find_first_not_of(blank));
     if (words.empty() && !open) start = number;
     const bool inside = level > 0;
-    auto found = split_braces(line, level, line_of(number));
-    if (open && !found.empty() && found[0] == "..." && !inside) {
+    auto line_words = split_braces(line, level, line_of(number));
+    if (open && !line_words.empty() && line_words[0] == "..." && !inside) {
       const auto name = words.empty() ? "..." : words[0];
-      if (found.size() > 2 || (found.size() == 2 && (words.empty() || found[1] != name)))
+      if (line_words.size() > 2 || (line_words.size() == 2 && (words.empty() || line_words[1] != name)))
         throw Failure(line_of(number) + ": [" + name + "] ...: got " +
-                      quoted(joined({found.begin() + 1, found.end()}, " ")) +
+                      quoted(joined({line_words.begin() + 1, line_words.end()}, " ")) +
                       ", expected nothing after the dots, or " + quoted(name));
       open = false;
-      found.clear();
-    } else if (!found.empty() && found.back() == "...") {
+      line_words.clear();
+    } else if (!line_words.empty() && line_words.back() == "...") {
       open = true;
-      found.pop_back();
+      line_words.pop_back();
     }
-    if (inside && !words.empty() && !found.empty()) {
-      words.back() += " " + found.front();
-      found.erase(found.begin());
+    if (inside && !words.empty() && !line_words.empty()) {
+      words.back() += " " + line_words.front();
+      line_words.erase(line_words.begin());
     }
-    words.insert(words.end(), found.begin(), found.end());
+    words.insert(words.end(), line_words.begin(), line_words.end());
     if (level && words.empty())
       throw Failure(line_of(number) + ": [braces] {: got an opening brace alone, expected the "
                     "name of an action before it");
@@ -178,10 +178,10 @@ std::vector<Statement> parse_statements(const std::string &text, const std::stri
 std::optional<std::string> Keywords::text(const std::string &key)
 {
   known_.insert(key);
-  for (auto word = left_.begin(); word != left_.end(); ++word) {
+  for (auto word = unread_.begin(); word != unread_.end(); ++word) {
     if (upper(word->substr(0, key.size() + 1)) != key + "=") continue;
     const auto value = word->substr(key.size() + 1);
-    left_.erase(word);
+    unread_.erase(word);
     if (value.empty()) throw error(key, "nothing", "a value after the equals sign");
     if (value.rfind("@replicas:", 0) == 0) throw needs_kernel(key + "=@replicas");
     return value;
@@ -199,9 +199,9 @@ std::string Keywords::needed(const std::string &key, const std::string &what)
 bool Keywords::flag(const std::string &key)
 {
   known_.insert(key);
-  for (auto word = left_.begin(); word != left_.end(); ++word)
+  for (auto word = unread_.begin(); word != unread_.end(); ++word)
     if (upper(*word) == key) {
-      left_.erase(word);
+      unread_.erase(word);
       return true;
     }
   return false;
@@ -216,18 +216,18 @@ std::vector<double> Keywords::numbers(const std::string &key, size_t count,
       throw error(key, "nothing", (count ? std::to_string(count) : "some") + " number(s)");
     return std::vector<double>(count ? count : 1, *fallback);
   }
-  std::vector<double> found;
+  std::vector<double> values;
   for (const auto &part : split(*value, ", \t")) {
     const bool pi = upper(part) == "PI" || upper(part) == "+PI";
     const auto number = pi ? 4.0 * std::atan(1.0) : number_of(part);
     if (!number) throw error(key, quoted(part), "a number");
     if (!std::isfinite(*number)) throw error(key, quoted(part), "a finite number");
-    found.push_back(*number);
+    values.push_back(*number);
   }
-  if (count && found.size() != count)
-    throw error(key, std::to_string(found.size()) + " numbers",
+  if (count && values.size() != count)
+    throw error(key, std::to_string(values.size()) + " numbers",
                 std::to_string(count) + ", one for each argument");
-  return found;
+  return values;
 }
 
 double Keywords::number(const std::string &key, std::optional<double> fallback)
@@ -245,34 +245,34 @@ int Keywords::whole(const std::string &key, std::optional<double> fallback)
 
 std::vector<std::pair<std::string, std::string>> Keywords::numbered(const std::string &key)
 {
-  std::vector<std::pair<std::string, std::string>> found;
-  if (const auto plain = text(key)) found.emplace_back("", *plain);
+  std::vector<std::pair<std::string, std::string>> values;
+  if (const auto plain = text(key)) values.emplace_back("", *plain);
   const auto known = known_;    // without the numbers
   for (int number = 1;; number++) {
     const auto more = text(key + std::to_string(number));
     if (!more) break;
-    found.emplace_back(std::to_string(number), *more);
+    values.emplace_back(std::to_string(number), *more);
   }
   known_ = known;
-  return found;
+  return values;
 }
 
 std::vector<std::string> Keywords::names(const std::string &key)
 {
   const auto value = needed(key, "names with commas between");
-  const auto found = split(value, ", \t");
-  if (found.empty()) throw error(key, quoted(value), "names with commas between");
-  return found;
+  const auto words = split(value, ", \t");
+  if (words.empty()) throw error(key, quoted(value), "names with commas between");
+  return words;
 }
 
 std::vector<int> Keywords::atoms_in(const std::string &key, const std::string &word,
                                     size_t most) const
 {
   static const std::regex range("([0-9]{1,9})(-([0-9]{1,9})(:(-?[0-9]{1,9}))?)?");
-  std::smatch found;
-  if (!std::regex_match(word, found, range)) return {};
-  const long first = std::stol(found[1]), last = found[3].matched ? std::stol(found[3]) : first;
-  const long step = found[5].matched ? std::stol(found[5]) : 1;
+  std::smatch match;
+  if (!std::regex_match(word, match, range)) return {};
+  const long first = std::stol(match[1]), last = match[3].matched ? std::stol(match[3]) : first;
+  const long step = match[5].matched ? std::stol(match[5]) : 1;
   if (step == 0 || (step < 0) != (first > last))
     throw error(key, word, "a range FIRST-LAST or FIRST-LAST:STEP");
   if (size_t((last - first) / step) >= most)
@@ -285,9 +285,9 @@ std::vector<int> Keywords::atoms_in(const std::string &key, const std::string &w
 
 void Keywords::finish() const
 {
-  if (left_.empty()) return;
+  if (unread_.empty()) return;
   throw NeedsKernel(statement.where() + ": [" + statement.action + "] " +
-                    left_[0].substr(0, left_[0].find('=')) + ": got " + quoted(left_[0]) +
+                    unread_[0].substr(0, unread_[0].find('=')) + ": got " + quoted(unread_[0]) +
                     ", expected keywords of the native backend (" +
                     joined({known_.begin(), known_.end()}, ", ") +
                     "); if it is PLUMED's, it needs the PLUMED kernel; set PLUMED_KERNEL");

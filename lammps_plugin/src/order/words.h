@@ -14,7 +14,7 @@
 
 namespace quorum::order {
 
-// Input that cannot be used; one sentence.
+// An error in an input, in one sentence.
 struct Failure : std::runtime_error {
   using std::runtime_error::runtime_error;
 };
@@ -31,11 +31,11 @@ struct Statement {
   std::vector<std::string> words;
 
   std::string where() const { return file + ", line " + std::to_string(line); }
-  Failure error(const std::string &keyword, const std::string &found,
+  Failure error(const std::string &keyword, const std::string &got,
                 const std::string &expected) const;
 };
 
-// Up to ENDPLUMED.
+// Statements of a text, up to ENDPLUMED.
 std::vector<Statement> parse_statements(const std::string &text, const std::string &file);
 
 // The words of a value, as of SWITCH={…}.
@@ -46,14 +46,14 @@ constexpr size_t MOST_ATOMS = 1000000;    // in one list
 std::string upper(std::string text);
 std::string quoted(const std::string &text);
 std::string short_number(double value);    // as %g
-std::optional<double> number_of(const std::string &text);    // nothing if it is none
+std::optional<double> number_of(const std::string &text);    // empty if it is not a number
 std::string joined(const std::vector<std::string> &words, const std::string &between);
 std::vector<std::string> split(const std::string &text, const char *separators);
 
-// Takes values out of the words of a statement; what is left at the end is an error.
+// Takes values out of the words of a statement. `finish` throws if words are left.
 class Keywords {
  public:
-  explicit Keywords(const Statement &statement) : statement(statement), left_(statement.words) {}
+  explicit Keywords(const Statement &statement) : statement(statement), unread_(statement.words) {}
 
   std::optional<std::string> text(const std::string &key);
   std::string needed(const std::string &key, const std::string &what);
@@ -66,21 +66,21 @@ class Keywords {
   // Values of KEY and of KEY1, KEY2, …, each with its number as text.
   std::vector<std::pair<std::string, std::string>> numbered(const std::string &key);
   std::vector<std::string> names(const std::string &key);
-  // Atoms from 1, of 1-108, 1-108:2 or 7; empty if the word is none of these. No more than `most`.
+  // Atoms from 1 of a word such as 1-108, 1-108:2 or 7; empty for other words. At most `most`.
   std::vector<int> atoms_in(const std::string &key, const std::string &word, size_t most) const;
   void finish() const;
 
-  Failure error(const std::string &key, const std::string &found,
+  Failure error(const std::string &key, const std::string &got,
                 const std::string &expected) const
   {
-    return statement.error(key, found, expected);
+    return statement.error(key, got, expected);
   }
   NeedsKernel needs_kernel(const std::string &what, const std::string &why = "") const;
 
   const Statement statement;
 
  private:
-  std::vector<std::string> left_;
+  std::vector<std::string> unread_;
   std::set<std::string> known_;
 };
 

@@ -1,11 +1,10 @@
-// The file of `deviation N file`: how much the members disagree about forces and virial, in the form
-// of DeePMD's model_devi.out (Zeng et al., J. Chem. Phys. 159, 054801 (2023),
-// doi:10.1063/5.0155600), so that tools which choose structures by it read ours.
+// The file of `deviation N file`: how much the members disagree about forces and virial. It has the
+// format of DeePMD's model_devi.out (Zeng et al., J. Chem. Phys. 159, 054801 (2023),
+// doi:10.1063/5.0155600), so that tools for that file can read it.
 //
-// Per atom sqrt(Σ_k |F_k - mean|² / (K-1)), of which maximum, minimum and mean over atoms; per
-// component of the virial the standard deviation over members divided by the number of atoms, of
-// which maximum, minimum and root mean square over the nine. DeePMD divides by K, everything here by
-// K - 1: the header says so.
+// Forces: maximum, minimum and mean over the atoms of sqrt(Σ_k |F_k - mean|² / (K - 1)). Virial:
+// maximum, minimum and rms over its nine components of the standard deviation, divided by the number of
+// atoms. DeePMD divides by K, not K - 1: the header says so.
 
 #pragma once
 
@@ -24,8 +23,8 @@ class Deviation {
  public:
   Deviation(int every, std::string file) : every_(every), file_(std::move(file)) {}
 
-  // On the rank that writes, before a run. At step 0 the file is begun anew; later, rows of earlier
-  // steps are kept and others replaced. Throws std::runtime_error if it cannot be written.
+  // Opens the file before a run, on the rank that writes. At step 0 it begins anew; later it keeps the
+  // rows of earlier steps. Throws std::runtime_error if it cannot be written.
   void open(int64_t step, int n_members, const std::string &units)
   {
     if (out_) return;
@@ -49,7 +48,7 @@ class Deviation {
     out_ = start_rows(file_, lines, "deviation");
   }
 
-  // Once per step, for the first evaluation in it.
+  // True if a row is due and has not been written in this step.
   bool is_due(int64_t step) const { return step % every_ == 0 && step != last_step_; }
 
   void begin(size_t n_numbers)
@@ -74,12 +73,12 @@ class Deviation {
         virials_.push_back(0.5 * (virial[3 * a + b] + virial[3 * b + a]));
   }
 
-  // counts: which local atoms are of this pair style. All ranks.
+  // Writes a row; all ranks call it. `counts` marks the local atoms of this pair style.
   void write(int64_t step, const std::vector<bool> &counts, MPI_Comm world)
   {
     last_step_ = step;
     const double infinity = std::numeric_limits<double>::infinity();
-    double sums[2] = {0.0, 0.0};    // of deviations, of atoms
+    double sums[2] = {0.0, 0.0};    // sum of deviations, number of atoms
     double extremes[2] = {-infinity, -infinity};    // largest, and minus the smallest
     for (size_t i = 0; i < counts.size(); i++) {
       if (!counts[i]) continue;

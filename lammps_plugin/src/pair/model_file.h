@@ -1,4 +1,4 @@
-// A model file before it is opened: what names it in results, and whether its user has seen it.
+// The checksum that identifies a model file in results, and the note of its first use.
 
 #pragma once
 
@@ -19,7 +19,7 @@ namespace quorum {
 // SHA-256 of a file (FIPS 180-4), 64 hexadecimal digits.
 inline std::string sha256_of(const std::string &name)
 {
-  uint32_t constants[64], hash[8];    // of roots of the first primes, the first 32 bits behind the point
+  uint32_t constants[64], hash[8];    // first 32 bits of the fractions of roots of the first primes
   const auto bits = [](double root) { return uint32_t(std::ldexp(root - std::floor(root), 32)); };
   for (int n = 0, prime = 2; n < 64; prime++) {
     int k = 2;
@@ -28,7 +28,7 @@ inline std::string sha256_of(const std::string &name)
     if (n < 8) hash[n] = bits(std::sqrt(prime));
     constants[n++] = bits(std::cbrt(prime));
   }
-  const auto turned = [](uint32_t x, int n) { return x >> n | x << (32 - n); };
+  const auto rotated = [](uint32_t x, int n) { return x >> n | x << (32 - n); };
   std::ifstream file(name, std::ios::binary);
   std::string data(1 << 20, '\0');
   for (uint64_t n_bytes = 0; !data.empty();) {
@@ -36,7 +36,7 @@ inline std::string sha256_of(const std::string &name)
     const auto size = size_t(file.gcount());
     n_bytes += size;
     const bool last = size < data.size();
-    if (last) {    // a bit, zeros, and the length in bits
+    if (last) {    // padding: a bit, zeros, and the length in bits
       data.resize(size);
       data += '\x80';
       data.resize((data.size() + 8 + 63) / 64 * 64);
@@ -50,18 +50,18 @@ inline std::string sha256_of(const std::string &name)
       }
       for (int t = 16; t < 64; t++) {
         const auto a = w[t - 15], b = w[t - 2];
-        w[t] = w[t - 16] + (turned(a, 7) ^ turned(a, 18) ^ a >> 3) + w[t - 7] +
-            (turned(b, 17) ^ turned(b, 19) ^ b >> 10);
+        w[t] = w[t - 16] + (rotated(a, 7) ^ rotated(a, 18) ^ a >> 3) + w[t - 7] +
+            (rotated(b, 17) ^ rotated(b, 19) ^ b >> 10);
       }
       for (int k = 0; k < 8; k++) s[k] = hash[k];
 #pragma GCC unroll 8
-      for (int t = 0; t < 64; t++) {    // the eight words change places, or their indices do
+      for (int t = 0; t < 64; t++) {    // the indices of the eight words rotate, not the words
         const auto word = [&](int k) -> uint32_t & { return s[(k - t) & 7]; };
         const auto a = word(0), b = word(1), c = word(2), e = word(4);
-        const auto one = word(7) + (turned(e, 6) ^ turned(e, 11) ^ turned(e, 25)) +
+        const auto sum = word(7) + (rotated(e, 6) ^ rotated(e, 11) ^ rotated(e, 25)) +
             ((e & word(5)) ^ (~e & word(6))) + constants[t] + w[t];
-        word(3) += one;
-        word(7) = one + (turned(a, 2) ^ turned(a, 13) ^ turned(a, 22)) +
+        word(3) += sum;
+        word(7) = sum + (rotated(a, 2) ^ rotated(a, 13) ^ rotated(a, 22)) +
             ((a & b) ^ (a & c) ^ (b & c));
       }
       for (int k = 0; k < 8; k++) hash[k] += s[k];
@@ -74,8 +74,8 @@ inline std::string sha256_of(const std::string &name)
   return digits;
 }
 
-// Whether this user has a file for the first time; of several jobs or partitions one is told so. The
-// notes are those of quorum_md.models.probe, and nobody else's.
+// True if this user opens a file for the first time; for only one of several jobs or partitions. The
+// notes are shared with quorum_md.models.probe, and are ignored if others may write to their folder.
 inline bool is_first_use(const std::string &sha256)
 {
   const char *given = std::getenv("XDG_CACHE_HOME"), *home = std::getenv("HOME");
@@ -84,8 +84,8 @@ inline bool is_first_use(const std::string &sha256)
   const auto folder = (own ? std::string(given) : std::string(home) + "/.cache") + "/quorum-md";
   std::error_code ignored;
   std::filesystem::create_directories(folder, ignored);
-  struct stat found;
-  if (stat(folder.c_str(), &found) || found.st_uid != geteuid() || found.st_mode & 022) return true;
+  struct stat status;
+  if (stat(folder.c_str(), &status) || status.st_uid != geteuid() || status.st_mode & 022) return true;
   const auto note = folder + "/model-" + sha256.substr(0, 40) + ".json";
   const int file = ::open(note.c_str(), O_WRONLY | O_CREAT | O_EXCL, 0644);
   if (file < 0) return errno != EEXIST;

@@ -18,7 +18,7 @@
 
 using namespace LAMMPS_NS;
 
-// The temperature that a thermostat keeps; nullptr for other fixes.
+// Target temperature of a thermostat; nullptr for other fixes.
 static const double *target_of(Fix *fix)
 {
   int dimension = -1;
@@ -44,8 +44,8 @@ double FixSwap::temperature_K()
   return temperature;
 }
 
-// Targets are any number where a thermostat has a variable and its first step has not ended, where it
-// has one per atom, and for rigid bodies without a thermostat.
+// Warns if a thermostat keeps another temperature than that of the trials. A target is meaningless in
+// the first step if it follows a variable, if it is per atom, and for rigid bodies without thermostat.
 void FixSwap::check_temperature()
 {
   const auto is_sensible = [](double kelvin) { return kelvin > 1e-9 && kelvin < 1e9; };
@@ -67,7 +67,7 @@ void FixSwap::check_temperature()
   }
 }
 
-// All atoms on all ranks, in the order of their IDs, and which of them are sites.
+// Gathers all atoms on all ranks, in the order of their IDs, and lists those that are sites.
 quorum::System FixSwap::gather()
 {
   auto *region = region_.empty() ? nullptr : domain->get_region_by_id(region_);
@@ -85,7 +85,7 @@ quorum::System FixSwap::gather()
     own.insert(own.end(), {double(atom->tag[i]), double(atom->type[i]),
                            eligible ? double(species - types_.begin()) : -1.0, x[0], x[1], x[2]});
   }
-  const auto all = quorum::in_order_of_ids(world, own, N, mine_);
+  const auto all = quorum::in_order_of_ids(world, own, N, local_places_);
   quorum::System system;
   system.box = quorum::box_of(*domain);
   type_.clear();
@@ -108,7 +108,7 @@ void FixSwap::find_neighbours(const quorum::System &system)
   auto &sites = chain_.sites;
   std::vector<int> site_of_atom(type_.size(), -1);
   for (size_t s = 0; s < sites.atom.size(); s++) site_of_atom[size_t(sites.atom[s])] = int(s);
-  // of a shell of neighbours at just this distance all are meant, as in quorum_md.swaps
+  // slightly longer, to include a shell at exactly this distance, as in quorum_md.swaps
   const quorum::Cells cells(system.positions_A, system.box, neighbour_cutoff_A_ * (1.0 + 1e-9));
   std::vector<quorum::Near> near;
   sites.neighbours.resize(sites.atom.size());
@@ -124,7 +124,7 @@ void FixSwap::find_neighbours(const quorum::System &system)
   }
 }
 
-void FixSwap::give_types_back()
+void FixSwap::write_types()
 {
   std::vector<int> types = type_;
   const auto &sites = chain_.sites;
@@ -132,25 +132,25 @@ void FixSwap::give_types_back()
     types[size_t(sites.atom[s])] = types_[size_t(sites.species[s])];
   if (types == type_) return;
   type_ = types;
-  for (int i = 0; i < atom->nlocal; i++) types[size_t(i)] = type_[size_t(mine_[size_t(i)])];
-  if (rescale_) turn_velocities(types);
+  for (int i = 0; i < atom->nlocal; i++) types[size_t(i)] = type_[size_t(local_places_[size_t(i)])];
+  if (rescale_) rescale_velocities(types);
   std::copy_n(types.begin(), atom->nlocal, atom->type);
 }
 
-// Velocities that have Maxwell's law with the new masses m', with the kinetic energy that there was.
+// Gives the velocities Maxwell's distribution of the new masses m', at the same kinetic energy.
 //
-// That law is the same for all atoms in u = v sqrt(m). But thermostats count on a whole that is at rest:
-// u is at right angles to s = sqrt(m / Σ m), and has to be so to s' = sqrt(m' / Σ m') afterwards. The
-// rotation that takes s to s', and leaves alone what is at right angles to both, does that,
-//   u' = u - (s + s') (s + s')·u / (1 + s·s') + 2 s' s·u,
-// and keeps Maxwell's law of a whole that moves, too. Atoms that nothing moves, or that stand still
-// along an axis because they are held there, are left out, and rigid bodies, which set their own.
-void FixSwap::turn_velocities(const std::vector<int> &new_types)
+// u = v sqrt(m) has one distribution for all atoms. Thermostats assume a total momentum of zero: u is
+// orthogonal to s = sqrt(m / Σ m), and must be orthogonal to s' = sqrt(m' / Σ m') afterwards. So u is
+// rotated in the plane of s and s', by the angle between them:
+//   u' = u - (s + s') (s + s')·u / (1 + s·s') + 2 s' s·u.
+// This keeps the distribution of a moving system too. Left out are atoms that no fix moves, axes along
+// which an atom is held, and rigid bodies, which set their own velocities.
+void FixSwap::rescale_velocities(const std::vector<int> &new_types)
 {
   int moving = 0;
   for (const auto *fix : modify->get_fix_list())
     if (fix->time_integrate && !fix->rigid_flag) moving |= fix->groupbit;
-  if (!moving) moving = 1;    // all, which will be moved later
+  if (!moving) moving = 1;    // no integrator yet: take the group all
   const auto counts = [&](int i, int d) { return (atom->mask[i] & moving) && atom->v[i][d] != 0.0; };
   enum { OLD, NEW, BOTH, OLD_U, NEW_U, N };    // Σ m, Σ m', Σ sqrt(m m'), Σ sqrt(m) u, Σ sqrt(m') u
   double sums[3][N] = {};
@@ -182,7 +182,7 @@ void FixSwap::turn_velocities(const std::vector<int> &new_types)
   }
 }
 
-// Trials see the system as the pair style does: all of its atoms and images, and no others.
+// Checks, once for each model, that the trials start from the energies of the pair style.
 void FixSwap::setup(int)
 {
   const auto system = gather();    // sites are counted in the output before the first trials
@@ -190,15 +190,15 @@ void FixSwap::setup(int)
   if (std::exchange(compared_model_, model) == model) return;
   auto pair = pair_->totals_eV();
   MPI_Allreduce(MPI_IN_PLACE, pair.data(), int(pair.size()), MPI_DOUBLE, MPI_SUM, world);
-  energies_->set(system);
-  const auto &mine = energies_->totals_eV();
+  energies_->set_atoms(system);
+  const auto &totals = energies_->totals_eV();
   const double rounding = energies_->info().single_precision ? 1e-5 : 1e-9;
   for (size_t c = 0; c < pair.size(); c++) {
-    const double off = std::abs(mine[c] - pair[c]);
-    if (off > rounding * (double(type_.size()) + 0.1 * std::abs(pair[c])) + 1e-6)
+    const double difference = std::abs(totals[c] - pair[c]);
+    if (difference > rounding * (double(type_.size()) + 0.1 * std::abs(pair[c])) + 1e-6)
       error->all(FLERR, "fix quorum/swap: the energy that trials start from is {} eV off that of "
                  "pair_style quorum, so that one of them leaves out neighbours; look for what is "
-                 "special in the script (neigh_modify include, comm_modify)", off);
+                 "special in the script (neigh_modify include, comm_modify)", difference);
   }
 }
 
@@ -212,9 +212,9 @@ void FixSwap::pre_exchange()
   check_temperature();
   const auto system = gather();
   if (neighbour_cutoff_A_ > 0.0) find_neighbours(system);
-  energies_->set(system);
-  if (cheaper_) cheaper_->set(system);
-  say_part();
+  energies_->set_atoms(system);
+  if (cheaper_) cheaper_->set_atoms(system);
+  log_scope();
   const bool check = chain_.n_accepted >= next_check_;
   if (check) energies_->totals_eV();
   auto &n_trials = trials_of_seed();
@@ -222,11 +222,11 @@ void FixSwap::pre_exchange()
   chain_.scale = pair_->energy_unit() * pair_->scale();
   chain_.run(n_trials_, force->boltz * last_temperature_K_, *energies_);
   n_trials = chain_.n_before + chain_.n_trials;
-  give_types_back();
+  write_types();
   if (!check) return;
-  // the totals that were added up move by move against the energy of the system as it is now
+  // compare the running totals with a full evaluation
   next_check_ = chain_.n_accepted + check_every_;
-  const double drift = energies_->drift_eV();
+  const double drift = energies_->check();
   largest_drift_eV_ = std::max(largest_drift_eV_, drift);
   const double rounding = energies_->info().single_precision ? 1e-6 : 1e-9;
   if (drift > rounding * double(type_.size()) + 1e-6 && comm->me == 0)
@@ -239,7 +239,7 @@ double FixSwap::compute_vector(int n)
 {
   const double values[] = {double(chain_.n_trials), double(chain_.n_accepted), last_temperature_K_,
                            largest_drift_eV_, double(evaluated_.centers),
-                           double(evaluated_.changes), double(chain_.n_found)};
+                           double(evaluated_.changes), double(chain_.n_known)};
   const int n_values = int(std::size(values));
   if (n < n_values) return values[n];
   const auto &species = chain_.sites.species;
@@ -250,24 +250,24 @@ double FixSwap::compute_array(int row, int column)
 {
   const auto &pair = chain_.pairs[size_t(row)];
   const double values[] = {double(types_[size_t(pair.first)]), double(types_[size_t(pair.second)]),
-                           double(pair.attempted), double(pair.accepted)};
+                           double(pair.attempts), double(pair.accepted)};
   return values[column];
 }
 
-// Calls visit for the numbers that restart files keep, in their order.
-template <class Visit> void FixSwap::each_of_state(const Visit &visit)
+// Calls visit for each number that restart files keep, in their order.
+template <class Visit> void FixSwap::visit_state(const Visit &visit)
 {
   const auto all = [&](auto &...values) { (visit(values), ...); };
-  all(chain_.n_trials, chain_.n_accepted, chain_.n_found, next_check_, largest_drift_eV_,
+  all(chain_.n_trials, chain_.n_accepted, chain_.n_known, next_check_, largest_drift_eV_,
       last_temperature_K_, evaluated_.centers, evaluated_.changes);
-  for (auto &pair : chain_.pairs) all(pair.attempted, pair.accepted);
+  for (auto &pair : chain_.pairs) all(pair.attempts, pair.accepted);
 }
 
 void FixSwap::write_restart(FILE *file)
 {
   if (comm->me != 0) return;
   std::vector<double> list = {double(chain_.seed), double(types_.size())};
-  each_of_state([&](auto value) { list.push_back(double(value)); });
+  visit_state([&](auto value) { list.push_back(double(value)); });
   const int bytes = int(list.size() * sizeof(double));
   fwrite(&bytes, sizeof(int), 1, file);
   fwrite(list.data(), sizeof(double), list.size(), file);
@@ -281,8 +281,8 @@ void FixSwap::restart(char *data)
                "seed {} with {}; give it the same arguments, or another ID for a chain of its own",
                uint64_t(list[0]), int(list[1]), chain_.seed, types_.size());
   list += 2;
-  each_of_state([&](auto &value) { value = std::decay_t<decltype(value)>(*list++); });
-  // of a file without those of seeds
+  visit_state([&](auto &value) { value = std::decay_t<decltype(value)>(*list++); });
+  // the restart file may lack the counts of FixSeeds
   auto &n_trials = trials_of_seed();
   n_trials = std::max(n_trials, chain_.n_trials);
 }
@@ -312,7 +312,7 @@ void FixSeeds::restart(char *data)
 
 void FixSwap::reset_target(double temperature_K)
 {
-  // a thermostat that is followed has its own
+  // with keyword temperature, the thermostat sets the target
   if (!thermostat_.empty()) return;
   fixed_temperature_K_ = temperature_K;
   temperature_variable_.clear();

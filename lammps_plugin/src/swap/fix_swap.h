@@ -12,8 +12,8 @@
 
 namespace LAMMPS_NS {
 
-// How many trials there were with every seed: kept, in restart files too, when a fix quorum/swap is
-// deleted, so that one which is defined anew with its seed does not draw the same numbers again.
+// Number of trials so far with each seed. It outlives a fix quorum/swap, also in restart files, so
+// that a new fix with the same seed does not draw the same random numbers again.
 class FixSeeds : public Fix {
  public:
   FixSeeds(class LAMMPS *lmp, int narg, char **arg) : Fix(lmp, narg, arg) { restart_global = 1; }
@@ -54,28 +54,28 @@ class FixSwap : public Fix {
   void check_system();
   void check_types();
   void open_model();
-  void say_part();
+  void log_scope();
 
   double temperature_K();
   void check_temperature();
   quorum::System gather();
   void find_neighbours(const quorum::System &system);
   int64_t &trials_of_seed();
-  void give_types_back();
-  void turn_velocities(const std::vector<int> &new_types);
-  template <class Visit> void each_of_state(const Visit &visit);
+  void write_types();
+  void rescale_velocities(const std::vector<int> &new_types);
+  template <class Visit> void visit_state(const Visit &visit);
 
   int n_trials_ = 0;
   double fixed_temperature_K_ = 0.0;
   std::string temperature_variable_, thermostat_, region_, estimate_;
-  std::vector<int> types_;                // that take part: the species, in this order
+  std::vector<int> types_;                // atom type of each species of the chain
   double neighbour_cutoff_A_ = 0.0;
   bool rescale_ = true, warned_ = false;
-  int compared_model_ = 0;                // whose energies were those of the pair style
+  int compared_model_ = 0;                // number of the model that setup has checked
   int64_t check_every_ = 1000;
 
   PairQuorum *pair_ = nullptr;
-  std::optional<quorum::SiteEnergies::Part> said_;
+  std::optional<quorum::SiteEnergies::Scope> logged_scope_;
   std::unique_ptr<quorum::Evaluator> cheaper_model_;    // for estimates; opened once
   quorum::Facts cheaper_facts_;
   std::unique_ptr<quorum::SiteEnergies> energies_, cheaper_;
@@ -83,10 +83,10 @@ class FixSwap : public Fix {
 
   // all atoms, in the order of their IDs
   std::vector<int> type_;
-  std::vector<int> mine_;                 // of the local atoms, where they are above
+  std::vector<int> local_places_;                 // place of each local atom in that order
 
   double last_temperature_K_ = 0.0, largest_drift_eV_ = 0.0;
-  int64_t next_check_ = 0;                // accepted moves at which totals are checked again
+  int64_t next_check_ = 0;                // accepted trials at which totals are checked again
   quorum::Evaluated evaluated_, estimated_;
 };
 

@@ -1,4 +1,4 @@
-// fix quorum/swap before a run: arguments, what it refuses, and the model of the pair style.
+// fix quorum/swap before a run: its arguments, checks of the system, and the models.
 
 #include "swap/fix_swap.h"
 
@@ -72,7 +72,7 @@ void FixSwap::read_temperature(const std::string &word)
                "equal-style variable, or NULL with keyword temperature", word);
 }
 
-// Whether a word names an atom type, by number or by label. Keywords are no labels.
+// True if a word names an atom type, by number or by label. A keyword is never a label.
 bool FixSwap::is_type(const std::string &word) const
 {
   static const std::set<std::string> keywords = {
@@ -88,7 +88,7 @@ int FixSwap::read_type(const std::string &word)
   return utils::inumeric(FLERR, number ? number.get() : word, false, lmp);
 }
 
-// Before the other keywords: pairs and concentrations are of types that take part.
+// Reads keyword types. It comes first, as pairs and concentrations refer to the types that take part.
 void FixSwap::read_types(int narg, char **arg)
 {
   for (int t = 1; t <= atom->ntypes; t++) types_.push_back(t);
@@ -110,16 +110,16 @@ void FixSwap::read_types(int narg, char **arg)
   chain_.set_species(int(types_.size()));
 }
 
-// These return how many words they took.
+// read_pairs and read_per_type return the number of words that they took.
 int FixSwap::read_pairs(int narg, char **arg)
 {
   const auto species_of = [&](const char *word) {
     const int type = is_type(word) ? read_type(word) : 0;
-    const auto found = std::find(types_.begin(), types_.end(), type);
-    if (found == types_.end())
+    const auto place = std::find(types_.begin(), types_.end(), type);
+    if (place == types_.end())
       error->all(FLERR, "fix quorum/swap: pairs: got {}; expected an atom type that takes part",
                  word);
-    return int(found - types_.begin());
+    return int(place - types_.begin());
   };
   auto &weights = chain_.pair_weights;
   weights.assign(chain_.pairs.size(), 0.0);
@@ -155,20 +155,20 @@ void FixSwap::read_keywords(int narg, char **arg)
 {
   for (int k = 0; k < narg;) {
     const std::string key = arg[k++];
-    const int left = narg - k;
+    const int n_words = narg - k;
     char **words = arg + k;
-    if (left < 1) error->all(FLERR, "fix quorum/swap: keyword {} has no value", key);
+    if (n_words < 1) error->all(FLERR, "fix quorum/swap: keyword {} has no value", key);
     const std::string value = words[0];
     int taken = 1;
     if (key == "types")
-      while (taken < left && is_type(words[taken])) taken++;
+      while (taken < n_words && is_type(words[taken])) taken++;
     else if (key == "pairs")
-      taken = read_pairs(left, words);
+      taken = read_pairs(n_words, words);
     else if (key == "sgc")
-      taken = read_per_type(key, left, words, chain_.mu);
+      taken = read_per_type(key, n_words, words, chain_.mu);
     else if (key == "vcsgc") {
       chain_.kappa = read_number(key, words[0]);
-      taken = 1 + read_per_type(key, left - 1, words + 1, chain_.target);
+      taken = 1 + read_per_type(key, n_words - 1, words + 1, chain_.target);
     } else if (key == "neighbors")
       neighbour_cutoff_A_ = read_number(key, words[0]);
     else if (key == "region")
@@ -191,7 +191,7 @@ void FixSwap::read_keywords(int narg, char **arg)
     k += taken;
   }
   check_rules();
-  if (neighbour_cutoff_A_ > 0.0) chain_.move = quorum::SwapChain::NEIGHBOURS;
+  if (neighbour_cutoff_A_ > 0.0) chain_.move = quorum::SwapChain::NEIGHBOR_SWAP;
 }
 
 void FixSwap::refuse(bool holds, const char *why)
@@ -248,7 +248,7 @@ void FixSwap::init()
   check_types();
 }
 
-// What trials would have to change along with the types, or what their energies leave out.
+// Refuses systems in which more than the types would have to change, or which have other energies.
 void FixSwap::check_system()
 {
   int rigid = 0;
@@ -284,7 +284,7 @@ void FixSwap::check_types()
   if (chain_.move != quorum::SwapChain::FLIP && n_species < 2)
     error->all(FLERR, "fix quorum/swap: the atoms of the group are of {} type{} that take part; "
                "exchanges need two", n_species, n_species == 1 ? "" : "s");
-  // the energy of concentrations is not known to other trials, which must not change them
+  // other Monte Carlo fixes do not know the energy of vcsgc, and so must keep the concentrations
   for (auto *fix : modify->get_fix_list()) {
     const auto *other = dynamic_cast<FixSwap *>(fix);
     const bool inserts = utils::strmatch(fix->style, "gcmc$");    // sgcmc, too
@@ -302,10 +302,10 @@ void FixSwap::check_types()
   }
 }
 
-// The model of the pair style as it is now.
+// Sets up the energies of trials, from the current model of the pair style and the cheaper one.
 void FixSwap::open_model()
 {
-  said_.reset();
+  logged_scope_.reset();
   const auto team_of = [this](const std::string &file) {
     auto team = quorum::team_of(world);
     team.fail = [this, file](const std::string &problem) {
@@ -317,7 +317,7 @@ void FixSwap::open_model()
   auto team = team_of(pair_->file());
   auto &model = pair_->model();
   if (model.info().whole_system) {
-    team.n_ranks = 1;    // that evaluate
+    team.n_ranks = 1;    // only the first rank evaluates
     team.sum = [sum = team.sum, everyone = world](std::vector<double> &values) {
       quorum::wait_asleep(everyone);
       sum(values);
@@ -342,18 +342,18 @@ void FixSwap::open_model()
   for (const int t : types_) chain_.numbers.push_back(pair_->atomic_number(t));
 }
 
-// Said when it is known and whenever it changes.
-void FixSwap::say_part()
+// Logs which atoms a trial evaluates: at the first trials, and whenever it changes.
+void FixSwap::log_scope()
 {
-  const auto part = energies_->part();
-  if (said_ == part) return;
-  said_ = part;
+  const auto scope = energies_->scope();
+  if (logged_scope_ == scope) return;
+  logged_scope_ = scope;
   if (comm->me != 0) return;
-  using Part = quorum::SiteEnergies::Part;
+  using Scope = quorum::SiteEnergies::Scope;
   const auto &file = pair_->file();
-  if (part == Part::ENVIRONMENTS)
+  if (scope == Scope::ENVIRONMENTS)
     utils::logmesg(lmp, "  fix quorum/swap: trials take the energies of the atoms around their sites\n");
-  else if (part == Part::REGION)
+  else if (scope == Scope::REGION)
     utils::logmesg(lmp, "  fix quorum/swap: trials take the energies of the region around their sites, "
                    "because {} needs more than the neighbours of an atom\n", file);
   else if (const auto &info = energies_->info(); info.whole_system)

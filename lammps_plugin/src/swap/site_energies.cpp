@@ -10,12 +10,12 @@ namespace quorum {
 
 namespace {
 
-constexpr int MOST_CENTERS = 4096;                  // of one call of the model
-constexpr size_t MOST_NUMBERS = size_t(1) << 25;    // 256 MB of what is known
+constexpr int MOST_CENTERS = 4096;                  // in one call of the model
+constexpr size_t MOST_NUMBERS = size_t(1) << 25;    // 256 MB of stored differences
 
 }    // namespace
 
-void SiteEnergies::set(const System &system)
+void SiteEnergies::set_atoms(const System &system)
 {
   const bool same = system.positions_A == system_.positions_A &&
       system.numbers == system_.numbers && system.box.vectors_A == system_.box.vectors_A &&
@@ -25,26 +25,26 @@ void SiteEnergies::set(const System &system)
   const size_t n = system.numbers.size();
   for (auto &known : known_) known.clear();
   totals_eV_.clear();
-  for (auto &touched : touched_) touched.assign(n, 0);
+  for (auto &touched : touched_at_) touched.assign(n, 0);
   mark_.assign(n, 0);
   n_marks_ = 0;
-  now_eV_.assign(n, {});
+  current_eV_.assign(n, {});
   near_.assign(n, {});
   centers_.assign(n, {});
   cells_ = Cells(system.positions_A, system.box, facts_.cutoff_A);
   whole_ = Cluster();
-  part_ = Part::WHOLE;
+  scope_ = Scope::WHOLE;
   if (facts_.environments_suffice && facts_.range_A <= facts_.cutoff_A + 1e-6) {
-    part_ = Part::ENVIRONMENTS;
+    scope_ = Scope::ENVIRONMENTS;
   } else if (n > 0 && facts_.cutoff_A > 0.0 && std::isfinite(facts_.range_A)) {
     reach_ = Cells(system.positions_A, system.box, facts_.range_A);
-    // before and after a change
+    // a region is evaluated twice, before and after a change
     region_.build({0}, reach_, cells_, system.box, model_.info().requests);
-    if (2 * region_.size() < n) part_ = Part::REGION;
+    if (2 * region_.size() < n) scope_ = Scope::REGION;
   }
 }
 
-// Both directions of every pair where a list is full, else every pair once.
+// The whole system as a cluster. Full lists have both directions of a pair, half lists one.
 const Cluster &SiteEnergies::whole()
 {
   whole_.atomic_numbers.assign(system_.numbers.begin(), system_.numbers.end());
@@ -71,15 +71,15 @@ const Cluster &SiteEnergies::whole()
   return whole_;
 }
 
-// --- which energies a site has a part in --------------------------------------------------------
+// --- centers of a site -------------------------------------------------------------------------
 
 const std::vector<int> &SiteEnergies::centers_near(int site)
 {
   auto &centers = centers_[size_t(site)];
   if (!centers.empty()) return centers;
-  std::vector<Near> found;
-  auto &near = part_ == Part::ENVIRONMENTS ? near_[size_t(site)] : found;
-  (part_ == Part::ENVIRONMENTS ? cells_ : reach_).find(site, near);
+  std::vector<Near> in_range;
+  auto &near = scope_ == Scope::ENVIRONMENTS ? near_[size_t(site)] : in_range;
+  (scope_ == Scope::ENVIRONMENTS ? cells_ : reach_).find(site, near);
   centers.push_back(site);
   n_marks_++;
   mark_[size_t(site)] = n_marks_;
@@ -91,7 +91,7 @@ const std::vector<int> &SiteEnergies::centers_near(int site)
 
 bool SiteEnergies::have_common_center(int one, int other)
 {
-  if (part_ == Part::WHOLE) return true;
+  if (scope_ == Scope::WHOLE) return true;
   const auto &first = centers_near(one), &second = centers_near(other);
   n_marks_++;
   for (const int c : first) mark_[size_t(c)] = n_marks_;
@@ -99,9 +99,9 @@ bool SiteEnergies::have_common_center(int one, int other)
                      [&](int c) { return mark_[size_t(c)] == n_marks_; });
 }
 
-// --- what is known ------------------------------------------------------------------------------
+// --- stored differences -------------------------------------------------------------------------
 
-// An exchange is named by its sites, a change of one site by the site and the element.
+// The key of a swap is made of its two sites, that of a single change of its site and element.
 uint64_t SiteEnergies::key(const Change &change) const
 {
   const auto n = uint64_t(system_.numbers.size()) + 256;
@@ -110,94 +110,94 @@ uint64_t SiteEnergies::key(const Change &change) const
   return uint64_t(change.site[0]) * n + uint64_t(change.number[0]);
 }
 
-const double *SiteEnergies::find(const Change &change, Of of) const
+const double *SiteEnergies::difference_eV(const Change &change, Summed summed) const
 {
-  const auto found = known_[of].find(key(change));
-  if (found == known_[of].end()) return nullptr;
+  const auto entry = known_[summed].find(key(change));
+  if (entry == known_[summed].end()) return nullptr;
   for (int s = 0; s < change.n_sites; s++)
-    if (found->second.time < touched_[of][size_t(change.site[s])]) return nullptr;
-  return found->second.differences_eV.data();
+    if (entry->second.time < touched_at_[summed][size_t(change.site[s])]) return nullptr;
+  return entry->second.differences_eV.data();
 }
 
-double SiteEnergies::mean_eV(const Change &change, Of of) const
+double SiteEnergies::mean_eV(const Change &change, Summed summed) const
 {
-  const double *row = find(change, of);
+  const double *row = difference_eV(change, summed);
   return std::accumulate(row, row + n_columns_, 0.0) / double(n_columns_);
 }
 
 void SiteEnergies::add_to(std::vector<double> &totals_eV, const Change &change) const
 {
-  const double *row = find(change);
+  const double *row = difference_eV(change);
   for (size_t c = 0; c < totals_eV.size(); c++) totals_eV[c] += row[c];
 }
 
-// Returns the change that takes it back.
-Change SiteEnergies::put(const Change &change)
+// Sets the elements of a change, and returns the change that undoes it.
+Change SiteEnergies::set_elements(const Change &change)
 {
-  Change back = change;
+  Change undo = change;
   for (int k = 0; k < change.n_sites; k++)
-    back.number[k] = std::exchange(system_.numbers[size_t(change.site[k])], change.number[k]);
-  return back;
+    undo.number[k] = std::exchange(system_.numbers[size_t(change.site[k])], change.number[k]);
+  return undo;
 }
 
 int SiteEnergies::apply(const Change &change)
 {
   add_to(totals_eV_, change);
-  const auto before = put(change);
+  const auto before = set_elements(change);
   if (std::equal(before.number, before.number + before.n_sites, change.number)) return 0;
   time_++;
-  if (part_ == Part::WHOLE) {
-    std::fill(touched_[ALL].begin(), touched_[ALL].end(), time_);
-    return int(touched_[ALL].size());
+  if (scope_ == Scope::WHOLE) {
+    std::fill(touched_at_[ALL].begin(), touched_at_[ALL].end(), time_);
+    return int(touched_at_[ALL].size());
   }
   int n_touched = 0;
   for (int k = 0; k < change.n_sites; k++)
     for (const int c : centers_near(change.site[k])) {
-      now_eV_[size_t(c)].clear();
-      touched_[OWN][size_t(c)] = time_;
+      current_eV_[size_t(c)].clear();
+      touched_at_[OWN][size_t(c)] = time_;
       for (const int s : centers_near(c))
-        n_touched += std::exchange(touched_[ALL][size_t(s)], time_) != time_;
+        n_touched += std::exchange(touched_at_[ALL][size_t(s)], time_) != time_;
     }
   return n_touched;
 }
 
 // --- evaluation -----------------------------------------------------------------------------------
 
-void SiteEnergies::evaluate(const std::vector<Change> &changes, Of of)
+void SiteEnergies::evaluate(const std::vector<Change> &changes, Summed summed)
 {
-  if (known_[of].size() * n_columns_ > MOST_NUMBERS) known_[of].clear();
-  if (part_ == Part::WHOLE) totals_eV();
+  if (known_[summed].size() * n_columns_ > MOST_NUMBERS) known_[summed].clear();
+  if (scope_ == Scope::WHOLE) totals_eV();
   const size_t n = changes.size(), rank = size_t(team_.rank), n_ranks = size_t(team_.n_ranks);
-  // near sites to the same rank, which has the energies of centers around them
+  // nearby sites go to the same rank, which keeps the energies of their centers
   std::vector<size_t> order(n);
   for (size_t k = 0; k < n; k++) order[k] = k;
-  if (part_ != Part::WHOLE && n_ranks > 1)
+  if (scope_ != Scope::WHOLE && n_ranks > 1)
     std::stable_sort(order.begin(), order.end(), [&](size_t a, size_t b) {
       return cells_.cell_of(changes[a].site[0]) < cells_.cell_of(changes[b].site[0]);
     });
   std::vector<double> results(n * n_columns_, 0.0);
-  together(results, [&] {
-    // of more ranks than evaluate, the others only take part in the sum
+  on_all_ranks(results, [&] {
+    // ranks beyond team_.n_ranks evaluate nothing, and only take part in the sum
     for (size_t k = rank * n / n_ranks; k < std::min((rank + 1) * n / n_ranks, n); k++) {
       double *result = &results[order[k] * n_columns_];
-      if (part_ == Part::ENVIRONMENTS)
-        add(changes[order[k]], of, result);
+      if (scope_ == Scope::ENVIRONMENTS)
+        add(changes[order[k]], summed, result);
       else
-        forward(changes[order[k]], part_, result);
+        forward(changes[order[k]], scope_, result);
     }
     forward_batch();
   });
-  if (of == ALL) evaluated_.changes += int64_t(n);
-  for (size_t k = 0; part_ == Part::WHOLE && k < results.size(); k++)
+  if (summed == ALL) evaluated_.changes += int64_t(n);
+  for (size_t k = 0; scope_ == Scope::WHOLE && k < results.size(); k++)
     results[k] -= totals_eV_[k % n_columns_];
   for (size_t k = 0; k < n; k++) {
     const double *result = &results[k * n_columns_];
-    known_[of][key(changes[k])] = {time_, {result, result + n_columns_}};
+    known_[summed][key(changes[k])] = {time_, {result, result + n_columns_}};
   }
 }
 
-// Work that every rank does a part of: the sum of what it adds to the values.
-void SiteEnergies::together(std::vector<double> &values, const std::function<void()> &work)
+// Runs each rank's share of some work, then sums `values` over the ranks. All ranks fail together.
+void SiteEnergies::on_all_ranks(std::vector<double> &values, const std::function<void()> &work)
 {
   const auto problem = problem_of([&] {
     work();
@@ -220,11 +220,11 @@ void SiteEnergies::add_center(int atom)
   for (const auto &other : near_[size_t(atom)]) batch_.add_neighbour(number(other.atom), other.r_A);
 }
 
-// All centers that see the change, after and before it; a center that sees both sites once.
-void SiteEnergies::add(const Change &change, Of of, double *result)
+// Adds the centers of a change to the batch, each once: after it, and before it if not yet known.
+void SiteEnergies::add(const Change &change, Summed summed, double *result)
 {
   auto centers = centers_near(change.site[0]);
-  if (of == OWN) {
+  if (summed == OWN) {
     centers.assign(change.site, change.site + change.n_sites);
   } else if (change.n_sites == 2) {
     const auto &second = centers_near(change.site[1]);
@@ -235,17 +235,17 @@ void SiteEnergies::add(const Change &change, Of of, double *result)
   }
   if (batch_.size() + 2 * int(centers.size()) > MOST_CENTERS) forward_batch();
   for (const int c : centers) {
-    if (!now_eV_[size_t(c)].empty()) continue;
-    now_eV_[size_t(c)].resize(n_columns_);
-    fresh_.emplace_back(batch_.size(), c);
+    if (!current_eV_[size_t(c)].empty()) continue;
+    current_eV_[size_t(c)].resize(n_columns_);
+    current_rows_.emplace_back(batch_.size(), c);
     add_center(c);
   }
-  const auto before = put(change);
+  const auto before = set_elements(change);
   for (const int c : centers) {
     terms_.push_back({result, batch_.size(), c});
     add_center(c);
   }
-  put(before);
+  set_elements(before);
 }
 
 void SiteEnergies::forward_batch()
@@ -253,47 +253,47 @@ void SiteEnergies::forward_batch()
   if (batch_.size() > 0) {
     n_evaluated_ += batch_.size();
     const auto &rows = model_.forward(batch_.cluster(facts_.honours_selection), false);
-    for (const auto &[row, center] : fresh_)
-      std::copy_n(&rows[size_t(row) * n_columns_], n_columns_, now_eV_[size_t(center)].begin());
+    for (const auto &[row, center] : current_rows_)
+      std::copy_n(&rows[size_t(row) * n_columns_], n_columns_, current_eV_[size_t(center)].begin());
     for (const auto &[result, row, center] : terms_)
       for (size_t c = 0; c < n_columns_; c++)
         result[c] += rows[size_t(row) * n_columns_ + c] -
-            (center < 0 ? 0.0 : now_eV_[size_t(center)][c]);
+            (center < 0 ? 0.0 : current_eV_[size_t(center)][c]);
   }
   batch_.clear();
-  fresh_.clear();
+  current_rows_.clear();
   terms_.clear();
 }
 
-// Energies of the whole system after a change; of a region, less those before it: what rounding
-// does to both cancels, and nothing depends on which changes came before.
-void SiteEnergies::forward(const Change &change, Part part, double *result)
+// Adds to `result` the energies of the whole system after a change, or their differences in a region.
+// A region is evaluated before and after, so that rounding errors cancel, whatever came before.
+void SiteEnergies::forward(const Change &change, Scope scope, double *result)
 {
   const auto add_all = [&](double sign) {
-    const auto &cluster = part == Part::WHOLE
+    const auto &cluster = scope == Scope::WHOLE
         ? whole()
         : region_.cluster(system_.numbers, facts_.honours_selection);
     const auto &rows = model_.forward(cluster, false);
     n_evaluated_ += cluster.n_centers;
     for (size_t k = 0; k < rows.size(); k++) result[k % n_columns_] += sign * rows[k];
   };
-  if (part == Part::REGION) {
+  if (scope == Scope::REGION) {
     const std::vector<int> sites(change.site, change.site + change.n_sites);
     region_.build(sites, reach_, cells_, system_.box, info().requests);
     add_all(-1.0);
   }
-  const auto before = put(change);
+  const auto before = set_elements(change);
   add_all(1.0);
-  put(before);
+  set_elements(before);
 }
 
 std::vector<double> SiteEnergies::evaluate_totals()
 {
   const size_t n = system_.numbers.size(), rank = size_t(team_.rank);
   std::vector<double> totals(n_columns_, 0.0);
-  together(totals, [&] {
-    if (part_ != Part::ENVIRONMENTS) {
-      if (rank == 0) forward({}, Part::WHOLE, totals.data());
+  on_all_ranks(totals, [&] {
+    if (scope_ != Scope::ENVIRONMENTS) {
+      if (rank == 0) forward({}, Scope::WHOLE, totals.data());
       return;
     }
     const size_t n_ranks = size_t(team_.n_ranks);
@@ -313,7 +313,7 @@ const std::vector<double> &SiteEnergies::totals_eV()
   return totals_eV_;
 }
 
-double SiteEnergies::drift_eV()
+double SiteEnergies::check()
 {
   const auto running = std::exchange(totals_eV_, evaluate_totals());
   double drift = 0.0;

@@ -1,17 +1,17 @@
-// What a change of elements at one site or two does to the energies of a system whose atoms stand
-// still; in eV, one number per column of the model (members, then the baseline if there is one).
+// Energy differences for a change of elements at one or two sites, at fixed positions. They are in eV,
+// one for each column of the model: the members, then the baseline if there is one. LocalEnergies of
+// quorum_md.models.frozen is the same algorithm in Python.
 //
-// Where a model needs no more than the neighbours of an atom (Facts::environments_suffice), only the
-// energies of the centers around the changed sites are evaluated, before and after, many changes in
-// one call: all periodic images of a site change with it. Models that look farther are evaluated for
-// the region on which these centers depend, or for the whole system if that is not much larger.
+// The centers of a site are the atoms whose energies depend on its element; all its periodic images
+// change with it. If a model needs only the neighbours of an atom (Facts::environments_suffice), only
+// these centers are evaluated, for many changes in one call. Models that look farther are evaluated
+// for the region on which the centers depend, or for the whole system if that is not much larger.
 //
-// What was evaluated is kept until a change that is made touches it: exactly the sites some center
-// near whom was near the changed site too. So two changes that touch no common center add up, and
-// what is known of one stays true after the other.
+// The differences of two sites without a common center add up. A stored difference stays valid until
+// an accepted change has a common center with it.
 //
-// Ranks hold copies of everything but the energies of single centers. Every change is evaluated on
-// one rank, always in the same way, so that the numbers do not depend on how many ranks there are.
+// All ranks hold everything but the energies of single centers. Every change is evaluated on one rank,
+// always in the same way, so that the numbers do not depend on the number of ranks.
 
 #pragma once
 
@@ -27,13 +27,13 @@ struct System {
   std::vector<int> numbers;           // atomic numbers
 };
 
-// New elements of one site, or of the two sites of an exchange of elements.
+// New elements of one site, or of the two sites of a swap.
 struct Change {
   int n_sites = 0;
   int site[2] = {}, number[2] = {};
 };
 
-// What was evaluated so far, on all ranks.
+// Numbers of centers and changes that were evaluated so far, on all ranks.
 struct Evaluated {
   int64_t centers = 0, changes = 0;
 };
@@ -46,31 +46,31 @@ class SiteEnergies {
   {
   }
   const ModelInfo &info() const { return model_.info(); }
-  // What one evaluation takes; after set.
-  enum class Part { ENVIRONMENTS, REGION, WHOLE };
-  Part part() const { return part_; }
+  // Atoms that are evaluated for a change; known after set_atoms.
+  enum class Scope { ENVIRONMENTS, REGION, WHOLE };
+  Scope scope() const { return scope_; }
   int n_ranks() const { return team_.n_ranks; }
-  // What is known stays known if nothing moved since.
-  void set(const System &system);
+  // Sets the system. Stored differences are kept if it is unchanged.
+  void set_atoms(const System &system);
 
-  // Whether some energy depends on both sites.
+  // True if the energy of some atom depends on both sites.
   bool have_common_center(int one, int other);
-  // The same for changes that are the same.
+  // A number that identifies a change.
   uint64_t key(const Change &change) const;
-  // Whose energies: of all centers that see a change, or of the changed sites themselves.
-  enum Of { ALL, OWN };
-  // Differences of the columns, nullptr if they must be evaluated; true until the next evaluation.
-  const double *find(const Change &change, Of of = ALL) const;
-  double mean_eV(const Change &change, Of of = ALL) const;    // of the columns
+  // Atoms whose energies are summed: all centers of a change, or only the changed atoms.
+  enum Summed { ALL, OWN };
+  // Stored differences of the columns, or nullptr. The pointer is valid until the next evaluation.
+  const double *difference_eV(const Change &change, Summed summed = ALL) const;
+  double mean_eV(const Change &change, Summed summed = ALL) const;    // mean over the columns
   void add_to(std::vector<double> &totals_eV, const Change &change) const;
-  // All ranks, the same changes.
-  void evaluate(const std::vector<Change> &changes, Of of = ALL);
-  // Makes a change whose differences are known; the number of sites whose differences no longer are.
+  // Evaluates and stores differences. All ranks call it with the same changes.
+  void evaluate(const std::vector<Change> &changes, Summed summed = ALL);
+  // Accepts a change whose differences are stored. Returns the number of sites that it makes stale.
   int apply(const Change &change);
-  // Columns of the whole system; all ranks.
+  // Running totals of the columns. All ranks call it.
   const std::vector<double> &totals_eV();
-  // Evaluates the whole system anew; largest difference of a column to the running totals, eV.
-  double drift_eV();
+  // Replaces the running totals by a full evaluation. Returns their largest difference, in eV.
+  double check();
 
  private:
   struct Known {
@@ -79,47 +79,47 @@ class SiteEnergies {
   };
   struct Term {
     double *result;
-    int row;        // of the batch, after the change
-    int center;     // whose energy before it is taken off; -1: none
+    int row;        // row of the batch with the energies after the change
+    int center;     // atom whose current energies are subtracted; -1: none
   };
   int number(int site) const { return system_.numbers[size_t(site)]; }
   const std::vector<int> &centers_near(int site);
-  Change put(const Change &change);
+  Change set_elements(const Change &change);
   void add_center(int atom);
-  void add(const Change &change, Of of, double *result);
+  void add(const Change &change, Summed summed, double *result);
   void forward_batch();
-  void forward(const Change &change, Part part, double *result);
+  void forward(const Change &change, Scope scope, double *result);
   const Cluster &whole();
   std::vector<double> evaluate_totals();
-  void together(std::vector<double> &values, const std::function<void()> &work);
+  void on_all_ranks(std::vector<double> &values, const std::function<void()> &work);
 
   Evaluator &model_;
   Facts facts_;
   Team team_;
   Evaluated &evaluated_;
-  Part part_ = Part::WHOLE;
+  Scope scope_ = Scope::WHOLE;
   size_t n_columns_;
   System system_;
   Cells cells_, reach_;                      // out to the cutoff, and to the range
-  std::vector<std::vector<int>> centers_;    // near a site, itself first; filled when asked for
-  std::vector<std::vector<Near>> near_;      // the same, where environments suffice
+  std::vector<std::vector<int>> centers_;    // centers of each site, itself first; filled on demand
+  std::vector<std::vector<Near>> near_;      // neighbours of each site, if environments suffice
 
-  // of ALL and of OWN
+  // both for ALL and for OWN
   std::unordered_map<uint64_t, Known> known_[2];
-  std::vector<int64_t> touched_[2];          // when what is known of a site ceased to be true
+  std::vector<int64_t> touched_at_[2];          // time at which the differences of a site became stale
   int64_t time_ = 1;
   std::vector<int64_t> mark_;
   int64_t n_marks_ = 0;
 
-  std::vector<std::vector<double>> now_eV_;    // of centers in the present state; empty: not known
+  std::vector<std::vector<double>> current_eV_;    // energies of each center; empty: not known
   std::vector<double> totals_eV_;            // empty: not known
 
   Environments batch_;                       // centers of the next call of the model
-  std::vector<Term> terms_;                  // what its rows are for:
-  std::vector<std::pair<int, int>> fresh_;   // energies of the present state
-  int64_t n_evaluated_ = 0;                  // on this rank, not yet counted
+  std::vector<Term> terms_;                  // rows of the batch that add to results
+  std::vector<std::pair<int, int>> current_rows_;    // (row, center) of the rows for current_eV_
+  int64_t n_evaluated_ = 0;                  // centers of this rank that are not yet in evaluated_
   Surroundings region_;
-  Cluster whole_;                            // without atoms until it is asked for
+  Cluster whole_;                            // empty until it is needed
 };
 
 }    // namespace quorum

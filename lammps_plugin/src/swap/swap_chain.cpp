@@ -12,40 +12,41 @@ namespace {
 
 constexpr int LONGEST_HORIZON = 64;    // trials per rank; more gain nothing, and take memory
 
-// Random numbers that are a function of a key and a count: Philox4x64-10 (Salmon et al., SC'11,
-// doi:10.1145/2063384.2063405), with the conventions of numpy.random.Philox(key=...). These are the
-// four words that numpy gives after `advance(count)`; it counts before it draws. The key is
-// key + 2^64 high.
+// Four random words as a function of a key and a count: Philox4x64-10 (Salmon et al., SC'11,
+// doi:10.1145/2063384.2063405). They are those of numpy.random.Philox(key=key + 2^64 high) after
+// `advance(count)`; numpy counts before it draws.
 std::array<uint64_t, 4> philox(uint64_t key, uint64_t count, uint64_t high)
 {
   using Wide = unsigned __int128;
   std::array<uint64_t, 4> c = {count + 1, 0, 0, 0};
   for (int round = 0; round < 10; round++) {
-    const Wide one = Wide(0xD2E7470EE14C6C93ULL) * c[0], other = Wide(0xCA5A826395121157ULL) * c[2];
-    c = {uint64_t(other >> 64) ^ c[1] ^ key, uint64_t(other), uint64_t(one >> 64) ^ c[3] ^ high,
-         uint64_t(one)};
+    const Wide left = Wide(0xD2E7470EE14C6C93ULL) * c[0], right = Wide(0xCA5A826395121157ULL) * c[2];
+    c = {uint64_t(right >> 64) ^ c[1] ^ key, uint64_t(right), uint64_t(left >> 64) ^ c[3] ^ high,
+         uint64_t(left)};
     key += 0x9E3779B97F4A7C15ULL;
     high += 0xBB67AE8584CAA73BULL;
   }
   return c;
 }
 
-// In [0, 1), 53 bits.
+// A number in [0, 1), from 53 bits of a word.
 double uniform(uint64_t word)
 {
   return double(word >> 11) * 0x1p-53;
 }
 
-// ln g(s): of the largest probability with which a trial of the estimate s, in kT, is accepted.
+// ln g(s). g(s) is the largest probability of acceptance of a trial with the estimate s, in kT.
 double log_largest(double s)
 {
   return std::max(-4.0, std::min(0.0, 1.5 - s));
 }
 
-bool are_known(const std::vector<Change> &changes, const SiteEnergies &energies, SiteEnergies::Of of)
+bool are_known(const std::vector<Change> &changes, const SiteEnergies &energies,
+               SiteEnergies::Summed summed)
 {
-  return std::all_of(changes.begin(), changes.end(),
-                     [&](const Change &change) { return energies.find(change, of) != nullptr; });
+  return std::all_of(changes.begin(), changes.end(), [&](const Change &change) {
+    return energies.difference_eV(change, summed) != nullptr;
+  });
 }
 
 size_t choose(double uniform, size_t n)
@@ -68,33 +69,33 @@ int SwapChain::pair_index(int one, int other) const
   return first * (2 * int(mu.size()) - first - 1) / 2 + second - first - 1;
 }
 
-void SwapChain::begin()
+void SwapChain::start()
 {
   slots_.assign(mu.size(), {});
   for (size_t s = 0; s < sites.species.size(); s++)
     slots_[size_t(sites.species[s])].push_back(int(s));
   n_of_species_.clear();
   for (const auto &list : slots_) n_of_species_.push_back(int64_t(list.size()));
-  cumulated_.clear();
+  cumulative_.clear();
   double sum = 0.0;
-  for (const auto &[a, b, attempted, accepted] : pairs) {
+  for (const auto &[a, b, attempts, accepted] : pairs) {
     const double n = double(n_of_species_[size_t(a)]) * double(n_of_species_[size_t(b)]);
-    if (n > 0.0) sum += pair_weights.empty() ? n : pair_weights[cumulated_.size()];
-    cumulated_.push_back(sum);
+    if (n > 0.0) sum += pair_weights.empty() ? n : pair_weights[cumulative_.size()];
+    cumulative_.push_back(sum);
   }
 }
 
-SwapChain::Trial SwapChain::draw(int64_t count) const
+SwapChain::Trial SwapChain::propose(int64_t count) const
 {
   const auto words = philox(seed, uint64_t(n_before + count), world);
   const auto &species = sites.species;
   Trial trial;
   trial.uniform = uniform(words[3]);
-  if (move == EXCHANGE) {
+  if (move == CANONICAL_SWAP) {
     const double at =
-        std::min(uniform(words[0]) * cumulated_.back(), std::nextafter(cumulated_.back(), 0.0));
-    const auto found = std::upper_bound(cumulated_.begin(), cumulated_.end(), at);
-    trial.pair = int(found - cumulated_.begin());
+        std::min(uniform(words[0]) * cumulative_.back(), std::nextafter(cumulative_.back(), 0.0));
+    const auto chosen = std::upper_bound(cumulative_.begin(), cumulative_.end(), at);
+    trial.pair = int(chosen - cumulative_.begin());
     trial.to[1] = pairs[size_t(trial.pair)].first;
     trial.to[0] = pairs[size_t(trial.pair)].second;
     for (int k = 0; k < 2; k++) {
@@ -121,69 +122,68 @@ SwapChain::Trial SwapChain::draw(int64_t count) const
   return trial;
 }
 
-// What has to be known: an exchange of sites that no energy has in common is two changes.
-void SwapChain::changes_of(const Trial &trial, SiteEnergies &energies,
-                           std::vector<Change> &changes) const
+// Splits a trial into changes: a swap of two sites without a common center is two of them.
+void SwapChain::parts(const Trial &trial, SiteEnergies &energies, std::vector<Change> &changes) const
 {
   changes.clear();
   for (int k = 0; k < 2 && trial.site[k] >= 0; k++)
     changes.push_back({1, {sites.atom[size_t(trial.site[k])]}, {numbers[size_t(trial.to[k])]}});
   if (changes.size() < 2) return;
-  auto one = changes[0], other = changes[1];
-  if (!energies.have_common_center(one.site[0], other.site[0])) return;
-  // the same exchange is evaluated in the same way whoever comes first
-  if (one.site[0] > other.site[0]) std::swap(one, other);
-  changes = {{2, {one.site[0], other.site[0]}, {one.number[0], other.number[0]}}};
+  auto first = changes[0], second = changes[1];
+  if (!energies.have_common_center(first.site[0], second.site[0])) return;
+  // sort the sites, so that a swap is always evaluated in the same way
+  if (first.site[0] > second.site[0]) std::swap(first, second);
+  changes = {{2, {first.site[0], second.site[0]}, {first.number[0], second.number[0]}}};
 }
 
-// Trials that are likely to be reached before what is known of them ceases to be true: an accepted
-// move touches a part of the sites, and with them that part of the coming trials.
+// Number of trials to evaluate ahead: as many as are likely to be reached before they are stale. An
+// accepted trial makes a fraction of the sites stale, and with them that fraction of the coming trials.
 int SwapChain::horizon(const SiteEnergies &energies) const
 {
   if (batch > 0) return batch;
   const double acceptance = double(n_moved_ + 1) / double(n_attempted_ + 2);
   const double touched = double(n_touched_ + 1) / double(n_moved_ + 1);
-  const double part = std::min(1.0, 2.0 * touched / double(sites.atom.size()));
+  const double stale_fraction = std::min(1.0, 2.0 * touched / double(sites.atom.size()));
   const int most = LONGEST_HORIZON * energies.n_ranks();
-  const double trials = 0.5 / (acceptance * part);
+  const double trials = 0.5 / (acceptance * stale_fraction);
   return trials < most ? std::max(int(trials), energies.n_ranks()) : most;
 }
 
-// What a trial is thought to cost, in kT: 0 without estimates, nothing if it is not known yet.
+// Estimated cost of a trial in kT: 0 without estimates, empty if it is not known yet.
 std::optional<double> SwapChain::estimate(const Trial &trial, std::vector<Change> &changes) const
 {
   if (!estimating_) return 0.0;
-  changes_of(trial, *estimating_, changes);
-  if (!are_known(changes, *estimating_, estimated_of_)) return {};
-  if (cheaper) return difference(trial, changes, *cheaper) / temperature_;
+  parts(trial, *estimating_, changes);
+  if (!are_known(changes, *estimating_, estimates_sum_)) return {};
+  if (cheaper) return difference(trial, changes, *cheaper) / kT_;
   double own = 0.0;
   for (const auto &change : changes) own += estimating_->mean_eV(change, SiteEnergies::OWN);
-  return 1.5 * own * scale / temperature_;
+  return 1.5 * own * scale / kT_;
 }
 
-// Evaluates what the trial that is decided needs, and with it what the coming ones will.
-void SwapChain::look_ahead(int64_t end, SiteEnergies &asked, SiteEnergies::Of of)
+// Evaluates the missing differences of the current trial, and of the coming ones.
+void SwapChain::look_ahead(int64_t end, SiteEnergies &energies, SiteEnergies::Summed summed)
 {
-  const bool for_estimates = &asked == estimating_ && of == estimated_of_;
+  const bool for_estimates = &energies == estimating_ && summed == estimates_sum_;
   std::vector<Change> missing, changes;
-  std::unordered_set<uint64_t> met;
-  const bool by_trials = asked.part() == SiteEnergies::Part::ENVIRONMENTS;
-  end = std::min(end, n_trials + (by_trials ? horizon(asked) : LONGEST_HORIZON * asked.n_ranks()));
+  std::unordered_set<uint64_t> listed;
+  const bool batched = energies.scope() == SiteEnergies::Scope::ENVIRONMENTS;
+  end = std::min(end, n_trials + (batched ? horizon(energies) : LONGEST_HORIZON * energies.n_ranks()));
   for (int64_t t = n_trials; t < end; t++) {
-    const auto trial = draw(t);
+    const auto trial = propose(t);
     if (trial.pair < 0) continue;
     if (!for_estimates) {
       const auto s = estimate(trial, changes);
       if (!s || trial.uniform >= std::exp(log_largest(*s))) continue;
     }
-    changes_of(trial, asked, changes);
+    parts(trial, energies, changes);
     for (const auto &change : changes)
-      if (!asked.find(change, of) && met.insert(asked.key(change)).second)
+      if (!energies.difference_eV(change, summed) && listed.insert(energies.key(change)).second)
         missing.push_back(change);
-    // nothing is gained by many in one call
-    if (!by_trials && int(missing.size()) >= asked.n_ranks()) break;
+    // regions are evaluated one at a time, so one for each rank is enough
+    if (!batched && int(missing.size()) >= energies.n_ranks()) break;
   }
-  asked.evaluate(missing, of);
+  energies.evaluate(missing, summed);
 }
 
 double SwapChain::difference(const Trial &trial, const std::vector<Change> &changes,
@@ -225,36 +225,36 @@ void SwapChain::accept(const Trial &trial, SiteEnergies &energies)
     n_of_species_[size_t(trial.to[k])]++;
     species[size_t(trial.site[k])] = trial.to[k];
   }
-  if (move == EXCHANGE)
+  if (move == CANONICAL_SWAP)
     std::swap(slots_[size_t(trial.to[1])][trial.slot[0]],
               slots_[size_t(trial.to[0])][trial.slot[1]]);
 }
 
-void SwapChain::run(int n, double temperature, SiteEnergies &energies)
+void SwapChain::run(int n, double kT, SiteEnergies &energies)
 {
-  begin();
-  temperature_ = temperature;
-  if (sites.atom.empty() || (move == EXCHANGE && cumulated_.back() <= 0.0)) return;
-  // energies of single atoms cost little of ENVIRONMENTS alone, and with another composition they
-  // depend on the model's zeros
-  const bool own = move != FLIP && energies.part() == SiteEnergies::Part::ENVIRONMENTS;
+  start();
+  kT_ = kT;
+  if (sites.atom.empty() || (move == CANONICAL_SWAP && cumulative_.back() <= 0.0)) return;
+  // The own energies of the swapped atoms are cheap only with ENVIRONMENTS. For a flip they would
+  // depend on the model's zeros of energy.
+  const bool own = move != FLIP && energies.scope() == SiteEnergies::Scope::ENVIRONMENTS;
   estimating_ = cheaper ? cheaper : own ? &energies : nullptr;
-  estimated_of_ = cheaper ? SiteEnergies::ALL : SiteEnergies::OWN;
+  estimates_sum_ = cheaper ? SiteEnergies::ALL : SiteEnergies::OWN;
   for (const int64_t end = n_trials + n; n_trials < end; n_trials++) {
-    const auto trial = draw(n_trials);
+    const auto trial = propose(n_trials);
     if (trial.pair < 0) continue;
     auto &count = pairs[size_t(trial.pair)];
-    count.attempted++;
+    count.attempts++;
     n_attempted_++;
     std::optional<double> s;
-    while (!(s = estimate(trial, estimated_))) look_ahead(end, *estimating_, estimated_of_);
+    while (!(s = estimate(trial, estimated_))) look_ahead(end, *estimating_, estimates_sum_);
     if (trial.uniform >= std::exp(log_largest(*s))) continue;
-    changes_of(trial, energies, current_);
-    if (are_known(current_, energies, SiteEnergies::ALL)) n_found++;
+    parts(trial, energies, current_);
+    if (are_known(current_, energies, SiteEnergies::ALL)) n_known++;
     while (!are_known(current_, energies, SiteEnergies::ALL))
       look_ahead(end, energies, SiteEnergies::ALL);
-    const double more = difference(trial, current_, energies) / temperature;
-    if (trial.uniform >= std::exp(std::min(log_largest(*s), log_largest(-*s) - more))) continue;
+    const double cost = difference(trial, current_, energies) / kT;
+    if (trial.uniform >= std::exp(std::min(log_largest(*s), log_largest(-*s) - cost))) continue;
     count.accepted++;
     n_accepted++;
     n_moved_++;

@@ -1,13 +1,12 @@
-// The Markov chain of exchanges and changes of species: which trials are made, in which order, and
-// which are accepted. The same chain as quorum_md.swaps's, trial by trial.
+// The Markov chain of swaps and flips: it proposes trials and accepts them. It is the same chain as
+// SwapMonteCarlo of quorum_md.swaps, trial by trial.
 //
-// The random numbers of trial t (0, 1, … over the life of a seed) are a function of the seed and t.
-// So coming trials are known in advance: those that are likely to be reached are evaluated together,
-// then decided in order, and evaluated anew where an accepted one made them stale. The chain is the
-// sequential one whatever is evaluated with what.
+// The random numbers of trial t (0, 1, … over the life of a seed) depend only on the seed and t. So
+// coming trials are known, and can be evaluated together. They are decided in order, and evaluated
+// anew if an accepted trial has made them stale. The chain does not depend on these batches.
 //
-// Most trials are decided by an estimate s of their difference d: as quorum_md.swaps.log_largest says,
-// and why the states stay exactly the same.
+// Most trials are rejected by an estimate s of their cost. quorum_md.swaps.log_largest explains why
+// the distribution stays exact.
 
 #pragma once
 
@@ -17,58 +16,58 @@
 
 namespace quorum {
 
-// The atoms that take part, in the order that the chain counts them in.
+// The atoms that take part, in the order in which the chain counts them.
 struct Sites {
-  std::vector<int> atom;       // of the system
+  std::vector<int> atom;       // index in the system
   std::vector<int> species;
-  std::vector<std::vector<int>> neighbours;    // sites near a site, each once; for NEIGHBOURS
+  std::vector<std::vector<int>> neighbours;    // sites near a site, each once; for NEIGHBOR_SWAP
 };
 
-// Two species, counted from 0.
+// Two species, counted from 0, and the counts of their trials.
 struct SpeciesPair {
   int first, second;
-  int64_t attempted = 0, accepted = 0;
+  int64_t attempts = 0, accepted = 0;
 };
 
 class SwapChain {
  public:
   void set_species(int n);
   int pair_index(int one, int other) const;
-  // Trials from the present state of the sites, which is changed; all ranks.
-  void run(int n_trials, double temperature, SiteEnergies &energies);
+  // Runs trials, which change `sites`. `kT` is in the unit of mu. All ranks call it.
+  void run(int n_trials, double kT, SiteEnergies &energies);
 
-  // rules
-  enum Move { EXCHANGE, NEIGHBOURS, FLIP } move = EXCHANGE;
+  // rules; the moves are the classes of quorum_md.swaps
+  enum Move { CANONICAL_SWAP, NEIGHBOR_SWAP, FLIP } move = CANONICAL_SWAP;
   std::vector<int> numbers;           // atomic number of a species
-  std::vector<double> pair_weights;   // of exchanges; empty: by the number of pairs of atoms
-  std::vector<double> mu;             // of flips: energies - Σ mu N
+  std::vector<double> pair_weights;   // for CANONICAL_SWAP; empty: the numbers of pairs of atoms
+  std::vector<double> mu;             // for FLIP: adds - Σ mu N to the energy
   SiteEnergies *cheaper = nullptr;    // for estimates
-  double kappa = 0.0;                 // of flips: + kappa n Σ (N / n - target)²
+  double kappa = 0.0;                 // for FLIP: adds kappa n Σ (N / n - target)²
   std::vector<double> target;
-  double scale = 1.0;                 // from eV to the unit of mu, kappa and the temperature
+  double scale = 1.0;                 // from eV to the unit of mu, kappa and kT
 
   uint64_t seed = 0;
-  int batch = 0;                  // trials to look ahead; 0: as many as pay
+  int batch = 0;                  // trials to evaluate ahead; 0: automatic
   int64_t n_trials = 0;           // made so far
-  int64_t n_before = 0;           // trials of others with this seed, whose random numbers are used up
-  uint64_t world = 0;             // of several systems with one seed: each has its own numbers
+  int64_t n_before = 0;           // trials of other fixes with this seed: their numbers are skipped
+  uint64_t world = 0;             // partition of LAMMPS; each has its own random numbers
   int64_t n_accepted = 0;
-  int64_t n_found = 0;            // trials whose differences were known already
+  int64_t n_known = 0;            // trials whose differences were known already
   std::vector<SpeciesPair> pairs;    // first < second, in dictionary order
   Sites sites;
 
  private:
   struct Trial {
-    int site[2] = {-1, -1};       // the second only of exchanges
-    int to[2] = {0, 0};           // species
-    size_t slot[2] = {0, 0};      // of EXCHANGE
-    int pair = -1;                // -1: of like atoms, nothing happens
+    int site[2] = {-1, -1};       // a flip has only the first
+    int to[2] = {0, 0};           // new species of the sites
+    size_t slot[2] = {0, 0};      // places in slots_, for CANONICAL_SWAP
+    int pair = -1;                // index in `pairs`; -1 for like atoms: nothing happens
     double uniform = 0.0;
   };
-  void begin();
-  Trial draw(int64_t count) const;
-  void changes_of(const Trial &trial, SiteEnergies &energies, std::vector<Change> &changes) const;
-  void look_ahead(int64_t end, SiteEnergies &asked, SiteEnergies::Of of);
+  void start();
+  Trial propose(int64_t count) const;
+  void parts(const Trial &trial, SiteEnergies &energies, std::vector<Change> &changes) const;
+  void look_ahead(int64_t end, SiteEnergies &energies, SiteEnergies::Summed summed);
   std::optional<double> estimate(const Trial &trial, std::vector<Change> &changes) const;
   int horizon(const SiteEnergies &energies) const;
   double difference(const Trial &trial, const std::vector<Change> &changes,
@@ -76,13 +75,13 @@ class SwapChain {
   void accept(const Trial &trial, SiteEnergies &energies);
 
   std::vector<std::vector<int>> slots_;       // sites of a species
-  std::vector<double> cumulated_;             // weights of pairs
+  std::vector<double> cumulative_;            // running sum of the weights of the pairs
   std::vector<int64_t> n_of_species_;
-  std::vector<Change> current_, estimated_;    // of the trial that is decided, by both models
-  SiteEnergies *estimating_ = nullptr;         // in this run; nullptr: no estimates
-  SiteEnergies::Of estimated_of_ = SiteEnergies::ALL;
-  double temperature_ = 0.0;
-  int64_t n_touched_ = 0, n_attempted_ = 0, n_moved_ = 0;    // in this run: how far looking pays
+  std::vector<Change> current_, estimated_;    // parts of the current trial, for either model
+  SiteEnergies *estimating_ = nullptr;        // source of estimates; nullptr: none
+  SiteEnergies::Summed estimates_sum_ = SiteEnergies::ALL;
+  double kT_ = 0.0;
+  int64_t n_touched_ = 0, n_attempted_ = 0, n_moved_ = 0;    // counts for `horizon`
 };
 
 }    // namespace quorum
