@@ -6,7 +6,7 @@
 
 #include "swap/fix_swap.cpp"
 #include "swap/fix_swap_setup.cpp"
-#include "swap/site_energies.cpp"
+#include "swap/local_energies.cpp"
 #include "swap/swap_chain.cpp"
 
 #include "bias/fix_bias.cpp"

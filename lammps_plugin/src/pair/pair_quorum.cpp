@@ -313,7 +313,7 @@ double PairQuorum::compute_atomic_energy(int i, NeighList *neighbours)
                needed);
   try {
     return energy_unit_ * scale() *
-        local_energies_.energy_eV(i, {*atom, *neighbours, number_of_type_}, *model_, facts_);
+        atom_energies_.energy_eV(i, {*atom, *neighbours, number_of_type_}, *model_, facts_);
   } catch (const std::runtime_error &failure) {
     error->one(FLERR, "pair_style quorum: {}: {}", options_.file, failure.what());
   }

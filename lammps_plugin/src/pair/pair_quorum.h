@@ -6,7 +6,7 @@
 #include "model/drive.h"
 #include "pair.h"
 #include "pair/deviation.h"
-#include "model/local_energies.h"
+#include "model/atom_energies.h"
 
 #include <functional>
 
@@ -89,7 +89,7 @@ class PairQuorum : public Pair {
   std::vector<double> spread_;            // per local atom, LAMMPS units
   std::unique_ptr<quorum::Deviation> deviation_;
   std::vector<double> member_forces_;     // of one member, on local atoms and ghosts
-  quorum::LocalEnergies local_energies_;
+  quorum::AtomEnergies atom_energies_;
 };
 
 }    // namespace LAMMPS_NS

@@ -177,7 +177,7 @@ void PairQuorum::load()
     // indented, and no command first: logs are read again, by people and by programs
     utils::logmesg(lmp, "  {} (SHA-256 {}) runs in {}\n", options_.file, sha256, info.evaluator);
 
-  local_energies_.forget();
+  atom_energies_.forget();
   nextra = options_.members ? n_members_ : 0;
   // as long as the longest that a compute pair reads, which may be older than this model
   int n_read = nextra;

@@ -75,10 +75,10 @@ class FixSwap : public Fix {
   int64_t check_every_ = 1000;
 
   PairQuorum *pair_ = nullptr;
-  std::optional<quorum::SiteEnergies::Scope> logged_scope_;
+  std::optional<quorum::LocalEnergies::Scope> logged_scope_;
   std::unique_ptr<quorum::Evaluator> cheaper_model_;    // for estimates; opened once
   quorum::Facts cheaper_facts_;
-  std::unique_ptr<quorum::SiteEnergies> energies_, cheaper_;
+  std::unique_ptr<quorum::LocalEnergies> energies_, cheaper_;
   quorum::SwapChain chain_;               // energies in LAMMPS units
 
   // all atoms, in the order of their IDs

@@ -323,7 +323,7 @@ void FixSwap::open_model()
       sum(values);
     };
   }
-  energies_ = std::make_unique<quorum::SiteEnergies>(model, pair_->facts(), team, evaluated_);
+  energies_ = std::make_unique<quorum::LocalEnergies>(model, pair_->facts(), team, evaluated_);
   if (!estimate_.empty()) {
     if (!cheaper_model_) cheaper_model_ = pair_->open_another(estimate_, cheaper_facts_);
     const auto &known = cheaper_model_->info().atomic_numbers;
@@ -334,7 +334,7 @@ void FixSwap::open_model()
         error->all(FLERR, "fix quorum/swap: estimate: {} does not know {}; give a model of all "
                    "elements", estimate_, quorum::symbol(z));
     cheaper_model_->use_elements(numbers);
-    cheaper_ = std::make_unique<quorum::SiteEnergies>(*cheaper_model_, cheaper_facts_,
+    cheaper_ = std::make_unique<quorum::LocalEnergies>(*cheaper_model_, cheaper_facts_,
                                                       team_of(estimate_), estimated_);
     chain_.cheaper = cheaper_.get();
   }
@@ -349,7 +349,7 @@ void FixSwap::log_scope()
   if (logged_scope_ == scope) return;
   logged_scope_ = scope;
   if (comm->me != 0) return;
-  using Scope = quorum::SiteEnergies::Scope;
+  using Scope = quorum::LocalEnergies::Scope;
   const auto &file = pair_->file();
   if (scope == Scope::ENVIRONMENTS)
     utils::logmesg(lmp, "  fix quorum/swap: trials take the energies of the atoms around their sites\n");

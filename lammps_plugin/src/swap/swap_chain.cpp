@@ -41,8 +41,8 @@ double log_largest(double s)
   return std::max(-4.0, std::min(0.0, 1.5 - s));
 }
 
-bool are_known(const std::vector<Change> &changes, const SiteEnergies &energies,
-               SiteEnergies::Summed summed)
+bool are_known(const std::vector<Change> &changes, const LocalEnergies &energies,
+               LocalEnergies::Summed summed)
 {
   return std::all_of(changes.begin(), changes.end(), [&](const Change &change) {
     return energies.difference_eV(change, summed) != nullptr;
@@ -123,7 +123,7 @@ SwapChain::Trial SwapChain::propose(int64_t count) const
 }
 
 // Splits a trial into changes: a swap of two sites without a common center is two of them.
-void SwapChain::parts(const Trial &trial, SiteEnergies &energies, std::vector<Change> &changes) const
+void SwapChain::parts(const Trial &trial, LocalEnergies &energies, std::vector<Change> &changes) const
 {
   changes.clear();
   for (int k = 0; k < 2 && trial.site[k] >= 0; k++)
@@ -138,7 +138,7 @@ void SwapChain::parts(const Trial &trial, SiteEnergies &energies, std::vector<Ch
 
 // Number of trials to evaluate ahead: as many as are likely to be reached before they are stale. An
 // accepted trial makes a fraction of the sites stale, and with them that fraction of the coming trials.
-int SwapChain::horizon(const SiteEnergies &energies) const
+int SwapChain::horizon(const LocalEnergies &energies) const
 {
   if (batch > 0) return batch;
   const double acceptance = double(n_moved_ + 1) / double(n_attempted_ + 2);
@@ -157,17 +157,17 @@ std::optional<double> SwapChain::estimate(const Trial &trial, std::vector<Change
   if (!are_known(changes, *estimating_, estimates_sum_)) return {};
   if (cheaper) return difference(trial, changes, *cheaper) / kT_;
   double own = 0.0;
-  for (const auto &change : changes) own += estimating_->mean_eV(change, SiteEnergies::OWN);
+  for (const auto &change : changes) own += estimating_->mean_eV(change, LocalEnergies::OWN);
   return 1.5 * own * scale / kT_;
 }
 
 // Evaluates the missing differences of the current trial, and of the coming ones.
-void SwapChain::look_ahead(int64_t end, SiteEnergies &energies, SiteEnergies::Summed summed)
+void SwapChain::look_ahead(int64_t end, LocalEnergies &energies, LocalEnergies::Summed summed)
 {
   const bool for_estimates = &energies == estimating_ && summed == estimates_sum_;
   std::vector<Change> missing, changes;
   std::unordered_set<uint64_t> listed;
-  const bool batched = energies.scope() == SiteEnergies::Scope::ENVIRONMENTS;
+  const bool batched = energies.scope() == LocalEnergies::Scope::ENVIRONMENTS;
   end = std::min(end, n_trials + (batched ? horizon(energies) : LONGEST_HORIZON * energies.n_ranks()));
   for (int64_t t = n_trials; t < end; t++) {
     const auto trial = propose(t);
@@ -187,7 +187,7 @@ void SwapChain::look_ahead(int64_t end, SiteEnergies &energies, SiteEnergies::Su
 }
 
 double SwapChain::difference(const Trial &trial, const std::vector<Change> &changes,
-                             SiteEnergies &energies) const
+                             LocalEnergies &energies) const
 {
   const auto &model = energies.info();
   double difference = 0.0;
@@ -214,7 +214,7 @@ double SwapChain::difference(const Trial &trial, const std::vector<Change> &chan
   return difference;
 }
 
-void SwapChain::accept(const Trial &trial, SiteEnergies &energies)
+void SwapChain::accept(const Trial &trial, LocalEnergies &energies)
 {
   for (const auto &change : current_) n_touched_ += energies.apply(change);
   if (cheaper)
@@ -230,16 +230,16 @@ void SwapChain::accept(const Trial &trial, SiteEnergies &energies)
               slots_[size_t(trial.to[0])][trial.slot[1]]);
 }
 
-void SwapChain::run(int n, double kT, SiteEnergies &energies)
+void SwapChain::run(int n, double kT, LocalEnergies &energies)
 {
   start();
   kT_ = kT;
   if (sites.atom.empty() || (move == CANONICAL_SWAP && cumulative_.back() <= 0.0)) return;
   // The own energies of the swapped atoms are cheap only with ENVIRONMENTS. For a flip they would
   // depend on the model's zeros of energy.
-  const bool own = move != FLIP && energies.scope() == SiteEnergies::Scope::ENVIRONMENTS;
+  const bool own = move != FLIP && energies.scope() == LocalEnergies::Scope::ENVIRONMENTS;
   estimating_ = cheaper ? cheaper : own ? &energies : nullptr;
-  estimates_sum_ = cheaper ? SiteEnergies::ALL : SiteEnergies::OWN;
+  estimates_sum_ = cheaper ? LocalEnergies::ALL : LocalEnergies::OWN;
   for (const int64_t end = n_trials + n; n_trials < end; n_trials++) {
     const auto trial = propose(n_trials);
     if (trial.pair < 0) continue;
@@ -250,9 +250,9 @@ void SwapChain::run(int n, double kT, SiteEnergies &energies)
     while (!(s = estimate(trial, estimated_))) look_ahead(end, *estimating_, estimates_sum_);
     if (trial.uniform >= std::exp(log_largest(*s))) continue;
     parts(trial, energies, current_);
-    if (are_known(current_, energies, SiteEnergies::ALL)) n_known++;
-    while (!are_known(current_, energies, SiteEnergies::ALL))
-      look_ahead(end, energies, SiteEnergies::ALL);
+    if (are_known(current_, energies, LocalEnergies::ALL)) n_known++;
+    while (!are_known(current_, energies, LocalEnergies::ALL))
+      look_ahead(end, energies, LocalEnergies::ALL);
     const double cost = difference(trial, current_, energies) / kT;
     if (trial.uniform >= std::exp(std::min(log_largest(*s), log_largest(-*s) - cost))) continue;
     count.accepted++;

@@ -10,7 +10,7 @@
 
 #pragma once
 
-#include "swap/site_energies.h"
+#include "swap/local_energies.h"
 
 #include <optional>
 
@@ -34,14 +34,14 @@ class SwapChain {
   void set_species(int n);
   int pair_index(int one, int other) const;
   // Runs trials, which change `sites`. `kT` is in the unit of mu. All ranks call it.
-  void run(int n_trials, double kT, SiteEnergies &energies);
+  void run(int n_trials, double kT, LocalEnergies &energies);
 
   // rules; the moves are the classes of quorum_md.swaps
   enum Move { CANONICAL_SWAP, NEIGHBOR_SWAP, FLIP } move = CANONICAL_SWAP;
   std::vector<int> numbers;           // atomic number of a species
   std::vector<double> pair_weights;   // for CANONICAL_SWAP; empty: the numbers of pairs of atoms
   std::vector<double> mu;             // for FLIP: adds - Σ mu N to the energy
-  SiteEnergies *cheaper = nullptr;    // for estimates
+  LocalEnergies *cheaper = nullptr;    // for estimates
   double kappa = 0.0;                 // for FLIP: adds kappa n Σ (N / n - target)²
   std::vector<double> target;
   double scale = 1.0;                 // from eV to the unit of mu, kappa and kT
@@ -66,20 +66,20 @@ class SwapChain {
   };
   void start();
   Trial propose(int64_t count) const;
-  void parts(const Trial &trial, SiteEnergies &energies, std::vector<Change> &changes) const;
-  void look_ahead(int64_t end, SiteEnergies &energies, SiteEnergies::Summed summed);
+  void parts(const Trial &trial, LocalEnergies &energies, std::vector<Change> &changes) const;
+  void look_ahead(int64_t end, LocalEnergies &energies, LocalEnergies::Summed summed);
   std::optional<double> estimate(const Trial &trial, std::vector<Change> &changes) const;
-  int horizon(const SiteEnergies &energies) const;
+  int horizon(const LocalEnergies &energies) const;
   double difference(const Trial &trial, const std::vector<Change> &changes,
-                    SiteEnergies &energies) const;
-  void accept(const Trial &trial, SiteEnergies &energies);
+                    LocalEnergies &energies) const;
+  void accept(const Trial &trial, LocalEnergies &energies);
 
   std::vector<std::vector<int>> slots_;       // sites of a species
   std::vector<double> cumulative_;            // running sum of the weights of the pairs
   std::vector<int64_t> n_of_species_;
   std::vector<Change> current_, estimated_;    // parts of the current trial, for either model
-  SiteEnergies *estimating_ = nullptr;        // source of estimates; nullptr: none
-  SiteEnergies::Summed estimates_sum_ = SiteEnergies::ALL;
+  LocalEnergies *estimating_ = nullptr;        // source of estimates; nullptr: none
+  LocalEnergies::Summed estimates_sum_ = LocalEnergies::ALL;
   double kT_ = 0.0;
   int64_t n_touched_ = 0, n_attempted_ = 0, n_moved_ = 0;    // counts for `horizon`
 };

@@ -39,7 +39,7 @@ struct Neighbourhoods {
   }
 };
 
-class LocalEnergies {
+class AtomEnergies {
  public:
   // Energy in eV of atom i, the mean of the columns. Throws std::runtime_error.
   double energy_eV(int i, const Neighbourhoods &near, Evaluator &model, const Facts &facts)

@@ -38,9 +38,9 @@ struct Evaluated {
   int64_t centers = 0, changes = 0;
 };
 
-class SiteEnergies {
+class LocalEnergies {
  public:
-  SiteEnergies(Evaluator &model, const Facts &facts, Team team, Evaluated &evaluated) :
+  LocalEnergies(Evaluator &model, const Facts &facts, Team team, Evaluated &evaluated) :
       model_(model), facts_(facts), team_(std::move(team)), evaluated_(evaluated),
       n_columns_(size_t(facts.n_columns)), batch_(model.info())
   {

@@ -1,4 +1,4 @@
-#include "swap/site_energies.h"
+#include "swap/local_energies.h"
 
 #include <algorithm>
 #include <cmath>
@@ -15,7 +15,7 @@ constexpr size_t MOST_NUMBERS = size_t(1) << 25;    // 256 MB of stored differen
 
 }    // namespace
 
-void SiteEnergies::set_atoms(const System &system)
+void LocalEnergies::set_atoms(const System &system)
 {
   const bool same = system.positions_A == system_.positions_A &&
       system.numbers == system_.numbers && system.box.vectors_A == system_.box.vectors_A &&
@@ -45,7 +45,7 @@ void SiteEnergies::set_atoms(const System &system)
 }
 
 // The whole system as a cluster. Full lists have both directions of a pair, half lists one.
-const Cluster &SiteEnergies::whole()
+const Cluster &LocalEnergies::whole()
 {
   whole_.atomic_numbers.assign(system_.numbers.begin(), system_.numbers.end());
   if (whole_.n_centers > 0) return whole_;
@@ -73,7 +73,7 @@ const Cluster &SiteEnergies::whole()
 
 // --- centers of a site -------------------------------------------------------------------------
 
-const std::vector<int> &SiteEnergies::centers_near(int site)
+const std::vector<int> &LocalEnergies::centers_near(int site)
 {
   auto &centers = centers_[size_t(site)];
   if (!centers.empty()) return centers;
@@ -89,7 +89,7 @@ const std::vector<int> &SiteEnergies::centers_near(int site)
   return centers;
 }
 
-bool SiteEnergies::have_common_center(int one, int other)
+bool LocalEnergies::have_common_center(int one, int other)
 {
   if (scope_ == Scope::WHOLE) return true;
   const auto &first = centers_near(one), &second = centers_near(other);
@@ -102,7 +102,7 @@ bool SiteEnergies::have_common_center(int one, int other)
 // --- stored differences -------------------------------------------------------------------------
 
 // The key of a swap is made of its two sites, that of a single change of its site and element.
-uint64_t SiteEnergies::key(const Change &change) const
+uint64_t LocalEnergies::key(const Change &change) const
 {
   const auto n = uint64_t(system_.numbers.size()) + 256;
   const auto [low, high] = std::minmax(change.site[0], change.site[1]);
@@ -110,7 +110,7 @@ uint64_t SiteEnergies::key(const Change &change) const
   return uint64_t(change.site[0]) * n + uint64_t(change.number[0]);
 }
 
-const double *SiteEnergies::difference_eV(const Change &change, Summed summed) const
+const double *LocalEnergies::difference_eV(const Change &change, Summed summed) const
 {
   const auto entry = known_[summed].find(key(change));
   if (entry == known_[summed].end()) return nullptr;
@@ -119,20 +119,20 @@ const double *SiteEnergies::difference_eV(const Change &change, Summed summed) c
   return entry->second.differences_eV.data();
 }
 
-double SiteEnergies::mean_eV(const Change &change, Summed summed) const
+double LocalEnergies::mean_eV(const Change &change, Summed summed) const
 {
   const double *row = difference_eV(change, summed);
   return std::accumulate(row, row + n_columns_, 0.0) / double(n_columns_);
 }
 
-void SiteEnergies::add_to(std::vector<double> &totals_eV, const Change &change) const
+void LocalEnergies::add_to(std::vector<double> &totals_eV, const Change &change) const
 {
   const double *row = difference_eV(change);
   for (size_t c = 0; c < totals_eV.size(); c++) totals_eV[c] += row[c];
 }
 
 // Sets the elements of a change, and returns the change that undoes it.
-Change SiteEnergies::set_elements(const Change &change)
+Change LocalEnergies::set_elements(const Change &change)
 {
   Change undo = change;
   for (int k = 0; k < change.n_sites; k++)
@@ -140,7 +140,7 @@ Change SiteEnergies::set_elements(const Change &change)
   return undo;
 }
 
-int SiteEnergies::apply(const Change &change)
+int LocalEnergies::apply(const Change &change)
 {
   add_to(totals_eV_, change);
   const auto before = set_elements(change);
@@ -163,7 +163,7 @@ int SiteEnergies::apply(const Change &change)
 
 // --- evaluation -----------------------------------------------------------------------------------
 
-void SiteEnergies::evaluate(const std::vector<Change> &changes, Summed summed)
+void LocalEnergies::evaluate(const std::vector<Change> &changes, Summed summed)
 {
   if (known_[summed].size() * n_columns_ > MOST_NUMBERS) known_[summed].clear();
   if (scope_ == Scope::WHOLE) totals_eV();
@@ -197,7 +197,7 @@ void SiteEnergies::evaluate(const std::vector<Change> &changes, Summed summed)
 }
 
 // Runs each rank's share of some work, then sums `values` over the ranks. All ranks fail together.
-void SiteEnergies::on_all_ranks(std::vector<double> &values, const std::function<void()> &work)
+void LocalEnergies::on_all_ranks(std::vector<double> &values, const std::function<void()> &work)
 {
   const auto problem = problem_of([&] {
     work();
@@ -213,7 +213,7 @@ void SiteEnergies::on_all_ranks(std::vector<double> &values, const std::function
   values.resize(values.size() - 2);
 }
 
-void SiteEnergies::add_center(int atom)
+void LocalEnergies::add_center(int atom)
 {
   batch_.add_center(number(atom));
   centers_near(atom);
@@ -221,7 +221,7 @@ void SiteEnergies::add_center(int atom)
 }
 
 // Adds the centers of a change to the batch, each once: after it, and before it if not yet known.
-void SiteEnergies::add(const Change &change, Summed summed, double *result)
+void LocalEnergies::add(const Change &change, Summed summed, double *result)
 {
   auto centers = centers_near(change.site[0]);
   if (summed == OWN) {
@@ -248,7 +248,7 @@ void SiteEnergies::add(const Change &change, Summed summed, double *result)
   set_elements(before);
 }
 
-void SiteEnergies::forward_batch()
+void LocalEnergies::forward_batch()
 {
   if (batch_.size() > 0) {
     n_evaluated_ += batch_.size();
@@ -267,7 +267,7 @@ void SiteEnergies::forward_batch()
 
 // Adds to `result` the energies of the whole system after a change, or their differences in a region.
 // A region is evaluated before and after, so that rounding errors cancel, whatever came before.
-void SiteEnergies::forward(const Change &change, Scope scope, double *result)
+void LocalEnergies::forward(const Change &change, Scope scope, double *result)
 {
   const auto add_all = [&](double sign) {
     const auto &cluster = scope == Scope::WHOLE
@@ -287,7 +287,7 @@ void SiteEnergies::forward(const Change &change, Scope scope, double *result)
   set_elements(before);
 }
 
-std::vector<double> SiteEnergies::evaluate_totals()
+std::vector<double> LocalEnergies::evaluate_totals()
 {
   const size_t n = system_.numbers.size(), rank = size_t(team_.rank);
   std::vector<double> totals(n_columns_, 0.0);
@@ -307,13 +307,13 @@ std::vector<double> SiteEnergies::evaluate_totals()
   return totals;
 }
 
-const std::vector<double> &SiteEnergies::totals_eV()
+const std::vector<double> &LocalEnergies::totals_eV()
 {
   if (totals_eV_.empty()) totals_eV_ = evaluate_totals();
   return totals_eV_;
 }
 
-double SiteEnergies::check()
+double LocalEnergies::check()
 {
   const auto running = std::exchange(totals_eV_, evaluate_totals());
   double drift = 0.0;
