@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import math
 import sys
 import threading
 from collections.abc import Sequence
@@ -39,7 +40,7 @@ def perpendicular_widths(cells: Array) -> Array:
 
 def periodic_box(atoms: Atoms) -> Array:
     """The cell with zero vectors along the directions that are not periodic."""
-    return np.where(np.asarray(atoms.pbc)[:, None], np.asarray(atoms.cell), 0.0)
+    return np.where(atoms.pbc[:, None], atoms.cell.array, 0.0)
 
 
 # --- Neighbour lists ------------------------------------------------------------------------------
@@ -54,7 +55,9 @@ def _import_vesin() -> Any:
     try:
         return importlib.import_module("vesin")
     finally:
-        for name in [one for one in sys.modules if one.split(".")[0] in (*missing, "vesin")]:
+        for name in [
+            module for module in sys.modules if module.split(".")[0] in (*missing, "vesin")
+        ]:
             del sys.modules[name]
 
 
@@ -74,11 +77,12 @@ class NeighborList(vesin.NeighborList):
     ) -> Any:
         """See `vesin.NeighborList.compute`."""
         x, h = np.asarray(points, dtype=float), np.asarray(box, dtype=float)
-        pbc = np.broadcast_to(np.asarray(periodic, dtype=bool), 3)
-        extent = np.linalg.norm(np.ptp(x, axis=0)) if len(x) else 0.0
-        spans = np.where(pbc, np.linalg.norm(h, axis=1), extent)
+        pbc = np.full(3, periodic, dtype=bool)
+        extent = 0.0 if pbc.all() or not len(x) else float(np.linalg.norm(np.ptp(x, axis=0)))
+        edges = zip(h.tolist(), pbc.tolist(), strict=True)
+        lengths = [math.hypot(*edge) if is_periodic else extent for edge, is_periodic in edges]
         # no direction has more cells than these
-        if np.maximum(spans / self.cutoff, 1.0).prod() < _MOST_CELLS:
+        if math.prod(max(length / self.cutoff, 1.0) for length in lengths) < _MOST_CELLS:
             return super().compute(points, box, periodic, quantities, copy)
         cell = complete_cells(np.where(pbc[:, None], h, 0.0)[None])[0]
         spans = np.where(pbc, 1.0, np.ptp(x @ np.linalg.inv(cell), axis=0))
@@ -97,9 +101,9 @@ class NeighborList(vesin.NeighborList):
         keep = np.full(len(i), self.full_list)
         if not self.full_list:
             keep = (i < j) | ((i == j) & (shifts @ [1 << 40, 1 << 20, 1] > 0))
-        answers = {"i": i, "j": j, "P": np.column_stack([i, j]), "S": shifts.astype(np.int32)}
-        answers |= {"D": vectors, "d": distances}
-        return [answers[letter][keep] for letter in quantities]
+        columns = {"i": i, "j": j, "P": np.column_stack([i, j]), "S": shifts.astype(np.int32)}
+        columns |= {"D": vectors, "d": distances}
+        return [columns[letter][keep] for letter in quantities]
 
 
 class Neighbours:
@@ -125,8 +129,8 @@ class Neighbours:
             if finder is None:
                 cutoff_A, full = self._requests[number]
                 skin_A = self.SKIN_A if slot < self.KEPT else 0.0
-                how = {"full_list": full, "skin": skin_A, "n_threads": n_threads()}
-                finder = NeighborList(cutoff=cutoff_A, **how)
+                options = {"full_list": full, "skin": skin_A, "n_threads": n_threads()}
+                finder = NeighborList(cutoff=cutoff_A, **options)
                 if slot < self.KEPT:
                     self._kept[slot, number] = finder
             return finder.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "PSD")

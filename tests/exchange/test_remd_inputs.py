@@ -58,7 +58,7 @@ def test_a_chain_of_jobs(folder):
     assert code == 3 and "ended with code 3" in output, output
     change(folder, 'time_limit = "0:00:00"', 'time_limit = "1:00:00"')
     code, output = job()
-    assert code == 0 and "# 4 attempts of 4" in output, output
+    assert code == 0 and "All 4 attempts are done" in output, output
     found = rows(folder)
     assert (found["attempt"] == [1, 2, 3, 4]).all()
     assert (found["columns"][:, :, 0] == 10 * found["attempt"][:, None]).all()

@@ -71,23 +71,28 @@ _TENSORS = {
     "pair_outer": "p",
 }
 _SIZES = "snaqthgk"  # sizes that the kernel gets, in this order
-_DOUBLES = ctypes.POINTER(ctypes.c_double)
-_INTS = ctypes.POINTER(ctypes.c_int32)
-_LONGS = ctypes.POINTER(ctypes.c_int64)
+
+
+def _pointer(dtype: Any) -> Any:
+    """Type of a pointer to the numbers of an array; plain addresses are the quickest to set."""
+    return type("Pointer", (ctypes.c_void_p,), {"dtype": np.dtype(dtype)})
+
+
+_DOUBLES, _INTS, _LONGS = map(_pointer, (np.float64, np.int32, np.int64))
 
 
 class _Struct(ctypes.Structure):
     """Struct of density.cpp. It converts numbers and arrays, and keeps the arrays alive."""
 
     def __init__(self, *values: Any):
-        super().__init__()
-        self._arrays = []
         fields: Any = self._fields_
-        for (name, kind), value in zip(fields, values, strict=True):
+        self._arrays, converted = [], []
+        for (_, kind), value in zip(fields, values, strict=True):
             if isinstance(value, np.ndarray):
-                self._arrays.append(np.ascontiguousarray(value, kind._type_))
-                value = self._arrays[-1].ctypes.data_as(kind)
-            setattr(self, name, value)
+                self._arrays.append(np.ascontiguousarray(value, kind.dtype))
+                value = self._arrays[-1].ctypes.data
+            converted.append(value)
+        super().__init__(*converted)
 
 
 class _Density(_Struct):
@@ -159,7 +164,7 @@ class DensityKernel:
             str(parameters["dtype"]) == "float32",
             float(parameters["cutoff_A"]),
             parameters["numbers"],
-            tuple(tensor.ctypes.data_as(_DOUBLES) for tensor in tensors),
+            tuple(tensor.ctypes.data for tensor in tensors),
             tuple(tensor.size for tensor in tensors),
         )
         self.n_members = sizes["k"]
@@ -271,7 +276,7 @@ class _FrozenKernel(Frozen):
             np.array([number for question in questions for number in question.numbers]),
         )
         rows = np.empty((center_starts[-1], self._kernel.n_members))
-        result = rows.ctypes.data_as(_DOUBLES)
+        result = _DOUBLES(rows.ctypes.data)
         self._kernel.call("answers", self._kernel.handle, ctypes.byref(struct), result)
         self.potential.check_finite([rows])
         return np.split(rows, center_starts[1:-1])

@@ -8,6 +8,7 @@ or a `WeightedBaseline`. So the code below serves every kind of model.
 
 from __future__ import annotations
 
+import math
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -18,8 +19,7 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 from ase.calculators.calculator import Calculator, PropertyNotImplementedError, all_changes
-from ase.data import atomic_numbers
-from ase.stress import full_3x3_to_voigt_6_stress
+from ase.data import atomic_numbers, chemical_symbols
 
 from .. import former
 from ..arrays import Array, Integers
@@ -27,6 +27,7 @@ from ..errors import QuorumError, warn
 
 # Models that come with the package: data/<name>.pt
 DATA = Path(__file__).resolve().parent.parent / "data"
+_VOIGT = np.array([0, 4, 8, 5, 2, 1])  # xx yy zz yz xz xy in a flat (3, 3) array
 
 
 @dataclass(frozen=True)
@@ -98,7 +99,13 @@ def check_gpu(device: str) -> None:
 
 def check_cell(atoms: Atoms, where: str) -> None:
     """Raise QuorumError if the cell is flat or very short along a periodic direction."""
-    cell, periodic = np.asarray(atoms.cell), np.asarray(atoms.pbc)
+    cell, periodic = atoms.cell.array, atoms.pbc
+    (a, b, c), (d, e, f), (g, h, i) = edges = cell.tolist()
+    volume_A3 = abs(a * (e * i - f * h) - b * (d * i - f * g) + c * (d * h - e * g))
+    longest_A = max(math.hypot(*edge) for edge in edges)
+    # a quick answer for every step of dynamics: no height is below volume/longest²
+    if math.inf > volume_A3 > max(0.5, 1e-4 * longest_A) * longest_A * longest_A:
+        return
     if not np.isfinite(cell).all():
         raise QuorumError(f"{where}: the cell is not finite; check the file or the run")
     vectors = cell[periodic]
@@ -180,16 +187,16 @@ class Potential(ABC):
             where = f"structure {index}" if len(structures) > 1 else "the structure"
             if len(atoms) == 0:
                 raise QuorumError(f"{where} has no atoms")
-            bad = np.flatnonzero(~np.isfinite(atoms.positions).all(axis=1))
-            if bad.size:
-                place = atoms.positions[bad[0]]
-                raise QuorumError(f"{where}: position of atom {bad[0]} is {place}")
+            if not np.isfinite(atoms.positions).all():
+                bad = int(np.isfinite(atoms.positions).all(axis=1).argmin())
+                raise QuorumError(f"{where}: position of atom {bad} is {atoms.positions[bad]}")
             check_cell(atoms, where)
             self.check_elements(atoms, where)
 
     def check_elements(self, atoms: Atoms, where: str) -> None:
         """Raise QuorumError if the model does not know an element; *where* begins the message."""
-        unknown = sorted(set(atoms.get_chemical_symbols()) - set(self.species))
+        elements = {chemical_symbols[number] for number in set(atoms.numbers.tolist())}
+        unknown = sorted(elements.difference(self.species))
         if self.species and unknown:
             raise QuorumError(
                 f"{where}: element {', '.join(unknown)} is not in {self.name} "
@@ -314,6 +321,22 @@ class QuorumCalculator(Calculator):
         super().__init__(**kwargs)
         self.potential = potential
 
+    def check_state(self, atoms: Atoms, tol: float = 1e-15) -> list[str]:
+        """Changes of the atoms since the last calculation.
+
+        ASE's own comparison, with a tolerance, takes longer than the model in small cells.
+        """
+        known = self.atoms
+        if known is None or len(known) != len(atoms) or tol > 1e-15 or self.ignored_changes:
+            return super().check_state(atoms, tol)
+        old, new = ({**x.arrays, "cell": x.cell.array, "pbc": x.pbc} for x in (known, atoms))
+        return [
+            name
+            for name in all_changes
+            if (name in old) != (name in new)
+            or (name in old and old[name].tobytes() != new[name].tobytes())
+        ]
+
     def calculate(
         self,
         atoms: Atoms | None = None,
@@ -341,8 +364,8 @@ class QuorumCalculator(Calculator):
         if gradients:
             self.results["forces"] = result.forces_eV_A
         if result.virial_eV is not None:
-            stress_eV_A3 = -result.virial_eV / given.get_volume()
-            self.results["stress"] = full_3x3_to_voigt_6_stress(stress_eV_A3)
+            virial_eV = 0.5 * (result.virial_eV + result.virial_eV.T)
+            self.results["stress"] = -virial_eV.ravel()[_VOIGT] / given.get_volume()
 
 
 @dataclass(frozen=True)

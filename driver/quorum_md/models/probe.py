@@ -28,6 +28,7 @@ from metatomic.torch import System
 from ..errors import QuorumError
 from ..files import from_json, sha256_of, write_json
 from ..native import cache_folder, is_first_rank, make_folder
+from .differences import slopes
 from .systems import SystemPotential, dense_rows
 
 BASELINE_OUTPUT = "energy/baseline"  # output with the energy of a baseline
