@@ -219,7 +219,7 @@ class MeltingRun:
             elements=", ".join(f'"{element}"' for element in elements),
             order=INPUT,
             steps=steps,
-            bulk_steps=max(_SHORTEST_BULK, steps // 8),
+            bulk_steps=max(_SHORTEST_BULK, steps // 2),
             seed=dynamics.seed,
             time_limit=time_limit,
         )

@@ -191,8 +191,7 @@ template <class Real> class DensityEvaluator : public Evaluator {
   DensityEvaluator(const DensityParameters &p, const ModelInfo &info, bool members,
                    Threads threads) :
       all_(p), info_(info), members_(members), threads_(std::move(threads)),
-      code_(code_for_this_processor<Real>()),
-      core_A_(*std::max_element(p.pair_outer.begin(), p.pair_outer.end()))
+      code_(code_for_this_processor<Real>())
   {
     info_.evaluator = std::string("kernel (") + (sizeof(Real) == 4 ? "float32" : "float64") + ", " +
         code_.processor + ")";
@@ -237,6 +236,7 @@ template <class Real> class DensityEvaluator : public Evaluator {
   void take(DensityParameters p)
   {
     p_ = std::move(p);
+    core_A_ = *std::max_element(p_.pair_outer.begin(), p_.pair_outer.end());
     tensors_.clear();
     net_ = network_of(p_, members_, tensors_);
     desks_.clear();
@@ -328,6 +328,8 @@ template <class Real> class DensityEvaluator : public Evaluator {
     const int *species_of_number = species_of_number_.data();
     double *x = block.x_A, *y = block.y_A, *z = block.z_A;
     int *neighbor_species = desk.neighbor_species.data();
+    const double reach = core_A_ * core_A_;
+    bool is_close = false;    // some pair of the block feels the repulsion
     int e = 0;
     for (int a = 0; a < n; a++) {
       const int c = centers[a];
@@ -336,9 +338,11 @@ template <class Real> class DensityEvaluator : public Evaluator {
       const int last = first_edge_[c + 1];
       for (int k = first_edge_[c]; k < last; k++, e++) {
         const size_t from = order ? order[k] : k;
-        x[e] = vectors[3 * from];
-        y[e] = vectors[3 * from + 1];
-        z[e] = vectors[3 * from + 2];
+        const double dx = vectors[3 * from], dy = vectors[3 * from + 1], dz = vectors[3 * from + 2];
+        x[e] = dx;
+        y[e] = dy;
+        z[e] = dz;
+        is_close |= dx * dx + dy * dy + dz * dz < reach;
         neighbor_species[e] = species_of_number[numbers[pairs[2 * from + 1]]];
       }
     }
@@ -353,20 +357,22 @@ template <class Real> class DensityEvaluator : public Evaluator {
 
     double *gradient = gradient_.edges_eV_A[0].data();
     const double *of_block = block.gradient_eV_A;
-    const double reach = core_A_ * core_A_;
     const int n_columns = this->n_columns();
     for (int a = 0; a < n; a++) {
       const int c = centers[a], species = desk.species[a];
       double core_eV = 0.0;
       const int first = desk.first_edge[a], last = desk.first_edge[a + 1];
-      for (int k = first; k < last; k++) {
+      for (int k = first; is_close && k < last; k++) {
         if (x[k] * x[k] + y[k] * y[k] + z[k] * z[k] >= reach) continue;
         const double r[3] = {x[k], y[k], z[k]};
         core_eV += repulsion_eV(p_, species, neighbor_species[k], r, total,
                                 cotangent ? block.gradient_eV_A + 3 * size_t(k) : nullptr);
       }
-      for (int k = first; cotangent && k < last; k++) {
-        const size_t from = first_edge_[c] + size_t(k - first), to = order ? order[from] : from;
+      if (cotangent && !order)
+        std::copy(of_block + 3 * size_t(first), of_block + 3 * size_t(last),
+                  gradient + 3 * size_t(first_edge_[c]));
+      for (int k = first; cotangent && order && k < last; k++) {
+        const size_t to = order[first_edge_[c] + size_t(k - first)];
         for (int d = 0; d < 3; d++) gradient[3 * to + d] = of_block[3 * size_t(k) + d];
       }
       if (!energies) continue;
@@ -389,7 +395,7 @@ template <class Real> class DensityEvaluator : public Evaluator {
   std::vector<std::vector<Real>> tensors_;
   Network<Real> net_;
   const BlockCode<Real> code_;
-  const double core_A_;                 // atoms this close repel each other
+  double core_A_ = 0.0;                 // atoms this close repel each other
   std::vector<int> species_of_number_;
 
   const Cluster *cluster_ = nullptr;    // of the last forward

@@ -20,6 +20,13 @@ QUORUM_INLINE vec all(real x)
   return vec{} + x;
 }
 
+// Stores the lanes of x in the precision of the arithmetic.
+QUORUM_INLINE void store(const dvec &x, real *to)
+{
+  typedef real narrow __attribute__((vector_size(DOUBLES * sizeof(real)), aligned(sizeof(real))));
+  *(narrow *) to = __builtin_convertvector(x, narrow);
+}
+
 QUORUM_INLINE dvec all_double(double x)
 {
   return dvec{} + x;
@@ -61,6 +68,21 @@ QUORUM_INLINE void transpose(vec *rows)
   }
 }
 
+// Lane i of the result is lane i + by.
+QUORUM_INLINE vec rotated(const vec &x, const int by)
+{
+#if defined(__clang__)
+  vec result;
+  for (int i = 0; i < WIDTH; i++) result[i] = x[(i + by) % WIDTH];
+  return result;
+#else
+  ivec from;
+#pragma GCC unroll 16
+  for (int i = 0; i < WIDTH; i++) from[i] = (i + by) % WIDTH;
+  return __builtin_shuffle(x, from);
+#endif
+}
+
 // Sums over the lanes of four vectors.
 QUORUM_INLINE void sums_of_lanes(const vec &a, const vec &b, const vec &c, const vec &d, real *sums)
 {
@@ -78,12 +100,8 @@ QUORUM_INLINE void sums_of_lanes(const vec &a, const vec &b, const vec &c, const
   }
   interleave(ab, cd, low, high);
   vec s = low + high;    // a c b d a c b d …
-  for (int period = WIDTH / 2; period >= 4; period /= 2) {
-    vec t = s;
-#pragma GCC unroll 16
-    for (int i = 0; i < WIDTH; i++) t[i] = s[(i + period) % WIDTH];
-    s += t;
-  }
+  if (WIDTH >= 16) s += rotated(s, 8);
+  if (WIDTH >= 8) s += rotated(s, 4);
   sums[0] = s[0];
   sums[1] = s[2 % WIDTH];
   sums[2] = s[1];

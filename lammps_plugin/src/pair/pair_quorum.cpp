@@ -243,7 +243,8 @@ void PairQuorum::compute(int eflag, int vflag)
     if (empty) return;
     rows = &model_->forward(layout_.cluster, true);
     const size_t n_columns = totals_eV_.size();
-    for (size_t k = 0; k < rows->size(); k++) totals_eV_[k % n_columns] += (*rows)[k];
+    for (size_t first = 0; first < rows->size(); first += n_columns)
+      for (size_t m = 0; m < n_columns; m++) totals_eV_[m] += (*rows)[first + m];
     for (const double total : totals_eV_)
       if (!std::isfinite(total))
         throw std::runtime_error("its energy is not finite; atoms may be on top of each other");
