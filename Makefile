@@ -7,7 +7,7 @@ EXTRAS := ipi,lammps,plumed,mpi,plot,train,docs,dev
 # make each other several times slower
 export OMP_NUM_THREADS ?= 1
 
-.PHONY: env demo docs test test-slow lint bench clean
+.PHONY: env demo docs test test-slow test-gpu lint bench clean
 
 PIP = $(BIN)/pip install --quiet --disable-pip-version-check
 
@@ -42,10 +42,15 @@ docs: env
 TEST_PROCESSES ?= 2
 
 test: lint docs
-	$(BIN)/pytest -m "not slow" -n $(TEST_PROCESSES) --dist loadfile
+	$(BIN)/pytest -m "not slow and not gpu" -n $(TEST_PROCESSES) --dist loadfile
 
 test-slow: env
 	$(BIN)/pytest
+
+# results on a GPU against those of the CPU, then its speed
+test-gpu: env
+	$(BIN)/pytest -m gpu tests/gpu
+	$(BIN)/python tests/benchmarks/gpu.py
 
 bench: env
 	for f in tests/benchmarks/[a-z]*.py; do $(BIN)/python $$f || exit 1; done
