@@ -1,4 +1,4 @@
-// The kernel of the built-in potential for callers outside C++ (quorum_md.models.density.kernel):
+// The kernel of the built-in potential for callers outside C++ (quorum_md.models.compiled):
 // energies, forces and virials of structures, and energies of one structure whose atoms stand still
 // while elements change.
 
@@ -154,7 +154,7 @@ class Kernel {
  private:
   static void need_atoms(const int64_t *first, const int64_t *last, int64_t n_atoms)
   {
-    uint64_t most = 0;    // as which negative ones are too large
+    uint64_t most = 0;    // unsigned, so that negative numbers are too large
     for (auto atom = first; atom != last; atom++) most = std::max(most, uint64_t(*atom));
     if (first != last && most >= uint64_t(n_atoms))
       throw std::runtime_error("got atom " + std::to_string(int64_t(most)) + " of " +
@@ -168,8 +168,8 @@ class Kernel {
     return place;
   }
 
-  // The kernel for the elements of a call alone: numbers and their count. Results so depend on no
-  // earlier call.
+  // Restricts the kernel to the elements of one call, so that no result depends on an earlier call.
+  // `given` has arrays of atomic numbers, with their lengths.
   void use_elements(std::initializer_list<std::pair<const int32_t *, int64_t>> given)
   {
     std::vector<char> is_used(kernel_->info().atomic_numbers.size(), 0);
@@ -183,7 +183,7 @@ class Kernel {
     kernel_->use_elements(used);
   }
 
-  // Apart from the loop over edges, which would be slower with it.
+  // Not inlined: the loop over edges would be slower with it.
   [[noreturn, gnu::noinline]] static void refuse(int number)
   {
     throw std::runtime_error("it has no element " + std::to_string(number));
@@ -284,7 +284,7 @@ template <class Work> int without_exceptions(char *problem, int length, Work wor
 
 }    // namespace
 
-// What fails leaves its reason in `problem`, and returns nullptr, or 1 in place of 0.
+// A function that fails leaves its reason in `problem`, and returns nullptr, or 1 in place of 0.
 extern "C" {
 
 void *quorum_density_open(const QuorumDensity *from, char *problem, int length)

@@ -95,3 +95,10 @@ def test_pictures_are_small():
     names = [name for section in SECTIONS.values() for name in pictures(section)]
     assert {path.name for path in GALLERY.glob("*.png")} == {*names}
     assert all((GALLERY / name).stat().st_size < 100_000 for name in names)
+
+
+@pytest.mark.slow
+def test_the_picture_of_the_theory(tmp_path):
+    script = GALLERY.parent / "theory" / "coverage.py"
+    subprocess.run([sys.executable, script, tmp_path / "coverage.png"], check=True)
+    assert (tmp_path / "coverage.png").stat().st_size > 10_000

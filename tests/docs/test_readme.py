@@ -276,7 +276,7 @@ def test_the_alloy_of_25_elements_in_small(five, tmp_path):
         observable = observables.get(name, "short_range_order:fcc,shells=1")
         about = f"{name}/records.h5 --observable {observable} --discard 0"
         commands.append(f"quorum reweight {about} --at-temperature 500 550 --json {name}.json")
-    commands.append("quorum plot bulk.json -o order.png")
+    commands += ["quorum plot bulk.json -o order.png", "quorum plot surface.json -o surface.png"]
     # SevenNet is not installed here, so the committee scores its own run
     about = "truth/trajectories/state-000.extxyz --models hea25 --driven-by mean"
     commands.append(f"quorum score {about} -o scored.extxyz")
@@ -287,7 +287,7 @@ def test_the_alloy_of_25_elements_in_small(five, tmp_path):
     np.testing.assert_allclose(np.sum(layers["mean"], axis=0), 1.0)
     run(f"{shlex.quote(sys.executable)} elements.py elements.png")
     run(f"{shlex.quote(sys.executable)} truth.py scored.extxyz 500")
-    for name in ("order", "elements"):
+    for name in ("order", "surface", "elements"):
         assert (work / f"{name}.png").stat().st_size > 20_000
 
 

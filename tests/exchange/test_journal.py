@@ -68,7 +68,7 @@ def test_refused(run, tmp_path):
     with pytest.raises(QuorumError, match="is damaged"):
         read_rows(tmp_path)
     (tmp_path / "journal.json").write_text('{"format": "something else"}')
-    with pytest.raises(QuorumError, match="is no journal of this version"):
+    with pytest.raises(QuorumError, match="is not a journal of this version"):
         read_rows(tmp_path)
 
 

@@ -73,7 +73,7 @@ def test_inputs_as_they_are(monkeypatch):
 
 REFUSED = [
     ("model.pt", "missing.pt", r"\[ffdirect\] ff: .*missing.pt: no such model file"),
-    (PES.name, "my.py", r"\[ffdirect\] ff: pes_path: '.*my.py' is no file"),
+    (PES.name, "my.py", r"\[ffdirect\] ff: pes_path: '.*my.py' is not a file"),
     ("model: model.pt", "model: input.xml", r"input.xml: not a metatomic model"),
     ("template: start", "template: missing", r"missing.xyz: cannot be read .No such file"),
     (

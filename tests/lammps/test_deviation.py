@@ -170,7 +170,7 @@ def test_continued_after_a_restart(model_files, tmp_path):
     ("model", "changes", "words"),
     [
         ("lj", {"file": "nowhere/d.out"}, ["nowhere/d.out", "cannot be written", "No such file"]),
-        ("lj", {"file": "box.data"}, ["box.data", "is no file of deviations", "another name"]),
+        ("lj", {"file": "box.data"}, ["box.data", "is not a file of deviations", "another name"]),
         ("lj", {"every": 0}, ["deviation: got 0", "number of steps"]),
         ("lj", {"every": "often"}, ["deviation: got often", "number of steps"]),
         ("lj", {"file": ""}, ["deviation needs an interval and a file"]),

@@ -47,7 +47,8 @@ def test_the_melting_point_in_small(tmp_path, plugin):
     plumed = (folder / "plumed.dat").read_text()
     (folder / "plumed.dat").write_text(plumed.replace("1-768", "1-576"))
     pin(folder, "run", "run.toml", timeout_s=900)
-    said = pin(folder, "analyse", "run.toml", "--json", "report.json")
+    said = pin(folder, "analyse", "run.toml", "--json", "report.json", "--plot", "results.png")
+    assert (folder / "results.png").stat().st_size > 10_000
     report = json.loads((folder / "report.json").read_text())
     assert "T_m =" in said and "refused" not in said, said
     below, above = report["branches"][0]["points"]

@@ -185,7 +185,7 @@ def run_score(args: argparse.Namespace) -> None:
 
 
 def _property(name: str, potential: Potential, args: argparse.Namespace) -> Any:
-    """What --property means, as a function of atoms."""
+    """The function of atoms that a value of --property names."""
     how = {"device": args.device, "extensions": args.extensions}
     found = output_named(name, **how)
     if found is not None:

@@ -142,7 +142,8 @@ class Client:
         try:
             self._converse()
         except Ended as end:
-            self.ended = "stopped" if self.signal and str(end) == "lost" else str(end)
+            (cause,) = end.args
+            self.ended = "stopped" if self.signal and cause == "lost" else cause
         finally:
             self._busy = False
             self._shared.clear()

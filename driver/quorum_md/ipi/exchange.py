@@ -145,7 +145,7 @@ def left_to_ipi(systems: list[Any]) -> str:
 
 
 def check_exchange(path: str, smotion: Any, systems: takeover.Labelled) -> bool:
-    """Whether *smotion* is a replica exchange that this package does.
+    """True if *smotion* is a replica exchange that this package does.
 
     A warning tells if it is left to i-PI. Systems that cannot exchange their configurations raise
     `QuorumError`.

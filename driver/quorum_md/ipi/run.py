@@ -153,7 +153,7 @@ def _force_fields(path: str, simulation: Any) -> Iterator[tuple[str, tuple[Any, 
         file = direct.pes_path.fetch()
         driver = ours.get(Path(file).name)
         if driver is None and not Path(file).is_file():
-            raise QuorumError(f"{where}: pes_path: {file!r} is no file; write {PES_FILE.name}")
+            raise QuorumError(f"{where}: pes_path: {file!r} is not a file; write {PES_FILE.name}")
         if driver is None:
             continue
         parameters = dict(direct.parameters.fetch())

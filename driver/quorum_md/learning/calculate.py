@@ -22,7 +22,7 @@ def load(place: str) -> Any:
     sys.path.insert(0, str(Path(path).resolve().parent))  # for modules beside it
     spec = importlib.util.spec_from_file_location(Path(path).stem, path)
     if spec is None or spec.loader is None:
-        raise ValueError(f"{path}: is no Python file")
+        raise ValueError(f"{path}: is not a Python file")
     module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)
     return getattr(module, name)

@@ -141,12 +141,12 @@ class Labels:
                 raise QuorumError(problem)
             labelled = read_frames(folder / _OUT, "-1")
             take_results(labelled, folder / _OUT)
-            found = labelled[0]
-            same = len(found) == len(asked) and (found.numbers == asked.numbers).all()
-            off_A = found.positions - asked.positions if same else np.array([np.inf])
+            result = labelled[0]
+            same = len(result) == len(asked) and (result.numbers == asked.numbers).all()
+            off_A = result.positions - asked.positions if same else np.array([np.inf])
             if not same or np.abs(off_A).max() > 1e-3:
                 raise QuorumError("the output has another structure than the input")
-            if "forces" not in found.calc.results:
+            if "forces" not in result.calc.results:
                 raise QuorumError("the output has no forces")
         except (QuorumError, OSError) as error:
             write_atomically(folder / _FAILED, f"{error}\n")
@@ -157,9 +157,9 @@ class Labels:
                     f"because: {error}; mend it, remove folders with {_FAILED}, and start again"
                 ) from error
             return
-        found.info = asked.info | {"calculation": name}
-        found.info.pop(K_POINTS, None)
-        self.frames.append(found)
+        result.info = asked.info | {"calculation": name}
+        result.info.pop(K_POINTS, None)
+        self.frames.append(result)
         self._known.add(name)
         self._write()
 
@@ -205,10 +205,10 @@ def run_command(words: Sequence[str], folder: str) -> str:
     result = Path(folder, _OUT)
     if result.exists():  # the loop was killed before it took it
         return ""
-    with open(Path(folder, "output.txt"), "wb") as said:
+    with open(Path(folder, "output.txt"), "wb") as log:
         try:
             process = subprocess.Popen(
-                words, cwd=folder, stdin=subprocess.DEVNULL, stdout=said, stderr=said,
+                words, cwd=folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                 start_new_session=True,
             )  # fmt: skip
         except OSError as error:

@@ -177,14 +177,14 @@ class _Loop:
         factor = 1.0  # of lengths
         for _ in range(_MOST_SCALED):
             wanted = [scaled(crystal, factor * (1 + strain)) for strain in STRAINS]
-            found = sorted(self.labels.compute(wanted), key=Atoms.get_volume)
-            volumes_A3 = np.array([atoms.get_volume() for atoms in found])
-            energies_eV = np.array([atoms.get_potential_energy() for atoms in found])
+            results = sorted(self.labels.compute(wanted), key=Atoms.get_volume)
+            volumes_A3 = np.array([atoms.get_volume() for atoms in results])
+            energies_eV = np.array([atoms.get_potential_energy() for atoms in results])
             factors = (volumes_A3 / crystal.get_volume()) ** (1 / 3)
             enthalpies_eV = energies_eV + pressure_eV_A3 * volumes_A3
             lowest = int(np.argmin(enthalpies_eV))
             factor = factors[lowest]
-            if 0 < lowest < len(found) - 1:
+            if 0 < lowest < len(results) - 1:
                 near = slice(lowest - 1, lowest + 2)
                 curvature, slope, _ = np.polyfit(factors[near] - factor, enthalpies_eV[near], 2)
                 factor -= slope / (2 * curvature)

@@ -134,13 +134,13 @@ class Rounds:
             f"meV/atom and {entry.force_rmse_eV_A:.3f} eV/Å off, rms z {entry.rms_z:.1f}"
         ]
         for value in entry.values:
-            said = "; ".join(value.reasons)
+            text = "; ".join(value.reasons)
             if not math.isnan(value.mean):
                 errors = value.sampling_error, value.model_error
                 mean, *sizes = rounded(value.mean, *errors, 0.0)
-                said = f"{mean} ± {sizes[0]} (sampling) ± {sizes[1]} (model) {value.unit}".strip()
+                text = f"{mean} ± {sizes[0]} (sampling) ± {sizes[1]} (model) {value.unit}".strip()
             state = "reached" if value.is_met(error) else value.verdict.replace("ok", "not reached")
-            lines.append(f"  {self._name(value)}   {said}   {state}")
+            lines.append(f"  {self._name(value)}   {text}   {state}")
             if not math.isnan(value.mean) and value.verdict != "ok":
                 lines += [f"    {reason}" for reason in value.reasons]
             if not math.isnan(value.dft_shift):
@@ -148,8 +148,8 @@ class Rounds:
                 lines.append(f"  the errors on held-out structures would move it by {shift}")
         for cold, hot in pairwise(value for value in entry.values if value.members):
             change, *sizes = rounded(*_change(cold, hot), 0.0)
-            said = f"{change} ± {sizes[0]} (sampling) ± {sizes[1]} (model) {hot.unit}".strip()
-            lines.append(f"  from {cold.temperature_K:g} to {hot.temperature_K:g} K: {said}")
+            text = f"{change} ± {sizes[0]} (sampling) ± {sizes[1]} (model) {hot.unit}".strip()
+            lines.append(f"  from {cold.temperature_K:g} to {hot.temperature_K:g} K: {text}")
         if not math.isnan(entry.check):
             lines.append(f"  last check: new DFT results are {entry.check:.1f} spreads off")
         return lines

@@ -92,7 +92,7 @@ def load_file(path: Path, extensions: str | Path | None = None) -> mta.Atomistic
     if names:
         folder = Path(str(extensions)).resolve()
         if not folder.is_dir():
-            raise QuorumError(f"extensions: {extensions} is no folder; give that of {path}")
+            raise QuorumError(f"extensions: {extensions} is not a folder; give that of {path}")
         _import_gradients(names, f"{path}: loads native code of {folder}")
     native = str(extensions) if names else None
     try:

@@ -40,7 +40,7 @@ class PlumedKernel {
     cmd_ = reinterpret_cast<decltype(cmd_)>(dlsym(handle, "plumed_plumedmain_cmd"));
     finalize_ = reinterpret_cast<decltype(finalize_)>(dlsym(handle, "plumed_plumedmain_finalize"));
     if (!create || !cmd_ || !finalize_)
-      throw std::runtime_error("kernel: " + library + " is no kernel of PLUMED" + cure);
+      throw std::runtime_error("kernel: " + library + " is not a kernel of PLUMED" + cure);
     plumed_ = reinterpret_cast<void *(*) ()>(create)();
   }
   ~PlumedKernel() { finalize_(plumed_); }

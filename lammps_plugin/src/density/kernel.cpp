@@ -388,7 +388,7 @@ template <class Real> class DensityEvaluator : public Evaluator {
   }
 
   const DensityParameters all_;         // of the file
-  DensityParameters p_;                 // of the elements that come
+  DensityParameters p_;                 // restricted to the elements in use
   ModelInfo info_;
   bool members_;
   Threads threads_;
@@ -406,7 +406,7 @@ template <class Real> class DensityEvaluator : public Evaluator {
   std::vector<Desk<Real>> desks_;
   std::vector<double> rows_;
   Gradient gradient_;
-  std::vector<double> cotangents_;      // that gradient_ is for
+  std::vector<double> cotangents_;      // to which gradient_ belongs
 };
 
 }    // namespace

@@ -20,7 +20,7 @@ namespace quorum {
 // The tensors of a file, row-major, with the names and orders of quorum_md.models.density; S species,
 // A pseudo-elements, K members.
 struct DensityParameters : DensitySizes {
-  // Whether there is a network of these sizes.
+  // True if a network can have these sizes.
   bool has_sizes() const
   {
     return std::min({n_species, n_radial, n_alchemical, n_mixed, n_hidden_1, n_hidden_2,

@@ -1,4 +1,4 @@
-// Part of density/block.inl: what the training of the network needs of neighbours that stand still.
+// Part of density/block.inl: densities and their derivatives for training, at fixed positions.
 
 // As sums_by_species, of the derivative of R Y where each edge moves along its direction.
 static void moved_sums(const Net &net, const Block<real> &block, const Memory &m, int capacity,

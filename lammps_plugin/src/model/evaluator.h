@@ -1,4 +1,4 @@
-// What the pair style needs of a model, without torch and without LAMMPS.
+// The interface of a model for the pair style, without torch and without LAMMPS.
 //
 // The pair style knows only this header; what implements it (torch.cpp) is opened when the
 // style is used, so that an `lmp` that never uses it pays nothing for torch. Units: eV, Å.

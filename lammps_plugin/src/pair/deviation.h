@@ -43,7 +43,7 @@ class Deviation {
         lines.push_back(line);
     }
     if (!ours && !empty)
-      throw std::runtime_error("deviation: " + file_ + " exists and is no file of deviations; give "
+      throw std::runtime_error("deviation: " + file_ + " exists and is not a file of deviations; give "
                                "another name or remove it");
     out_ = start_rows(file_, lines, "deviation");
   }

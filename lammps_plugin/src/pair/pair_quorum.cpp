@@ -45,7 +45,7 @@ PairQuorum::~PairQuorum()
   }
 }
 
-// Work that may fail on some ranks: all leave together, with one line.
+// Does work that may fail on some ranks. Then all ranks end together, with one message.
 void PairQuorum::together(const std::function<void()> &work, const std::string &who)
 {
   const auto problem = quorum::first_problem(world, quorum::problem_of(work));
@@ -90,8 +90,8 @@ static std::array<double, 2> against_first(const double *row, int n)
           (squares[0] + squares[1]) + (squares[2] + squares[3])};
 }
 
-// Energies and spread of the local atoms.
-void PairQuorum::take_rows(const std::vector<double> &rows_eV, const quorum::Drive &how)
+// Writes LAMMPS's energies: of the members, of the driving potential, and per atom with its spread.
+void PairQuorum::take_rows(const std::vector<double> &rows_eV, const quorum::Drive &drive)
 {
   const int n_columns = facts_.n_columns;
   const bool per_atom = model_->info().energies_per_atom;
@@ -106,7 +106,7 @@ void PairQuorum::take_rows(const std::vector<double> &rows_eV, const quorum::Dri
     squares = std::max(squares - sum * sum / n_members_, 0.0);
     const double mean = row[0] + sum / n_members_;
     const double base = model_->info().has_baseline ? row[n_members_] : mean;
-    const double energy = unit_ * (base + how.mixing * (mean - base));
+    const double energy = unit_ * (base + drive.mixing * (mean - base));
     if (eflag_global) eng_vdwl += energy;
     if (!per_atom) continue;
     const int i = layout_.atom[c];
@@ -127,7 +127,7 @@ void PairQuorum::take_gradient(const quorum::Gradient &gradient)
   if (cvflag_atom) quorum::add_centroid_virials(layout_, gradient, unit_, cvatom[0]);
 }
 
-// Why the energy of an atom is not a function of its neighbours; empty if it is.
+// The reason why the energy of an atom is not a function of its neighbours; empty if it is one.
 std::string PairQuorum::not_local() const
 {
   if (model_->info().has_baseline)
@@ -136,7 +136,7 @@ std::string PairQuorum::not_local() const
   return "";
 }
 
-// Whether a local atom on any rank has an element of the model and fulfils a condition. Collective.
+// True if a local atom on any rank has an element of the model and fulfils a condition. Collective.
 template <class Condition> bool PairQuorum::any_of_ours(Condition &&holds) const
 {
   int found = 0;
@@ -217,6 +217,19 @@ void PairQuorum::check_request() const
                "leave out centroid/stress/atom", why);
 }
 
+// Energies of the local atoms in all columns, which are also summed into totals_eV_.
+const std::vector<double> &PairQuorum::evaluate_energies()
+{
+  const auto &rows_eV = model_->forward(layout_.cluster, true);
+  const size_t n_columns = totals_eV_.size();
+  for (size_t first = 0; first < rows_eV.size(); first += n_columns)
+    for (size_t m = 0; m < n_columns; m++) totals_eV_[m] += rows_eV[first + m];
+  for (const double total : totals_eV_)
+    if (!std::isfinite(total))
+      throw std::runtime_error("its energy is not finite; atoms may be on top of each other");
+  return rows_eV;
+}
+
 void PairQuorum::compute(int eflag, int vflag)
 {
   if (!is_ready_) error->all(FLERR, "pair_style quorum: {}", NOT_READY);
@@ -232,33 +245,24 @@ void PairQuorum::compute(int eflag, int vflag)
   const std::string who = "pair_style quorum: " + options_.file + ": ";
   const bool deviation = deviation_ && deviation_->is_due(update->ntimestep);
   const std::vector<double> none;
-  const std::vector<double> *rows = &none;
+  const std::vector<double> *rows_eV = &none;
   totals_eV_.assign(facts_.n_columns, 0.0);
-  quorum::Drive how = {std::vector<double>(n_members_, 1.0 / n_members_)};
-  const auto backward = [&] {
-    if (!empty) take_gradient(model_->gradient(how.cotangents, deviation));
-  };
-  const bool mixes = model_->info().has_baseline;
-  const auto evaluate = [&] {
+  quorum::Drive drive = {std::vector<double>(n_members_, 1.0 / n_members_)};
+  const bool has_baseline = model_->info().has_baseline;
+  // every call of `together` makes the ranks wait for each other: one is enough without a baseline
+  together([&] {
     if (empty) return;
-    rows = &model_->forward(layout_.cluster, true);
-    const size_t n_columns = totals_eV_.size();
-    for (size_t first = 0; first < rows->size(); first += n_columns)
-      for (size_t m = 0; m < n_columns; m++) totals_eV_[m] += (*rows)[first + m];
-    for (const double total : totals_eV_)
-      if (!std::isfinite(total))
-        throw std::runtime_error("its energy is not finite; atoms may be on top of each other");
-    if (!mixes) backward();
-  };
-  together(evaluate, who);
-  if (mixes) {
+    rows_eV = &evaluate_energies();
+    if (!has_baseline) take_gradient(model_->gradient(drive.cotangents, deviation));
+  }, who);
+  if (has_baseline) {
     // the mixing depends on energies of the whole system: those of all ranks
     auto totals = totals_eV_;
     MPI_Allreduce(MPI_IN_PLACE, totals.data(), int(totals.size()), MPI_DOUBLE, MPI_SUM, world);
-    how = quorum::weighted_baseline(totals, model_->info().sigma_eV);
-    together(backward, who);
+    drive = quorum::weighted_baseline(totals, model_->info().sigma_eV);
+    together([&] { if (!empty) take_gradient(model_->gradient(drive.cotangents, deviation)); }, who);
   }
-  take_rows(*rows, how);
+  take_rows(*rows_eV, drive);
   if (deviation) write_deviation();
   if (model_->info().whole_system && ++n_evaluated_ == 5 && comm->me == 0)
     utils::logmesg(lmp, "  {} takes {:.3g} ms per step\n", options_.file, 1e3 * model_->info().seconds);

@@ -65,7 +65,8 @@ class PairQuorum : public Pair {
   void check_neighbours();
   void check_request() const;
   void build_layout();
-  void take_rows(const std::vector<double> &rows_eV, const quorum::Drive &how);
+  const std::vector<double> &evaluate_energies();
+  void take_rows(const std::vector<double> &rows_eV, const quorum::Drive &drive);
   void take_gradient(const quorum::Gradient &gradient);
   void write_deviation();
 
@@ -80,7 +81,7 @@ class PairQuorum : public Pair {
   double energy_unit_ = 1.0;              // LAMMPS energy units per eV
   double unit_ = 1.0;                     // the same, times the factor of fix adapt
   double **scale_ = nullptr;              // that factor, per pair of types
-  int n_evaluated_ = 0;                   // until the price of Python is said
+  int n_evaluated_ = 0;                   // steps so far; the time of Python is printed after five
   int hidden_ = 0;                        // group bits of atoms that a trial move has taken away
   std::vector<int> number_of_type_;       // atomic number per LAMMPS type, 0: not ours
   quorum::Layout layout_;

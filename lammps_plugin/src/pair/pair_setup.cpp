@@ -20,7 +20,7 @@
 
 using namespace LAMMPS_NS;
 
-// Which rank of this machine we are, as the launcher tells it: it picks the GPU.
+// The number of this rank on its machine, as the launcher tells it. It picks the GPU.
 static int local_rank(int fallback)
 {
   for (const char *name : {"MPI_LOCALRANKID", "OMPI_COMM_WORLD_LOCAL_RANK",
@@ -29,7 +29,7 @@ static int local_rank(int fallback)
   return fallback;
 }
 
-// As LAMMPS finds potentials; then the models that come with the package, by name.
+// Finds a model file as LAMMPS finds potentials, or else a model of the package by its name.
 static std::string find_model(const std::string &name)
 {
   const auto found = utils::get_potential_file_path(name);
@@ -92,7 +92,7 @@ void PairQuorum::settings(int narg, char **arg)
   is_ready_ = false;
 }
 
-// Members in a Python file, files of MACE, several files, or a pattern.
+// True for models that Python runs: a Python file, files of MACE, several files, or a pattern.
 static bool is_for_python(const std::string &file)
 {
   return utils::strmatch(file, "\\.py$") || utils::strmatch(file, "\\.model$") ||
@@ -271,7 +271,7 @@ void PairQuorum::check_computes()
     const auto step = std::exchange(update->eflag_global, update->ntimestep);
     compute->init();
     compute->compute_vector();
-    compute->invoked_vector = -1;    // what it has read is no result
+    compute->invoked_vector = -1;    // the value that it has read is not a result
     update->eflag_global = step;
     pvector[0] = energy;
     if (std::isinf(compute->vector[0]))

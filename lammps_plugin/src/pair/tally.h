@@ -24,7 +24,7 @@ inline void add_outer(Tensor &virial, double factor, const double *x, const doub
     for (int b = 0; b < 3; b++) virial[3 * a + b] -= factor * x[a] * g[b];
 }
 
-// What the edges of one list do to forces and virial. Sums are kept in variables of their own, which
+// Adds the edges of one list to forces and virial. Sums are kept in variables of their own, which
 // nothing that is written can alias; the edges of one atom follow each other mostly.
 inline void add_edges(const EdgeList &list, const int *atom, const double *gradient, size_t n,
                       double unit, double *forces, Tensor &virial)

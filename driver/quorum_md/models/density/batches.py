@@ -239,7 +239,7 @@ class _Still(ctypes.Structure):
 
 @cache
 def has_kernel() -> bool:
-    """Whether there is compiled code for the density; says so where there is not."""
+    """True if there is compiled code for the density; a warning says if there is not."""
     try:
         kernel_code()
     except (QuorumError, OSError) as error:

@@ -154,7 +154,7 @@ class FitResult:
         return "\n".join(lines)
 
     def numbers(self) -> dict[str, Any]:
-        """What `table` shows, for programs: errors in the units of their names."""
+        """The numbers of `table`, for programs; errors are in the units of their names."""
         return {
             "n_members": self.options.n_members,
             "n_train": self.n_train,

@@ -330,7 +330,7 @@ def _of_frame(atoms: Atoms, name: str, index: int, kind: str) -> Array:
     except (TypeError, ValueError, KeyError):
         value = np.array(np.nan)
     if not np.isfinite(value).all():
-        raise QuorumError(f"structure {index}: {name} is no array of finite numbers")
+        raise QuorumError(f"structure {index}: {name} is not an array of finite numbers")
     return value
 
 
@@ -398,7 +398,7 @@ def _of_pairs(
         chosen[min((i, j, *cell), back)] = k
     missing = [pair for pair in chosen if pair not in place]
     if missing:
-        raise QuorumError(f"{name}_pairs: {missing[0]} is no pair of atoms; expected i j a b c")
+        raise QuorumError(f"{name}_pairs: {missing[0]} is not a pair of atoms; expected i j a b c")
     return x[[place[pair] for pair in chosen]], list(chosen.values())
 
 
