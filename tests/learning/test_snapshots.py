@@ -8,7 +8,15 @@ from ase import Atoms
 from ase.build import bulk
 from ase.calculators.calculator import Calculator
 
-from quorum_md.learning.snapshots import CRYSTAL, HALTED, MELT, Conditions, _SmallRun, snapshot
+from quorum_md.learning.snapshots import (
+    CRYSTAL,
+    HALTED,
+    MELT,
+    STRAINED_MELT,
+    Conditions,
+    _SmallRun,
+    snapshot,
+)
 from quorum_md.models import load_potential
 from quorum_md.units import EV_A3_GPA, thermal_energy_eV
 
@@ -56,3 +64,11 @@ def test_a_run_ends_before_the_members_disagree():
     atoms = snapshot(potential, cell, state, 2.0, rng, kind=MELT)
     assert atoms.info["config_type"] == HALTED and 0 < displacement_A(atoms, cell) < 1.8
     assert potential.evaluate([atoms])[0].spread_eV / len(cell) < limit_eV
+
+
+def test_strained_melts_have_colliding_atoms():
+    cell, rng = bulk("W", cubic=True) * 2, np.random.default_rng(0)
+    state = Conditions(4000.0, 0.0, 1.0, 32)
+    atoms = snapshot(load_potential("nbmotaw"), cell, state, 4.0, rng, kind=STRAINED_MELT)
+    distances_A = np.sort(atoms.get_all_distances(mic=True)[np.triu_indices(len(atoms), 1)])
+    assert 0.6 < distances_A[0] / 2.737 <= distances_A[1] / 2.737 < 0.8

@@ -171,7 +171,7 @@ def read_header(folder: str | os.PathLike[str]) -> tuple[JournalHeader, int]:
     version = content.pop("version", None)
     if content.pop("format", None) != FORMAT or version not in (1, VERSION):
         raise QuorumError(
-            f"{path}: is not a journal of this version of quorum remd; use the version that wrote it"
+            f"{path}: is not a journal of this version of quorum remd; use the one that wrote it"
         )
     return header_of(path, content), version
 

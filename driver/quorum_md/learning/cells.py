@@ -23,6 +23,8 @@ _DISPLACEMENTS = (0.01, 0.04)  # of atoms in disordered cells, over the distance
 # dense and stretched ones lets them collapse or boil
 MELT_STRAINS = (-0.1, 0.17)
 _FREE_A = 10.0  # distance of a free atom from its images
+# number of colliding pairs in a melt, and the range of their distances over that of the crystal
+_N_CLOSE, _COLLIDING = 2, (0.66, 0.8)
 _MOST_PUSHES = 1000  # steps that move overlapping atoms apart
 _CLOSEST = (0.8, 0.95)  # range of shortest distances in random packings, over that of the crystal
 
@@ -116,6 +118,20 @@ def disordered(cells: list[Atoms], n_wanted: int, rng: np.random.Generator) -> l
         atoms.positions += rng.normal(0, rng.uniform(*_DISPLACEMENTS) * spacing_A, (len(atoms), 3))
         structures.append(atoms)
     return structures
+
+
+def with_close_pairs(atoms: Atoms, nearest_A: float, rng: np.random.Generator) -> Atoms:
+    """A copy in which some neighbours are much closer than in the crystal, `nearest_A`.
+
+    Small cells never show the rare collisions of a large, hot melt. A committee that has not seen
+    them may let atoms fall into each other.
+    """
+    squeezed, free = atoms.copy(), list(range(len(atoms)))
+    for _ in range(min(_N_CLOSE, len(atoms) // 2)):
+        first = free.pop(int(rng.integers(len(free))))
+        second = free.pop(int(squeezed.get_distances(first, free, mic=True).argmin()))
+        squeezed.set_distance(first, second, nearest_A * rng.uniform(*_COLLIDING), mic=True)
+    return squeezed
 
 
 def free_atoms(cell: Atoms) -> list[Atoms]:

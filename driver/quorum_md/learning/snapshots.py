@@ -10,14 +10,15 @@ import numpy as np
 from ase import Atoms, units
 from ase.md.langevin import Langevin
 
+from ..pinning.crystal import nearest_distance
 from ..units import EV_A3_GPA
-from .cells import MELT_STRAINS, deformed, scaled
+from .cells import MELT_STRAINS, deformed, scaled, with_close_pairs
 
 if TYPE_CHECKING:
     from ..models import Potential
 
-# `config_type` of the structures: the phases, a melt at a density that is drawn at random, and the
-# last frame of a run that has left what the committee knows
+# `config_type` of the structures: the phases, a melt with a random density and colliding atoms, and
+# the last frame of a run that has left what the committee knows
 CRYSTAL, MELT, STRAINED_MELT, HALTED = "crystal", "melt", "strained_melt", "halted"
 _FORCE_MAX_EV_A = 20.0  # beyond it, atoms are closer than in any crystal or melt
 _STRAIN = 0.01  # standard deviation of the random strains of a cell
@@ -155,4 +156,6 @@ def snapshot(
     except _LeftKnown:
         kind = HALTED
     last = run.last
+    if kind == STRAINED_MELT:
+        last = with_close_pairs(last, nearest_distance(cell), rng)
     return Atoms(last.numbers, last.positions, cell=last.cell, pbc=True, info={"config_type": kind})
