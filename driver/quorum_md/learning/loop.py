@@ -4,7 +4,7 @@ All that is done is in files, and is not done again: a loop that was stopped or 
 
     learn/rounds.json         what each round found; errors.png shows it
     learn/labels.extxyz       all DFT results; dft/ has the calculations
-    learn/round-03/model.pt   the committee of a round, and its runs, a folder for each temperature
+    learn/round-03/model.pt   the committee of a round, and a folder for each of its runs
 """
 
 from __future__ import annotations
@@ -28,8 +28,6 @@ from ..errors import QuorumError, QuorumWarning, progress
 from ..files import CONTINUE, STOPPED, lock, read_json, write_json, writing
 from ..lammps import plugin
 from ..models import Potential, load_potential
-from ..models.density.fit import FitOptions, fit_potential
-from ..models.density.training import Training
 from ..structures.read import read_frames
 from ..units import EV_A3_GPA
 from .averaged import ENGINES, AveragedRun
@@ -327,6 +325,10 @@ class _Loop:
         report = path.with_suffix(".json")
         if report.exists():
             return read_json(report, f"remove {report}")
+        # with torch, for which `quorum learn --status` should not wait
+        from ..models.density.fit import FitOptions, fit_potential
+        from ..models.density.training import Training
+
         self._in_time()
         frames = self.labels.frames
         held_out = [k for k, atoms in enumerate(frames) if is_held_out(atoms)]
