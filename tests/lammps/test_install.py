@@ -183,6 +183,8 @@ def test_the_first_run_from_a_wheel_without_torch(wheel, tmp_path):
     code, said = quorum("reweight", "--input", "npt.xml", "--plot", "averages.png")
     assert code == 0 and "32 members" in said and re.search("^volume", said, flags=re.M), said
     code, said = quorum("check", "nbmotaw", "start.xyz")
+    assert code == 0 and "compiled kernel" in said, said
+    code, said = quorum("fit", "start.xyz", "-o", "model.pt")
     assert code == 2 and "not installed; run `pip install quorum-md`" in said, said
 
 

@@ -1,6 +1,7 @@
 """A melting point as the aim of the loop."""
 
 import json
+from dataclasses import asdict
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -12,10 +13,13 @@ from ase.io import write
 
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.files import write_json
 from quorum_md.learning.input import Average, Dynamics
 from quorum_md.learning.melting import MeltingRun, early_melting_point, shift_by_dft
 from quorum_md.learning.rounds import Value
 from quorum_md.learning.snapshots import Conditions
+from quorum_md.pinning.input import read_pin
+from quorum_md.pinning.prepare import make_ready
 from quorum_md.units import thermal_energy_eV
 
 
@@ -67,6 +71,28 @@ def test_held_out_errors_give_the_shift_of_the_free_energy():
     assert np.isnan(shift_by_dft(frames[:43], zero, 1500.0)).all()
 
 
+def melting_run(folder, guess_K, engine="lammps"):
+    state, model = Conditions(guess_K, 0.0, 1.0, 16), folder / "model.pt"
+    settings = state, Dynamics(engine), 500, "100", np.inf, (0.0, 0.0)
+    return MeltingRun(folder / "melting", model, bulk("Cu", cubic=True), *settings)
+
+
+@pytest.mark.parametrize("engine", ["lammps", "i-pi"])
+def test_runs_are_added_where_a_member_melts(tmp_path, engine):
+    """A melting point beyond 5 % of all runs would be doubtful, however long these are."""
+    melting, folder = melting_run(tmp_path, 1000.0, engine), tmp_path / "melting" / "1000K"
+    melting.model.touch()
+
+    def temperatures_K():
+        melting._prepare(folder, 1000, 10_000)
+        return make_ready(read_pin(str(folder / "pin.toml"))).file.settings.state.temperatures_K
+
+    assert temperatures_K() == (975.0, 1025.0)
+    value = Value(1000, 1000.0, 5.0, 30.0, members=[873.0, 1000.0, 1070.0])
+    write_json(melting.folder / "part-01.json", asdict(value))
+    assert temperatures_K() == temperatures_K() == (900.0, 975.0, 1025.0)
+
+
 @pytest.mark.parametrize(("guess_K", "runs_K"), [(1010, [1010]), (700, [700, 805, 926, 1000])])
 def test_runs_move_to_a_melting_point_that_is_far(tmp_path, monkeypatch, guess_K, runs_K):
     """They move by 15 % at most, and the next part doubles their length where they ended."""
@@ -77,8 +103,8 @@ def test_runs_move_to_a_melting_point_that_is_far(tmp_path, monkeypatch, guess_K
         return Value(kelvin, 1000.0, 5.0, 5.0), 1000.0
 
     monkeypatch.setattr(MeltingRun, "_run", run)
-    state, model = Conditions(guess_K, 0.0, 1.0, 16), tmp_path / "model.pt"
-    melting = MeltingRun(tmp_path, model, bulk("Cu"), state, Dynamics(), 500, "100", np.inf, (0, 0))
+    melting = melting_run(tmp_path, guess_K)
+    melting.folder.mkdir()
     melting.go_on(1000)
     melting.go_on(1000)
     assert calls == [*((kelvin, 1000) for kelvin in runs_K), (runs_K[-1], 2000)]

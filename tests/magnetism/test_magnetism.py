@@ -107,8 +107,11 @@ def test_exact_curie_temperatures(n_spins, seeds, largest_error):
 
 def test_weakly_coupled_layers():
     """J′ = J/20: 783 K for J/k_B = 1000 K, by cluster updates of up to 13824 spins."""
-    found = curie_temperature(nearest(SIMPLE_CUBIC, between_layers=0.05), n=200)
-    assert abs(found.curie_K.value - 783) < 2 * found.curie_K.sampling_error < 40
+    layers = nearest(SIMPLE_CUBIC, between_layers=0.05)
+    results = [curie_temperature(layers, n=200, seed=seed).curie_K for seed in range(3)]
+    z = [(result.value - 783) / result.sampling_error for result in results]
+    # chains differ between processors, so that one seed is beyond two errors on some of them
+    assert abs(np.sum(z)) < 3 * len(z) ** 0.5 and max(x.sampling_error for x in results) < 20
     with pytest.raises(QuorumWarning, match="--spins 25000"):  # warnings are errors here
         curie_temperature(nearest(SIMPLE_CUBIC, between_layers=1e-3))
 

@@ -275,10 +275,10 @@ def test_check_reports_in_json(lj_atomic_units_file, argon, tmp_path, capsys):
 def test_check_warns_of_forces_that_are_no_gradient(lj_file, argon, tmp_path, monkeypatch, capsys):
     import ase.io
 
-    from quorum_md.models import probe
+    from quorum_md.models import differences
 
-    right = probe.finite_difference_forces
-    monkeypatch.setattr(probe, "finite_difference_forces", lambda *a: right(*a) + 0.01)
+    right = differences.finite_difference_forces
+    monkeypatch.setattr(differences, "finite_difference_forces", lambda *a: right(*a) + 0.01)
     ase.io.write(tmp_path / "a.extxyz", argon)
     assert main(["check", str(lj_file), str(tmp_path / "a.extxyz")]) == 0
     assert "finite differences" in capsys.readouterr().err

@@ -232,7 +232,7 @@ def _omitted(run: CommitteeRun, order: int, v: Array, independent: float) -> Ord
 
 SHIFT_DOUBTFUL = 0.1  # largest relative shift of T_m for which Δh counts as constant
 # part of T by which Δμ(T) is trusted beyond the temperatures, if enthalpies of fusion are known
-_BEYOND = 0.05
+BEYOND = 0.05
 # Δμ(T) does not fit the polynomial if chance alone gives as large a χ² with less probability
 _CHI2_CHANCE = 0.01
 
@@ -270,7 +270,7 @@ class Curve:
     def __init__(self, T: Array, mu: Array, variance: Array, degree: int, fusion: Array) -> None:
         self.center, self.degree = float(T.mean()), degree
         at, h, h_error = fusion.T
-        beyond = _BEYOND if len(at) else 0.0
+        beyond = BEYOND if len(at) else 0.0
         self.range_K = T.min() * (1 - beyond), T.max() * (1 + beyond)
         # Members have no enthalpies of their own. If enthalpies determine the curvature of Δμ, the
         # polynomial through the members' δμ is a straight line.

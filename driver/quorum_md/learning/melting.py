@@ -15,6 +15,7 @@ import numpy as np
 from ase import Atoms
 
 from ..averages.expansion import upper_bound
+from ..averages.free_energy import BEYOND
 from ..averages.verdict import worst
 from ..errors import QuorumError
 from ..files import CONTINUE, STOPPED, read_json, write_atomically, write_json, writing
@@ -87,6 +88,7 @@ def shift_by_dft(
 # --- Runs -----------------------------------------------------------------------------------------
 
 _BESIDE = 0.025  # the two pinned runs are by this part of the temperature below and above it
+_WITHIN = 0.6  # part of the trusted range around a further run at which the farthest member melts
 _NEAR = 0.04  # a melting point that is further from the temperature of the runs moves them
 _FARTHEST = 0.15  # largest move of the runs, as a part of their temperature
 _MOST_MOVES = 5
@@ -101,7 +103,7 @@ interface = "{interface}"
 atoms = {n_atoms}
 
 [state]
-temperatures_K = [{below_K:.1f}, {above_K:.1f}]
+temperatures_K = {temperatures_K}
 pressure_GPa = {pressure_GPa:.10g}
 
 [potential]
@@ -131,7 +133,7 @@ time_limit = "{time_limit}"
 
 @dataclass(frozen=True)
 class MeltingRun:
-    """Crystal beside melt at two temperatures, in parts that are continued.
+    """Crystal beside melt at two temperatures or more, in parts that are continued.
 
     A part doubles the length of the runs, and leaves its result in part-NN.json. The runs around
     one temperature have a folder. They move to another temperature if the melting point is far.
@@ -193,6 +195,19 @@ class MeltingRun:
         is_far = abs(value.mean - kelvin) > 2 * value.sampling_error
         return value, value.mean if is_far else kelvin
 
+    def _temperatures_K(self, folder: Path, kelvin: float) -> list[float]:
+        """Temperatures of the pinned runs: two beside `kelvin`, and more where members melt."""
+        kelvins = [kelvin * (1 - _BESIDE), kelvin * (1 + _BESIDE)]
+        if (folder / "pin.toml").exists():
+            kelvins = [*read_pin(str(folder / "pin.toml")).settings.state.first_K]
+        if self.n_parts and (last := self.value()).temperature_K == kelvin and last.members:
+            lowest_K, highest_K = min(last.members), max(last.members)
+            if lowest_K < min(kelvins) * (1 - BEYOND):
+                kelvins.append(lowest_K / (1 - _WITHIN * BEYOND))
+            if highest_K > max(kelvins) * (1 + BEYOND):
+                kelvins.append(highest_K / (1 + _WITHIN * BEYOND))
+        return sorted(round(temperature_K, 1) for temperature_K in kelvins)
+
     def _prepare(self, folder: Path, kelvin: float, steps: int) -> None:
         """Write the files of `quorum pin`."""
         dynamics, elements = self.dynamics, sorted(set(self.crystal.symbols))
@@ -212,8 +227,7 @@ class MeltingRun:
         text = _PIN.format(
             interface=self.interface,
             n_atoms=self.n_atoms,
-            below_K=kelvin * (1 - _BESIDE),
-            above_K=kelvin * (1 + _BESIDE),
+            temperatures_K=self._temperatures_K(folder, kelvin),
             pressure_GPa=self.conditions.pressure_GPa,
             potential=potential,
             elements=", ".join(f'"{element}"' for element in elements),
