@@ -30,11 +30,14 @@ sys.path = [str(HERE.parent), *(entry for entry in sys.path if Path(entry).resol
 os.environ["OMP_NUM_THREADS"] = "1"
 
 import ase.io
+import ase.parallel
 import numpy as np
 from ase import Atoms, units
 from ase.build import bulk
 from ase.md.verlet import VelocityVerlet
 from ipi.scripting import InteractiveSimulation
+
+ase.parallel.world.size  # noqa: B018  # ASE decides that it is serial before MPI is there
 
 # the real LAMMPS in this process needs MPI first
 from mpi4py import MPI  # noqa: F401  isort: skip
@@ -123,7 +126,10 @@ def in_program(program: str, text: str) -> Timer:
 
     def timer() -> float:
         words = [program, "-log", "none"]
-        output = subprocess.check_output(words, input=f"{text}\nrun 2\n", text=True)
+        environment = os.environ | {"LAMMPS_PLUGIN_PATH": ""}  # ours is not made for it
+        output = subprocess.check_output(
+            words, input=f"{text}\nrun 2\n", text=True, env=environment
+        )
         loop = re.search(r"Loop time of (\S+).*?([\d.]+)% CPU use", output, re.S)
         assert loop, output
         return float(loop[1]) * float(loop[2]) / 100 / 2
@@ -190,7 +196,11 @@ def small_cell() -> list[Row]:
     moving = atoms.copy()
     moving.calc = load_potential("nbmotaw").calculator()
     options = {"steps": 10**8, "stride": 10, "flush": 100, "safe_stride": 1000}
-    text = simulation(force_field=direct(model="nbmotaw"), systems=system(), **options)
+    text = simulation(
+        force_field=direct(attributes="threaded='false'", model="nbmotaw"),
+        systems=system(),
+        **options,
+    )
     with contextlib.redirect_stdout(io.StringIO()):
         ipi = InteractiveSimulation(text)
     timers = {
@@ -222,13 +232,10 @@ def main() -> None:
     args = parser.parse_args()
     os.environ["LAMMPS_PLUGIN_PATH"] = str(plugin.build())
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
-        rows = large_cells(args.ace_lmp)
-        small = small_cell()
-        del os.environ["LAMMPS_PLUGIN_PATH"]  # the plugin is not made for the other LAMMPS
-        report("in LAMMPS, 2000 atoms", rows, args.turns)
+        report("in LAMMPS, 2000 atoms", large_cells(args.ace_lmp), args.turns)
         if args.nep:
             report("in ASE, 2000 atoms", beside_nep(args.nep, args.nep_python), args.turns)
-        report("nbmotaw, 64 atoms", small, args.turns)
+        report("nbmotaw, 64 atoms", small_cell(), args.turns)
 
 
 if __name__ == "__main__":
