@@ -128,8 +128,6 @@ calculations = 300
 observable = "melting_point"
 temperatures_K = [1150]
 error = 20
-[committee]
-epochs = 50
 [run]
 timestep_fs = 4
 ranks = 2

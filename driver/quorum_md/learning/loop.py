@@ -69,8 +69,8 @@ _MELTING_KINDS = [
     *[(MELT, k < 3) for k in range(13)],
     *[(STRAINED_MELT, False)] * 2,
 ]
-# Small cells have one energy for few forces. With the sizes and the weight of `quorum fit`, a fit
-# learns these energies by heart, and is twice as far off for other structures.
+# Sizes of the fits for a melting point. With those of `quorum fit`, a network learns the energies
+# of a few melts by heart, and is twice as far off for other melts.
 _N_HIDDEN, _ENERGY_WEIGHT = 32, 20.0
 _N_CHECKED = 3  # structures of the last check
 _MOST_PARTS = 5  # continuations of a run, each of which doubles its length
@@ -337,6 +337,14 @@ class _Loop:
         held_out = usual if len(usual) >= _HELD_OUT else held_out
         training = [atoms for k, atoms in enumerate(frames) if k not in held_out]
         committee = self.settings.committee
+        options: dict[str, Any] = {"training": Training(epochs=committee.epochs)}
+        if self.settings.average.is_melting_point:
+            n_channels = FitOptions.n_radial * len(set(self.cell.symbols))
+            options = {
+                "n_mixed": min(FitOptions.n_mixed, n_channels),
+                "n_hidden": _N_HIDDEN,
+                "training": Training(epochs=committee.epochs, final_energy_weight=_ENERGY_WEIGHT),
+            }
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", QuorumWarning)  # of few data
             result = fit_potential(
@@ -345,12 +353,10 @@ class _Loop:
                 held_out_fraction=0.0,
                 n_members=min(committee.members, len(training) // 2),
                 cutoff_A=committee.cutoff_A,
-                n_mixed=min(FitOptions.n_mixed, FitOptions.n_radial * len(set(self.cell.symbols))),
-                n_hidden=_N_HIDDEN,
-                training=Training(epochs=committee.epochs, final_energy_weight=_ENERGY_WEIGHT),
                 seed=self.settings.run.seed + number,
                 shown=True,
                 kept_state=path.with_suffix(".training"),
+                **options,
             )
         result.save(path)
         write_json(report, result.numbers())
