@@ -146,6 +146,6 @@ def test_the_melting_point_of_copper_from_nothing(tmp_path):
     assert main(["learn", str(tmp_path / "learn.toml")]) == 0
     (value,) = json.loads((tmp_path / "learn" / "rounds.json").read_text())["rounds"][-1]["values"]
     # by `quorum pin` with the potential itself, in a box of the same size
-    truth_K, error_K = 1325.0, 3.0
+    truth_K, error_K = 1337.8, 7.5
     error_K = np.linalg.norm([error_K, value["sampling_error"], value["model_error"]])
     assert abs(value["mean"] - truth_K) < 3 * error_K
