@@ -2,6 +2,8 @@
 // energies, forces and virials of structures, and energies of one structure whose atoms stand still
 // while elements change.
 
+#include "common/cells.cpp"
+#include "density/kept_neighbors.h"
 #include "density/kernel.cpp"
 
 #include "density/code.cpp"    // ends with code for other processors
@@ -32,6 +34,18 @@ struct QuorumStructure {
   const int32_t *numbers;
   const int64_t *pairs;
   const double *vectors_A, *cotangents;
+  double *rows_eV, *forces_eV_A, *virial_eV;
+};
+
+// The same for atoms whose neighbours are yet to be found. A slot is the place of a structure in a
+// batch: its neighbours are kept for the next call. The cell has three independent rows.
+struct QuorumAtoms {
+  int n_threads, slot;
+  int64_t n_atoms;
+  int periodic[3];
+  double cell_A[9];
+  const int32_t *numbers;
+  const double *positions_A, *cotangents;
   double *rows_eV, *forces_eV_A, *virial_eV;
 };
 
@@ -66,6 +80,7 @@ struct QuorumStill {
 namespace {
 
 constexpr int CENTERS_AT_ONCE = 4096;
+constexpr size_t SLOTS = 64;    // later structures of a batch share the last one
 
 class Kernel {
  public:
@@ -101,31 +116,21 @@ class Kernel {
   void evaluate(const QuorumStructure &of)
   {
     clear();
-    n_threads_ = std::max(of.n_threads, 1);
-    auto &edges = cluster_.edges[0];
-    cluster_.n_centers = int(of.n_atoms);
-    cluster_.atomic_numbers.assign(of.numbers, of.numbers + of.n_atoms);
-    use_elements({{cluster_.atomic_numbers.data(), of.n_atoms}});
     need_atoms(of.pairs, of.pairs + 2 * of.n_edges, of.n_atoms);
-    edges.pairs.assign(of.pairs, of.pairs + 2 * of.n_edges);
-    edges.vectors_A.assign(of.vectors_A, of.vectors_A + 3 * of.n_edges);
-    const auto &rows = kernel_->forward(cluster_, of.cotangents != nullptr);
-    std::copy(rows.begin(), rows.end(), of.rows_eV);
-    if (!of.cotangents) return;
-    const std::vector<double> cotangents(of.cotangents, of.cotangents + kernel_->n_columns());
-    const double *slope = kernel_->gradient(cotangents).edges_eV_A[0].data();
-    std::fill_n(of.forces_eV_A, 3 * of.n_atoms, 0.0);
-    std::fill_n(of.virial_eV, 9, 0.0);
-    for (int64_t e = 0; e < of.n_edges; e++) {
-      double *first = of.forces_eV_A + 3 * of.pairs[2 * e];
-      double *second = of.forces_eV_A + 3 * of.pairs[2 * e + 1];
-      for (int d = 0; d < 3; d++) {
-        const double g = slope[3 * e + d];
-        first[d] += g;
-        second[d] -= g;
-        for (int c = 0; c < 3; c++) of.virial_eV[3 * c + d] -= of.vectors_A[3 * e + c] * g;
-      }
-    }
+    cluster_.edges[0].pairs.assign(of.pairs, of.pairs + 2 * of.n_edges);
+    cluster_.edges[0].vectors_A.assign(of.vectors_A, of.vectors_A + 3 * of.n_edges);
+    evaluate_edges(of);
+  }
+
+  void evaluate(const QuorumAtoms &of)
+  {
+    Box box;
+    std::copy_n(of.cell_A, 9, box.vectors_A.begin());
+    std::copy_n(of.periodic, 3, box.periodic.begin());
+    neighbors_[std::min(size_t(of.slot), SLOTS)].edges_of(
+        of.positions_A, size_t(of.n_atoms), box, kernel_->info().requests[0].cutoff_A,
+        std::max(of.n_threads, 1), cluster_.edges[0]);
+    evaluate_edges(of);
   }
 
   void answer(const QuorumQuestions &asked, double *rows)
@@ -152,6 +157,36 @@ class Kernel {
   }
 
  private:
+  // Evaluates a structure whose edges are in the cluster.
+  template <class Structure> void evaluate_edges(const Structure &of)
+  {
+    n_threads_ = std::max(of.n_threads, 1);
+    cluster_.n_centers = int(of.n_atoms);
+    cluster_.atomic_numbers.assign(of.numbers, of.numbers + of.n_atoms);
+    use_elements({{of.numbers, of.n_atoms}});
+    const auto &rows = kernel_->forward(cluster_, of.cotangents != nullptr);
+    std::copy(rows.begin(), rows.end(), of.rows_eV);
+    if (!of.cotangents) return;
+    const std::vector<double> cotangents(of.cotangents, of.cotangents + kernel_->n_columns());
+    const double *slope = kernel_->gradient(cotangents).edges_eV_A[0].data();
+    const auto &edges = cluster_.edges[0];
+    std::fill_n(of.forces_eV_A, 3 * of.n_atoms, 0.0);
+    double virial_eV[9] = {};    // in registers: the caller's might be where the forces are
+    for (size_t e = 0; e < edges.size(); e++) {
+      double *first = of.forces_eV_A + 3 * size_t(edges.pairs[2 * e]);
+      double *second = of.forces_eV_A + 3 * size_t(edges.pairs[2 * e + 1]);
+#pragma GCC unroll 3
+      for (int d = 0; d < 3; d++) {
+        const double g = slope[3 * e + d];
+        first[d] += g;
+        second[d] -= g;
+#pragma GCC unroll 3
+        for (int c = 0; c < 3; c++) virial_eV[3 * c + d] -= edges.vectors_A[3 * e + c] * g;
+      }
+    }
+    for (int k = 0; k < 9; k++) of.virial_eV[k] = 0.5 * (virial_eV[k] + virial_eV[k % 3 * 3 + k / 3]);
+  }
+
   static void need_atoms(const int64_t *first, const int64_t *last, int64_t n_atoms)
   {
     uint64_t most = 0;    // unsigned, so that negative numbers are too large
@@ -228,6 +263,7 @@ class Kernel {
   std::vector<char> is_used_;           // by the kernel as it is, for each element
   std::unique_ptr<Evaluator> kernel_;
   Cluster cluster_;
+  std::array<KeptNeighbors, SLOTS + 1> neighbors_;
   std::vector<int32_t> before_;
 };
 
@@ -295,6 +331,11 @@ void *quorum_density_open(const QuorumDensity *from, char *problem, int length)
 }
 
 int quorum_density_evaluate(void *handle, const QuorumStructure *of, char *problem, int length)
+{
+  return without_exceptions(problem, length, [&] { static_cast<Kernel *>(handle)->evaluate(*of); });
+}
+
+int quorum_density_atoms(void *handle, const QuorumAtoms *of, char *problem, int length)
 {
   return without_exceptions(problem, length, [&] { static_cast<Kernel *>(handle)->evaluate(*of); });
 }

@@ -82,6 +82,22 @@ int main(int, char **argv)
       const int failed = quorum_density_evaluate(kernel, &of, problem, sizeof problem);
       evaluated += !failed;
 
+      // positions in place of edges, a second time after a move
+      const auto stream = rng;
+      QuorumAtoms atoms = {of.n_threads, pick(70) - 2, n_atoms, {pick(2), pick(2), pick(2)}, {},
+                           numbers.data(), nullptr, of.cotangents, nullptr, forces.data(), virial.data()};
+      std::vector<double> positions = draw(3 * size_t(n_atoms), 20.0), other_rows(rows.size());
+      const auto cell = draw(9, 2.0);
+      for (int c = 0; c < 9; c++) atoms.cell_A[c] = cell[size_t(c)] + (c % 4 ? 0.0 : 8.0);
+      atoms.positions_A = positions.data();
+      atoms.rows_eV = other_rows.data();
+      for (int step = 0; step < 2; step++) {
+        quorum_density_atoms(kernel, &atoms, problem, sizeof problem);
+        const auto move = draw(positions.size(), 0.3);
+        for (size_t c = 0; c < move.size(); c++) positions[c] += move[c];
+      }
+      rng = stream;    // the other cases of a seed do not depend on these
+
       // all atoms as they are, then some questions
       std::vector<int64_t> centers, center_starts = {0}, sites, site_starts = {0, 0};
       std::vector<int32_t> site_numbers;

@@ -23,6 +23,7 @@ from quorum_md.models.compiled import CompiledPotential
 from quorum_md.models.frozen import Question, freeze
 from quorum_md.models.load import find_model
 from quorum_md.models.metatomic import MetatomicPotential
+from quorum_md.neighbours import Neighbours
 from sanitised import run_sanitised
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*single model")
@@ -82,15 +83,91 @@ def test_results_depend_on_no_earlier_structure(kernel_files):
     np.testing.assert_array_equal(first[1].forces_eV_A, alone.forces_eV_A)
 
 
+def by_vesin(potential, atoms):
+    """Energies of the atoms, forces and virial, with neighbours that another code has found."""
+    edges = Neighbours([(potential.cutoff_A, True)]).compute(0, 0, atoms, "PD")
+    mean = np.full(potential.n_members, 1 / potential.n_members)
+    return potential.kernel.evaluate(atoms.numbers, *edges, mean)
+
+
+@pytest.mark.parametrize("pbc", ["TTT", "TFT", "FFT", "FFF"])
+@pytest.mark.parametrize(("move_A", "strain"), [(0.06, 0), (0, 0.015), (0.03, 0.008)])
+def test_kept_neighbours_follow_atoms_and_cell(pbc, move_A, strain):
+    """Atoms drift, leave the cell and are wrapped; the cell shrinks and is sheared."""
+    rng = np.random.default_rng(5)
+    atoms = alloy(["Nb", "Mo", "Ta", "W"], (2, 2, 1), 5.4)
+    atoms.pbc = [letter == "T" for letter in pbc]
+    atoms.cell[~atoms.pbc] = 0.0
+    atoms.positions += rng.integers(-3, 4, (len(atoms), 3)) @ atoms.cell.array
+    velocities = move_A * rng.normal(size=(len(atoms), 3)) / 2
+    deformation = np.eye(3) + strain * (0.5 * rng.normal(size=(3, 3)) - np.eye(3))
+    potential = load_potential("nbmotaw", dtype="float64")
+    for step in range(25):
+        atoms.positions = (atoms.positions + velocities) @ deformation
+        atoms.cell[:] = atoms.cell.array @ deformation
+        if step == 20:
+            atoms.wrap()
+        got = potential.evaluate(atoms, virial=True)[0]
+        ours = got.atom_member_energies_eV, got.forces_eV_A, got.virial_eV
+        for value, expected in zip(ours, by_vesin(potential, atoms), strict=True):
+            np.testing.assert_allclose(value, expected, rtol=1e-10, atol=1e-9)
+
+
+def test_atoms_that_meet_head_on_see_each_other():
+    """Each moves less than the skin, and both together more."""
+    potential = load_potential("nbmotaw", dtype="float64")
+    for x_A in (3.01, 2.4):
+        atoms = Atoms("NbW", [[-x_A, 0, 0], [x_A, 0, 0]])
+        forces = potential.evaluate(atoms)[0].forces_eV_A
+    assert forces.any()
+    np.testing.assert_allclose(forces, by_vesin(potential, atoms)[1], rtol=1e-10)
+
+
+def test_all_digits_are_the_same_whenever_neighbours_were_searched():
+    """So a continued run repeats one without a break. Slots beyond the 64th share a list."""
+    atoms = alloy(["Nb", "Mo", "Ta", "W"], a=4.1)
+    frames = []
+    for seed in range(70):
+        atoms.rattle(0.02, seed=seed)
+        frames.append(atoms.copy())
+    potential = load_potential("nbmotaw")
+    in_turn = [potential.evaluate(frame)[0] for frame in frames]
+    at_once = load_potential("nbmotaw").evaluate(frames)
+    for kept, searched in zip(in_turn, at_once, strict=True):
+        np.testing.assert_array_equal(kept.forces_eV_A, searched.forces_eV_A)
+        np.testing.assert_array_equal(kept.member_energies_eV, searched.member_energies_eV)
+
+
+def test_gradients_belong_to_the_structure_as_it_was():
+    atoms, potential = alloy(["Nb", "W"], a=4.1), load_potential("nbmotaw")
+    expected = potential.evaluate(atoms, member_forces=True)[0].member_forces_eV_A[3]
+    evaluation = potential.forward([atoms], True)
+    atoms.positions *= 1.1
+    atoms.cell[:] *= 1.1
+    atoms.numbers[:] = 42
+    potential.evaluate(atoms)
+    np.testing.assert_array_equal(evaluation.gradient(np.eye(32)[3:4])[0][0], expected)
+
+
+def test_an_atom_that_has_flown_away_is_named():
+    atoms, potential = alloy(["Nb", "W"], a=4.1), load_potential("nbmotaw")
+    flown = atoms.copy()
+    flown.positions[7, 0] = 1e11
+    with pytest.raises(QuorumError, match="atom 7 is too far from the cell"):
+        potential.evaluate(flown)
+    expected = load_potential("nbmotaw").evaluate(atoms)[0]
+    assert potential.evaluate(atoms)[0].energy_eV == expected.energy_eV
+
+
 def test_threads_and_processors_give_the_same(kernel_files):
     path, species = kernel_files["odd"]
-    atoms = alloy(species, (4, 4, 4))
+    atoms = alloy(species, (7, 6, 6))  # so many that threads share the search for neighbours
     potential = load_potential(path)
     one = potential.evaluate(atoms, virial=True)[0]
     before = torch.get_num_threads()
     try:
         torch.set_num_threads(3)
-        several = potential.evaluate(atoms, virial=True)[0]
+        several = load_potential(path).evaluate(atoms, virial=True)[0]
     finally:
         torch.set_num_threads(before)
     np.testing.assert_array_equal(one.forces_eV_A, several.forces_eV_A)

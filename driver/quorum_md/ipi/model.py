@@ -169,7 +169,8 @@ class IpiStructures:
         atoms.positions = positions * BOHR_A
         atoms.cell[:] = np.asarray(cell_bohr, dtype=float).T * BOHR_A
         # if ASE is the server, it sends zeros for missing cell vectors
-        atoms.pbc = self.pbc and (self.atoms.pbc | atoms.cell.array.any(axis=1))
+        edges = zip(self.atoms.pbc.tolist(), atoms.cell.array.tolist(), strict=True)
+        atoms.pbc = [self.pbc and (periodic or any(edge)) for periodic, edge in edges]
         check_cell(atoms, "i-PI's structure")
         return atoms
 

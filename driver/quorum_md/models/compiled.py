@@ -17,7 +17,7 @@ import re
 import threading
 import weakref
 import zipfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from importlib.util import find_spec
@@ -33,7 +33,7 @@ from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..files import sha256_of, write_atomically
 from ..native import kept_folder, n_threads, open_library
-from ..neighbours import Neighbours
+from ..neighbours import Neighbours, complete_cells, periodic_box
 from .frozen import Frozen, Question, near_of, rows_of
 from .potential import DATA, Evaluation, Potential
 from .torchscript import StoredObject, read_torchscript
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 
 _NAME = "kernel of the built-in potential"
-_MADE_OF = ("density.cpp", "density/*", "model/evaluator.h")
+_MADE_OF = ("density.cpp", "density/*", "common/cells.*", "model/evaluator.h")
 # torch may insert a word into the name of a class
 _NETWORK = re.compile(r"__torch__\.quorum_md\.models\.density\.(\w+\.)?DensityPotential")
 _COMMITTEE = re.compile(r"__torch__\.quorum_md\.models\.committee\.(\w+\.)?Committee")
@@ -71,6 +71,7 @@ _TENSORS = {
     "pair_outer": "p",
 }
 _SIZES = "snaqthgk"  # sizes that the kernel gets, in this order
+_Results = tuple[Array, Array, Array]  # energies of atoms, forces and virial
 
 
 def _pointer(dtype: Any) -> Any:
@@ -114,6 +115,22 @@ class _Structure(_Struct):
         ("numbers", _INTS),
         ("pairs", _LONGS),
         ("vectors_A", _DOUBLES),
+        ("cotangents", _DOUBLES),
+        ("rows_eV", _DOUBLES),
+        ("forces_eV_A", _DOUBLES),
+        ("virial_eV", _DOUBLES),
+    )
+
+
+class _Atoms(_Struct):
+    _fields_ = (
+        ("n_threads", ctypes.c_int),
+        ("slot", ctypes.c_int),
+        ("n_atoms", ctypes.c_int64),
+        ("periodic", ctypes.c_int * 3),
+        ("cell_A", ctypes.c_double * 9),
+        ("numbers", _INTS),
+        ("positions_A", _DOUBLES),
         ("cotangents", _DOUBLES),
         ("rows_eV", _DOUBLES),
         ("forces_eV_A", _DOUBLES),
@@ -178,7 +195,7 @@ class DensityKernel:
 
     def evaluate(
         self, numbers: Integers, pairs: Integers, vectors_A: Array, cotangents: Array | None
-    ) -> tuple[Array, Array, Array]:
+    ) -> _Results:
         """Evaluate a structure from its full neighbour list.
 
         Args:
@@ -191,12 +208,34 @@ class DensityKernel:
             Energies of the atoms (N, M) in eV, and the forces (N, 3) and the virial (3, 3) of
             Σ cotangent · member.
         """
-        rows = np.empty((len(numbers), self.n_members))
-        forces, virial = np.zeros((len(numbers), 3)), np.zeros((3, 3))
+        results = self._results(len(numbers))
         given = numbers, pairs.view(np.int64), vectors_A, cotangents
-        structure = _Structure(n_threads(), len(numbers), len(pairs), *given, rows, forces, virial)
+        structure = _Structure(n_threads(), len(numbers), len(pairs), *given, *results)
         self.call("evaluate", self.handle, ctypes.byref(structure))
-        return rows, forces, 0.5 * (virial + virial.T)
+        return results
+
+    def of_atoms(self, atoms: Atoms, slot: int) -> Callable[[Array | None], _Results]:
+        """`evaluate` as a function of the cotangents, for a structure as it is now.
+
+        The kernel finds the neighbours. It keeps them for the next structure in this *slot* of a
+        batch, which in dynamics has moved only a little.
+        """
+        periodic, cell_A = tuple(atoms.pbc.tolist()), atoms.cell.array
+        if not all(periodic):
+            cell_A = complete_cells(periodic_box(atoms)[None])
+        sizes = slot, len(atoms), periodic, tuple(cell_A.ravel().tolist())
+        arrays = atoms.numbers.astype(np.int32), atoms.positions.copy()
+
+        def evaluate(cotangents: Array | None) -> _Results:
+            results = self._results(sizes[1])
+            structure = _Atoms(n_threads(), *sizes, *arrays, cotangents, *results)
+            self.call("atoms", self.handle, ctypes.byref(structure))
+            return results
+
+        return evaluate
+
+    def _results(self, n_atoms: int) -> _Results:
+        return np.empty((n_atoms, self.n_members)), np.zeros((n_atoms, 3)), np.zeros((3, 3))
 
 
 class CompiledPotential(Potential):
@@ -215,7 +254,7 @@ class CompiledPotential(Potential):
         self.cutoff_A = self.interaction_range_A = float(parameters["cutoff_A"])
         self.dtype = str(parameters["dtype"])
         self.species = tuple(chemical_symbols[z] for z in sorted(parameters["numbers"]))
-        self._neighbours = Neighbours([(self.cutoff_A, True)])
+        self._mean = np.full(self.n_members, 1.0 / self.n_members)  # as cotangents
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickle only the arguments: another process loads the file again."""
@@ -223,26 +262,18 @@ class CompiledPotential(Potential):
 
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
         """See `Potential.forward`. Gradients of the mean are computed with the energies."""
-        tables: list[Array] = []
-        # for each structure its arrays, and forces and virial of the mean
-        kept: list[tuple[tuple[Any, Any, Any], Any]] = []
-        mean = np.full(self.n_members, 1.0 / self.n_members)
-        for slot, atoms in enumerate(structures):
-            pairs, vectors = self._neighbours.compute(slot, 0, atoms, "PD")
-            arrays = (atoms.numbers.copy(), pairs, vectors)
-            rows, *of_mean = self.kernel.evaluate(*arrays, mean if gradients else None)
-            tables.append(rows)
-            if gradients:
-                kept.append((arrays, of_mean))
+        functions = [self.kernel.of_atoms(atoms, slot) for slot, atoms in enumerate(structures)]
+        of_mean = [function(self._mean if gradients else None) for function in functions]
 
         def gradient(cotangents: Array) -> tuple[list[Array], list[Array]]:
-            gradients = [
-                of_mean if (row == mean).all() else self.kernel.evaluate(*arrays, row)[1:]
-                for row, (arrays, of_mean) in zip(cotangents, kept, strict=True)
+            results = [
+                known if gradients and row.tobytes() == self._mean.tobytes() else function(row)
+                for row, function, known in zip(cotangents, functions, of_mean, strict=True)
             ]
-            return [force for force, _ in gradients], [virial for _, virial in gradients]
+            return [forces for _, forces, _ in results], [virial for _, _, virial in results]
 
-        return Evaluation(np.stack([rows.sum(axis=0) for rows in tables]), tables, gradient)
+        tables = [rows for rows, _, _ in of_mean]
+        return Evaluation(np.array([rows.sum(axis=0) for rows in tables]), tables, gradient)
 
     def frozen(self, atoms: Atoms) -> Frozen:
         return _FrozenKernel(self, atoms)

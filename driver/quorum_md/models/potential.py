@@ -240,7 +240,7 @@ class Potential(ABC):
         self.check_finite(columns)
         members, mixing = self.members_eV(columns), None
         if self.weighting is None:
-            energies = members.mean(axis=1)
+            energies = members.sum(axis=1) / members.shape[1]  # `mean` takes thrice as long
             cotangents = np.full(columns.shape, 1.0 / columns.shape[1])
         else:
             energies, cotangents, mixing = self.weighting.drive(columns)
@@ -272,7 +272,7 @@ class Potential(ABC):
             if evaluation.atom_energies_eV is not None:
                 table = evaluation.atom_energies_eV[s]
                 results["atom_member_energies_eV"] = self.members_eV(table)
-                shares = results["atom_member_energies_eV"].mean(axis=1)
+                shares = results["atom_member_energies_eV"].sum(axis=1) / members.shape[1]
                 if mixing is not None:
                     shares = table[:, -1] + mixing[s] * (shares - table[:, -1])
                 results["atom_energies_eV"] = shares  # their sum is the energy that drives
