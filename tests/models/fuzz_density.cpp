@@ -83,7 +83,6 @@ int main(int, char **argv)
       evaluated += !failed;
 
       // positions in place of edges, a second time after a move
-      const auto stream = rng;
       QuorumAtoms atoms = {of.n_threads, pick(70) - 2, n_atoms, {pick(2), pick(2), pick(2)}, {},
                            numbers.data(), nullptr, of.cotangents, nullptr, forces.data(), virial.data()};
       std::vector<double> positions = draw(3 * size_t(n_atoms), 20.0), other_rows(rows.size());
@@ -96,7 +95,6 @@ int main(int, char **argv)
         const auto move = draw(positions.size(), 0.3);
         for (size_t c = 0; c < move.size(); c++) positions[c] += move[c];
       }
-      rng = stream;    // the other cases of a seed do not depend on these
 
       // all atoms as they are, then some questions
       std::vector<int64_t> centers, center_starts = {0}, sites, site_starts = {0, 0};
