@@ -24,8 +24,7 @@ def reweight(work, folder, temperatures_K, order):
 
 def plot(work, files, pairs, path):
     """Energy, heat capacity and the order of some pairs against temperature, by `quorum plot`."""
-    n_atoms = int((work / "sites.xyz").read_text().split()[0])
-    command = ["plot", *files, "--atoms", str(n_atoms), "--with-momenta", "-o", str(path.resolve())]
+    command = ["plot", *files, "--per-atom", "--with-momenta", "-o", str(path.resolve())]
     command += ["--part", *(f"{pair}, shell 1" for pair in pairs)]
     if subprocess.run([*QUORUM, *command], cwd=work, stdout=subprocess.DEVNULL).returncode:
         sys.exit(2)  # it has said why

@@ -13,6 +13,7 @@ import pytest
 
 from lammps_tools import ODD_NAME
 from quorum_md.exchange.records import read_exchange
+from quorum_md.runs.records import read_records
 from remd_ranks import ranks_of
 from remd_tools import (
     CUNI,
@@ -65,6 +66,11 @@ def test_resumed_is_uninterrupted(thermostat, tmp_path):
     before = (parts / "remd" / "journal.bin").stat().st_mtime_ns
     remd(parts, 2, "--resume")
     assert (parts / "remd" / "journal.bin").stat().st_mtime_ns == before
+    # records know the number of atoms, also when they are written again without LAMMPS
+    n_atoms = len(ase.io.read(whole / "remd" / FILES[-1]))
+    for folder in (whole, parts):
+        runs = read_records(folder / "remd" / "records.h5", discard=0)
+        assert [run.n_atoms for run in runs] == [n_atoms] * 4
     # and a new one does not overwrite it
     assert "continue it with --resume" in remd(parts, 2, code=2)
 

@@ -17,7 +17,7 @@ import os
 import re
 import zlib
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO
 
@@ -272,11 +272,17 @@ _ROLES = ColumnRoles(  # columns of LAMMPS's thermo output, by both of their nam
 )
 
 
-def write_exchange_records(path: PathLike, header: JournalHeader, rows: JournalRows) -> None:
+def write_exchange_records(
+    path: PathLike, header: JournalHeader, rows: JournalRows, n_atoms: int | None = None
+) -> None:
     """Write the rows of a journal to an HDF5 record; raises `QuorumError` if that fails.
 
-    The former file is replaced only when the new one is complete.
+    The former file is replaced only when the new one is complete. A journal does not have the
+    number of atoms: without *n_atoms*, that of the former file is kept.
     """
+    if n_atoms is None:
+        with contextlib.suppress(QuorumError), open_record(path) as former:
+            n_atoms = int(former["runs/0"].attrs.get("n_atoms", 0)) or None
 
     def more(file: h5py.File) -> None:
         group = file.create_group("exchange")
@@ -287,7 +293,7 @@ def write_exchange_records(path: PathLike, header: JournalHeader, rows: JournalR
             write_dataset(group, "crossed_eV", np.asarray(rows["crossed_eV"]), "eV")
 
     runs = [state_run(path, header, rows, s) for s in range(len(header.temperatures_K))]
-    write_records(path, runs, more)
+    write_records(path, [replace(run, n_atoms=n_atoms) for run in runs], more)
 
 
 def state_run(path: PathLike, header: JournalHeader, rows: JournalRows, state: int) -> Run:

@@ -188,6 +188,7 @@ class _Run:
         self.identity = script_identity(file)
         self.journal: records.Journal | None = None  # None on all ranks but the first
         self._lock: Any = None
+        self._n_atoms: int | None = None  # known once LAMMPS has the system
         # trajectories of the states for which this is the first rank
         self.frames: dict[int, files.GrowingFile] = {}
         self.attempt = self._recorded = 0  # attempts that are done, and attempts in records.h5
@@ -208,8 +209,9 @@ class _Run:
                 self._report(last=True)
             return 0
         facts = self._build()
+        self._n_atoms = sum(facts.atoms_of_type)
         if self.root and self.attempt == 0:
-            self._warn_of_gaps(sum(facts.atoms_of_type))
+            self._warn_of_gaps(self._n_atoms)
         self._open_files(facts, sizes)
         slowest_s = slowest_checkpoint_s = 0.0
         with progress(last, self.file.path, "attempts", self.attempt, not self.root) as bar:
@@ -387,7 +389,7 @@ class _Run:
             from .report import write_summary
 
             journal = records.read_rows(self.folder)
-            records.write_exchange_records(self.folder / records.NAME, *journal)
+            records.write_exchange_records(self.folder / records.NAME, *journal, self._n_atoms)
             write_summary(self.folder, of)
             self._recorded = self.attempt
         end = ", the last" if self.attempt == of else ""
