@@ -97,7 +97,8 @@ class Kernel {
     for (int k = 0; k < 18; k++)
       tensors[k]->assign(from.tensors[k], from.tensors[k] + from.lengths[k]);
     for (const double range_A : p.pair_outer)    // one such number would hide the repulsion of all
-      if (std::isnan(range_A)) throw std::runtime_error("a range of its repulsion is not a number");
+      if (std::isnan(range_A))
+        throw std::runtime_error("a range of its repulsion is not a number; fit the model again");
     ModelInfo info;
     info.single_precision = from.single_precision != 0;
     info.requests = {{p.cutoff_A, true}};

@@ -71,7 +71,7 @@ _TENSORS = {
     "pair_outer": "p",
 }
 _SIZES = "snaqthgk"  # sizes that the kernel gets, in this order
-_Results = tuple[Array, Array, Array]  # energies of atoms, forces and virial
+_Results = tuple[Array, Array, Array]  # energies of atoms in eV, forces in eV/Å, virial in eV
 
 
 def _pointer(dtype: Any) -> Any:
@@ -215,7 +215,11 @@ class DensityKernel:
         return results
 
     def of_atoms(self, atoms: Atoms, slot: int) -> Callable[[Array | None], _Results]:
-        """`evaluate` as a function of the cotangents, for a structure as it is now.
+        """Make a function that evaluates a structure as it is now, whatever becomes of *atoms*.
+
+        The function takes factors (M,) of the members, or None for energies alone. It returns the
+        energies of the atoms (N, M) in eV, and the forces (N, 3) in eV/Å and the virial (3, 3) in
+        eV of Σ factor · member.
 
         The kernel finds the neighbours. It keeps them for the next structure in this *slot* of a
         batch, which in dynamics has moved only a little.
@@ -223,12 +227,12 @@ class DensityKernel:
         periodic, cell_A = tuple(atoms.pbc.tolist()), atoms.cell.array
         if not all(periodic):
             cell_A = complete_cells(periodic_box(atoms)[None])
-        sizes = slot, len(atoms), periodic, tuple(cell_A.ravel().tolist())
-        arrays = atoms.numbers.astype(np.int32), atoms.positions.copy()
+        box = periodic, tuple(cell_A.ravel().tolist())
+        n_atoms, arrays = len(atoms), (atoms.numbers.astype(np.int32), atoms.positions.copy())
 
         def evaluate(cotangents: Array | None) -> _Results:
-            results = self._results(sizes[1])
-            structure = _Atoms(n_threads(), *sizes, *arrays, cotangents, *results)
+            results = self._results(n_atoms)
+            structure = _Atoms(n_threads(), slot, n_atoms, *box, *arrays, cotangents, *results)
             self.call("atoms", self.handle, ctypes.byref(structure))
             return results
 

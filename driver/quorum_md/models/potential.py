@@ -240,7 +240,7 @@ class Potential(ABC):
         self.check_finite(columns)
         members, mixing = self.members_eV(columns), None
         if self.weighting is None:
-            energies = members.sum(axis=1) / members.shape[1]  # `mean` takes thrice as long
+            energies = members.sum(axis=1) / members.shape[1]  # quicker than `mean` in small cells
             cotangents = np.full(columns.shape, 1.0 / columns.shape[1])
         else:
             energies, cotangents, mixing = self.weighting.drive(columns)

@@ -90,7 +90,7 @@ class KeptNeighbors {
       n_images *= 1 + 2 * reach_A * box.periodic[d] *
               std::hypot(inverse_[d], inverse_[3 + d], inverse_[6 + d]);
     if (!(n_images < MOST_IMAGES && reach_A > SKIN_A))
-      throw std::runtime_error("the cell is flat or not finite");
+      throw std::runtime_error("the cell is flat or not finite; give its three vectors in Å");
     std::vector<double> given(positions_A, positions_A + 3 * n_atoms);
     for (size_t i = 0; i < n_atoms; i++)
       for (int d = 0; d < 3; d++)
