@@ -47,6 +47,28 @@ def fitted(frames: list[Atoms]) -> FitResult:
     return fit_potential(frames, training=Training(epochs=60), threads=1, **SMALL)
 
 
+def rounding_of_repulsion(atoms: Atoms, types: list[int]) -> Array:
+    """(3,) most that energy, a force and a virial move if the repulsion is in single precision.
+
+    A file keeps its parameters so, each to 2⁻²⁴ of itself. The effects of all of them are added.
+    1e-9 is for the arithmetic in double precision.
+    """
+    exact, zeros = batches.repulsion_tables(types, CUTOFF_A), np.zeros(len(types))
+
+    def labels(tables: torch.Tensor) -> list:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(batches, "repulsion_tables", lambda *_: tables)
+            data = structure(atoms, types, zeros, CUTOFF_A)
+        return [data.energy_eV, data.forces_eV_A, data.virial_eV]
+
+    bounds, unmoved = np.full(3, 1e-9), labels(exact)
+    for parameter, i, j in np.argwhere(np.triu(exact.numpy())):
+        moved = exact.clone()
+        moved[parameter, i, j] = moved[parameter, j, i] = exact[parameter, i, j] * (1 + 2.0**-24)
+        bounds += [np.abs(a - b).max() for a, b in zip(labels(moved), unmoved, strict=True)]
+    return bounds
+
+
 def test_a_batch_gives_what_the_exported_model_gives(
     frames: list[Atoms], fitted: FitResult, tmp_path: Path
 ) -> None:
@@ -65,30 +87,32 @@ def test_a_batch_gives_what_the_exported_model_gives(
     batch = TrainingBatch(data, range(n), np.ones(n), CUTOFF_A, dtype=torch.float64)
     trainee = Trainee(potential.net).double()
     with torch.no_grad():
-        trainee.head.copy_(potential.mean_weight)
-        trainee.shift.copy_(potential.mean_shift)
+        # in single precision, the deviations of the members do not quite add up to zero
+        trainee.head.copy_(potential.mean_weight + potential.deviation_weight.mean(dim=1))
+        trainee.shift.copy_(potential.mean_shift + potential.deviation_shift.mean(dim=1))
     energy, forces, virial = (x.detach().numpy() for x in trainee(batch, training=False))
     predictions = model.evaluate(chosen, virial=True)
     start = 0
     for k, (atoms, p) in enumerate(zip(chosen, predictions, strict=True)):
         results = atoms.calc.results
+        energy_eV, force_eV_A, virial_eV = rounding_of_repulsion(atoms, types)
         # both as errors: references and repulsion drop out
         np.testing.assert_allclose(
             energy[k] - float(batch.energy[k]),
             p.energy_eV - results["energy"],
-            rtol=1e-6,  # the repulsion's parameters are in single precision in the file
-            atol=1e-5,
+            rtol=1e-10,
+            atol=energy_eV,
         )
         rows = slice(start, start + len(atoms))
         np.testing.assert_allclose(
             (forces - batch.forces.numpy())[:, rows].T,
             p.forces_eV_A - results["forces"],
-            rtol=1e-6,
-            atol=1e-5,
+            rtol=1e-10,
+            atol=force_eV_A,
         )
         full = (virial[k] - batch.virial[k].numpy())[[0, 5, 4, 5, 1, 3, 4, 3, 2]].reshape(3, 3)
         stress = atoms.get_stress(voigt=False) * atoms.get_volume()
-        np.testing.assert_allclose(full, p.virial_eV + stress, atol=1e-4)
+        np.testing.assert_allclose(full, p.virial_eV + stress, rtol=1e-10, atol=virial_eV)
         start += len(atoms)
 
 
