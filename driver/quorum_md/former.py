@@ -43,7 +43,10 @@ NAMES = {  # former module: names that it had, and the modules that have them no
     },
     "averages.verdict": dict.fromkeys(("explain", "rounded", "second_order"), "averages.explain"),
     "cli.reweight": {"Results": "cli.table"},
-    "cli.structures": {"run_select": "cli.select"},
+    "cli.structures": {
+        "run_select": "cli.select",
+        **dict.fromkeys(("run_check", "FORCE_ERROR_MAX_EV_A"), "cli.check"),
+    },
     "engines.ipi_run": dict.fromkeys(("check_input", "run_ipi"), "ipi.run"),
     "exchange": dict.fromkeys(
         (

@@ -169,3 +169,19 @@ def test_numbers_for_programs(
     assert numbers["held_out"][0]["n"] == numbers["n_held_out"] > 0
     assert numbers["alpha"] > 0 and numbers["alpha_error"] > 0
     assert numbers["held_out"][0]["force_rmse_eV_A"] > 0
+
+
+def test_a_fit_ends_with_the_verdict_on_the_saved_model(
+    data: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It is that of `quorum check`. A fault is told, and the fit still succeeds."""
+    monkeypatch.setattr("quorum_md.models._sanity._deepest_eV", lambda *_: -1e9)
+    out, report = tmp_path / "model.pt", tmp_path / "fit.json"
+    assert main(["fit", str(data), "-o", str(out), "--json", str(report), *QUICK]) == 0
+    printed = capsys.readouterr().out
+    assert f"verdict: {out} is not sane" in printed and "What helps" in printed
+    sanity = json.loads(report.read_text())["sanity"]
+    assert main(["check", str(out), str(data), "--json", "--seconds", "0.5"]) == 0
+    checked = json.loads(capsys.readouterr().out)["sanity"]
+    assert sanity["verdict"] == "not sane" and sanity["structures"][0]["name"] == "Cu4"
+    assert (sanity["structures"], sanity["dimers"]) == (checked["structures"], checked["dimers"])

@@ -250,7 +250,7 @@ def test_check_reports_in_json(lj_atomic_units_file, argon, tmp_path, capsys):
     import ase.io
 
     ase.io.write(tmp_path / "a.extxyz", argon)
-    arguments = ["check", str(lj_atomic_units_file), str(tmp_path / "a.extxyz")]
+    arguments = ["check", str(lj_atomic_units_file), str(tmp_path / "a.extxyz"), "--seconds", "0.1"]
     assert main([*arguments, "--json"]) == 0
     got = json.loads(capsys.readouterr().out)
     assert got.pop("sha256") == sha256_of(lj_atomic_units_file)
@@ -263,6 +263,7 @@ def test_check_reports_in_json(lj_atomic_units_file, argon, tmp_path, capsys):
         "max_force_error_eV_A",
         "max_virial_error_eV",
         "time_per_atom_us",
+        "sanity",
     }
     assert got["n_members"] == 5 and got["n_atoms"] == 4
     assert got["interaction_range_A"] == pytest.approx(12.283 * BOHR_A, rel=1e-4)
@@ -280,8 +281,9 @@ def test_check_warns_of_forces_that_are_no_gradient(lj_file, argon, tmp_path, mo
     right = differences.finite_difference_forces
     monkeypatch.setattr(differences, "finite_difference_forces", lambda *a: right(*a) + 0.01)
     ase.io.write(tmp_path / "a.extxyz", argon)
-    assert main(["check", str(lj_file), str(tmp_path / "a.extxyz")]) == 0
+    arguments = ["check", str(lj_file), str(tmp_path / "a.extxyz"), "--seconds", "0.1"]
+    assert main(arguments) == 0
     assert "finite differences" in capsys.readouterr().err
     monkeypatch.undo()
-    assert main(["check", str(lj_file), str(tmp_path / "a.extxyz")]) == 0
+    assert main(arguments) == 0
     assert "finite differences" not in capsys.readouterr().err

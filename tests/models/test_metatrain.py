@@ -152,6 +152,7 @@ def test_calibrated_file_brings_its_extensions(models, alloy, tmp_path):
     assert (tmp_path / "calibrated-extensions").is_dir()
     ase.io.write(tmp_path / "a.extxyz", alloy)
     command = [sys.executable, "-m", "quorum_md.cli", "check", str(out), "a.extxyz", "--json"]
+    command += ["--seconds", "0.1"]
     command += ["--extensions", native(out)]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr

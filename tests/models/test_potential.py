@@ -363,7 +363,7 @@ def test_code_of_strangers_runs_where_it_is_asked_for(lj_file, argon, tmp_path):
         assert not (tmp_path / "ran").exists(), done.stderr
         return done.returncode, done.stderr
 
-    check = "check", "model.pt", "argon.xyz"
+    check = "check", "model.pt", "argon.xyz", "--seconds", "0.1"
     code, output = run(*check)
     assert code == 2 and "model.pt: needs native code (sphericart_torch)" in output
     assert "--extensions extensions" in output

@@ -171,6 +171,18 @@ class Offsets:
     kept: NDArray[np.bool_]
 
 
+def _offset_solver(counts: Array) -> tuple[Array, Array, NDArray[np.bool_]]:
+    """Least squares for an energy of each element, from the numbers of atoms (n, S).
+
+    Returns:
+        The shares of the elements (n, S); the matrix (S, n) that turns energies per atom into those
+        of the elements; and (n,) whether a structure does more than fix one of these.
+    """
+    per_atom = counts / counts.sum(axis=1, keepdims=True)
+    inverse = np.linalg.pinv(per_atom, rcond=1e-8)
+    return per_atom, inverse, np.einsum("ns,sn->n", per_atom, inverse) < 1 - 1e-6
+
+
 def element_offsets(
     composition: ArrayLike,
     reference_eV: ArrayLike,
@@ -191,9 +203,7 @@ def element_offsets(
     counts = finite("composition", composition, "structures", "elements")
     members = finite("member_energies_eV", member_energies_eV, len(counts), "members")
     y, mean = finite("reference_eV", reference_eV, len(counts)), members.mean(axis=1)
-    per_atom = counts / counts.sum(axis=1, keepdims=True)
-    inverse = np.linalg.pinv(per_atom, rcond=1e-8)
-    kept = np.einsum("ns,sn->n", per_atom, inverse) < 1 - 1e-6
+    per_atom, inverse, kept = _offset_solver(counts)
     if kept.sum() < np.linalg.matrix_rank(per_atom[kept], 1e-8) + _LEAST_LEFT:
         return None
     of_reference, *of_members = (

@@ -28,7 +28,7 @@ from .values import BadValue, take_clear_values
 _GROUPS = {
     "first steps": {"new": "write input files to start from", "doctor": "test this installation"},
     "models": {
-        "check": "test a model on a structure: forces, range, speed, spread of its members",
+        "check": "test a model: is it sane, how fast is it, how far is it from DFT",
         "learn": "run DFT and fit a committee until an average is known well enough",
         "fit": "fit a committee to DFT data",
         "import": "combine MACE, metatrain or metatomic models in one committee",
@@ -59,7 +59,7 @@ COMMANDS = {name: text for group in _GROUPS.values() for name, text in group.ite
 # modules that hold several commands; any other command has a module of its own name
 _MODULES = {
     "start": ("new", "doctor", "lammps"),
-    "structures": ("check", "cv", "score", "view"),
+    "structures": ("cv", "score", "view"),
     "committees": ("fit", "import", "calibrate", "baseline", "electrons"),
     "simulations": ("i-pi", "client", "remd", "pin"),
     "reweight": ("plot",),

@@ -25,9 +25,10 @@ from ..checks import at_least, expect
 from ..errors import QuorumError, progress, warn
 from ..figures import save as save_figure
 from ..figures.quality import draw_parity, reliability_figure
+from ..models._sanity import examine
 from ..models.calculators import elemental_crystal
 from ..models.committee import assemble, converted, save
-from ..models.compiled import compiled
+from ..models.compiled import compiled, open_file
 from ..models.density.fit import FIT_KEY, FitOptions, fit_potential
 from ..models.density.properties import fit_property, single_member
 from ..models.density.training import Training
@@ -40,6 +41,8 @@ from ..structures.consistency import better_unit
 from ..structures.labels import digest_of, groups_of, is_free_atom, take_results
 from ..structures.read import read_frames
 from . import write_report
+
+_SANITY_S = 1.5  # most time for the dimers after a fit, and again for the hot run
 
 
 def run_fit(args: argparse.Namespace) -> None:
@@ -65,8 +68,9 @@ def run_fit(args: argparse.Namespace) -> None:
         {f.name: settings[f.name] for f in fields(kind) if f.name in settings}
         for kind in (Training, FitOptions)
     )
+    frames = [atoms for path in args.data for atoms in read(path)]
     result = fit_potential(
-        [atoms for path in args.data for atoms in read(path)],
+        frames,
         held_out=read(args.held_out) if args.held_out else None,
         added=[atoms for path in args.add for atoms in read(path)],
         threads=args.threads,
@@ -86,7 +90,13 @@ def run_fit(args: argparse.Namespace) -> None:
         f"{out}: {args.n_members} members, fitted to {result.n_train} structures in "
         f"{result.duration_s / 60:.1f} min, {result.n_held_out} held out"
     )
-    write_report(args.json, result.numbers())
+    report = result.numbers()
+    if out.is_file():  # a pipe cannot be read again
+        saved = open_file(out)
+        sanity = examine(saved, frames, elements=saved.species, seconds=_SANITY_S)
+        say(sanity.conclusion())
+        report["sanity"] = sanity.numbers()
+    write_report(args.json, report)
 
 
 def _fit_property(args: argparse.Namespace, out: Path) -> None:

@@ -120,23 +120,36 @@ def add_doctor(parser: Parser, add: Add) -> None:
     """
 
 
-def add_unsaid(parser: Parser) -> None:
-    """Options for what a file of structures does not say."""
+def add_unsaid(parser: Parser, elements: bool = True) -> None:
+    """Options for what a file of structures does not say; --elements only with `elements`."""
     add = parser.add_argument_group("if the file does not say it").add_argument
     add("--units", metavar="U", help="units of a LAMMPS dump: metal or real")
-    add_shared(add, "--elements", "--cell")
+    add_shared(add, *["--elements"] * elements, "--cell")
 
 
 def add_check(parser: Parser, add: Add) -> None:
-    """Compares the forces with finite differences of the energy.
-    Example:
-      quorum check nbmotaw start.xyz
+    """Tests dimers, the energy out to free atoms, and a hot run. With STRUCTURE, it also compares
+    forces with finite differences, and with the energies and forces in the file if it has some.
+    Exit code 1: the model is not sane (with STRUCTURE, only by --strict).
+    Examples:
+      quorum check hea25 --elements Co Cr Ni --plot check.png
+      quorum check hea25 dft.extxyz
     """
+    parser.usage = "quorum check MODEL [STRUCTURE] [options]"
     add("model", metavar="MODEL", help=MODEL)
-    add("structure", metavar="STRUCTURE", help="structures in any format; the last one is taken")
+    material = "structures of your material, in any format [crystals of the elements]"
+    add("structure", nargs="?", metavar="STRUCTURE", help=material)
+    chosen = "elements to test [all]; with STRUCTURE, that of each type in a LAMMPS dump"
+    add("--elements", **_SHARED["--elements"] | {"help": chosen})
+    add("--temperature", type=float, metavar="K", help="of the hot run [about the melting point]")
+    add("--seconds", type=float, default=30.0, metavar="S", help="most time for each test [30]")
+    add("--strict", action="store_true", help="exit code 1 unless the verdict is sane")
+    add_figure(add, "draw the curves and the run: .png, .pdf or .svg")
     add("--json", action="store_true", help="print the numbers as JSON")
-    add_shared(add, "--device", "--dtype", "--extensions")
-    add_unsaid(parser)
+    add = parser.add_argument_group("the model and the results in the file").add_argument
+    add_shared(add, "--device", "--dtype", "--extensions", "--energy-key")
+    add("--forces-key", metavar="KEY", help="name of the forces")
+    add_unsaid(parser, elements=False)
 
 
 def add_learn(parser: Parser, add: Add) -> None:

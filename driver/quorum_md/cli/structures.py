@@ -1,11 +1,10 @@
-"""``quorum check``, ``cv``, ``score`` and ``view``: what models say of structures."""
+"""``quorum cv``, ``score`` and ``view``: what models say of structures."""
 
 import argparse
 import hashlib
 import io
 import json
 import re
-import sys
 from collections.abc import Iterator
 from contextlib import closing
 from itertools import islice
@@ -18,11 +17,9 @@ from ase import Atoms
 from ase.neighborlist import neighbor_list
 
 from ..checks import at_least, expect
-from ..errors import QuorumError, progress, warn
+from ..errors import QuorumError, progress
 from ..files import GrowingFile, reading
 from ..models import Potential, load_potential
-from ..models.compiled import CompiledPotential
-from ..models.differences import check_model
 from ..models.load import load_quietly, output_named, output_of
 from ..observables import load_function
 from ..order_parameters import open_variables
@@ -35,72 +32,6 @@ from ..structures.scan import frame_format, scan
 from ..units import LAMMPS_UNITS
 from . import write_report
 from .reweight import stated_cell
-
-# above what differences of a smooth energy in double precision leave
-FORCE_ERROR_MAX_EV_A = 1e-3
-
-
-def run_check(args: argparse.Namespace) -> None:
-    """Compare the forces of a model with finite differences, and print what it is."""
-    atoms = read_frames(args.structure, "-1", **unsaid(args))[0]
-    potential = load_potential(args.model, args.device, args.dtype, args.extensions)
-    exact = potential
-    if getattr(potential, "dtype", "float64") != "float64":
-        exact = load_quietly(args.model, args.device, "float64", args.extensions)
-    checked = check_model(potential, exact, atoms)
-    allowed_eV_A = FORCE_ERROR_MAX_EV_A
-    energies = potential.evaluate([atoms], forces=False)[0].member_energies_eV
-    if (energies.astype(np.float32) == energies).any():  # of a calculator in single precision
-        allowed_eV_A += 1e-7 * float(np.abs(energies).max()) / 1e-3  # rounding over the step
-    if checked["max_force_error_eV_A"] > allowed_eV_A:
-        warn(
-            f"{potential.name}: forces differ by {checked['max_force_error_eV_A']:.2g} eV/Å from "
-            "finite differences of the energy: a mistake, or a kink at the cutoff; run no dynamics"
-        )
-    if args.json:
-        write_report("-", {"sha256": potential.digest, **checked})
-        return
-    rows = {
-        "SHA-256": potential.digest,
-        "species": " ".join(potential.species) or "not stated",
-        "members": checked["n_members"],
-    }
-    if checked["interaction_range_A"] is not None:
-        rows["interaction range"] = f"{checked['interaction_range_A']:g} Å"
-    rows |= _where_it_runs(potential)
-    spread, virial = "none: a single model has no model error", "not periodic: not checked"
-    if checked["spread_eV"] is not None:
-        per_atom_meV = 1e3 * checked["spread_eV"] / checked["n_atoms"]
-        spread = f"{checked['spread_eV']:.6f} eV ({per_atom_meV:.3f} meV/atom)"
-    if checked["max_virial_error_eV"] is not None:
-        virial = f"within {checked['max_virial_error_eV']:.2g} eV of finite differences"
-    rows |= {
-        "atoms": checked["n_atoms"],
-        "energy": f"{checked['energy_eV']:.6f} eV",
-        "spread": spread,
-        "forces": f"within {checked['max_force_error_eV_A']:.2g} eV/Å of finite differences",
-        "virial": virial,
-        "time per atom": f"{checked['time_per_atom_us']:.1f} µs (energy and forces)",
-    }
-    width = max(map(len, rows))
-    for name, text in rows.items():
-        print(f"{name:{width}}  {text}")
-
-
-def _where_it_runs(potential: Potential) -> dict[str, str]:
-    """Rows of `quorum check` that say which code evaluates a model file."""
-    if isinstance(potential, CompiledPotential):
-        return {"runs in": f"compiled kernel ({potential.dtype})"}
-    if "torch" not in sys.modules:  # its import takes seconds
-        return {}
-    from ..models.metatomic import MetatomicPotential
-
-    if not isinstance(potential, MetatomicPotential):
-        return {}
-    capabilities = potential.model.capabilities()
-    energy = capabilities.outputs[potential.output_names[0]]
-    units = f"{capabilities.length_unit or '?'}, {energy.unit or '?'}"
-    return {"runs in": f"torch ({potential.dtype})", "units in the file": units}
 
 
 def run_cv(args: argparse.Namespace) -> None:

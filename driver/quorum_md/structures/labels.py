@@ -90,6 +90,13 @@ def take_results(
     return tuple(f"{key} in {units[key]}" if key in units else key for key in called.values())
 
 
+def _has_energy(atoms: Atoms) -> bool:
+    """Return whether a structure has an energy under any name that `take_results` knows."""
+    results = atoms.calc.results if atoms.calc is not None else {}
+    named = ((_parse(key), value) for key, value in (atoms.info | results).items())
+    return any(name and name.quantity == "energy" and not np.ndim(x) for name, x in named)
+
+
 def _first(keys: Sequence[str], labels: Mapping[str, Array]) -> str:
     return next((key for key in keys if key in labels), "")
 

@@ -1,0 +1,146 @@
+"""``quorum check``: whether a model is sane, and what it gives for structures."""
+
+import argparse
+import math
+import sys
+from typing import Any
+
+import numpy as np
+from ase import Atoms
+
+from ..checks import expect
+from ..errors import QuorumError, few, warn
+from ..figures._sanity import draw_sanity
+from ..models import Potential, load_potential
+from ..models._accuracy import Accuracy, compare
+from ..models._sanity import NOT_SANE, SANE, examine
+from ..models.compiled import CompiledPotential
+from ..models.differences import check_model
+from ..models.load import load_quietly
+from ..structures.labels import _has_energy, take_results
+from ..structures.read import read_frames
+from . import write_report
+from .structures import unsaid
+
+# above what differences of a smooth energy in double precision leave
+FORCE_ERROR_MAX_EV_A = 1e-3
+
+
+def run_check(args: argparse.Namespace) -> int:
+    """Test a model, and print what it is; returns 1 for a verdict that fails."""
+    expect(args.seconds > 0, "--seconds", args.seconds, "a number above 0")
+    kelvin = args.temperature
+    expect(kelvin is None or 0 < kelvin < math.inf, "--temperature", kelvin, "kelvin above 0")
+    frames = [] if args.structure is None else read_frames(args.structure, "-1", **unsaid(args))
+    potential = load_potential(args.model, args.device, args.dtype, args.extensions)
+    report: dict[str, Any] = {"sha256": potential.digest, "n_members": potential.n_members}
+
+    def show(text: str) -> None:
+        if not args.json:
+            print(text, flush=True)
+
+    if frames:
+        report |= _differences(potential, frames[0], args)
+    show(_description(potential, report))
+    if frames and (args.energy_key or args.forces_key or _has_energy(frames[0])):
+        try:
+            frames, accuracy = _errors(potential, args)
+        except QuorumError as error:
+            if args.energy_key or args.forces_key:
+                raise
+            warn(f"{error} (its results are not compared)")
+        else:
+            report["errors"] = accuracy.numbers()
+            show(f"\n{accuracy.table()}")
+    elements = None if frames else args.elements
+    sanity = examine(
+        potential, frames, elements=elements, temperature_K=kelvin, seconds=args.seconds
+    )
+    show(f"\n{sanity.table()}\n\n{sanity.conclusion()}")
+    if args.plot is not None:
+        draw_sanity(sanity, args.plot)
+        show(f"{args.plot}: figure")
+    if args.json:
+        write_report("-", report | {"sanity": sanity.numbers()})
+    if args.strict:
+        return int(sanity.verdict != SANE)
+    return int(sanity.verdict == NOT_SANE and not frames)
+
+
+def _errors(potential: Potential, args: argparse.Namespace) -> tuple[list[Atoms], Accuracy]:
+    """All structures of the file whose elements the model knows, and its errors for them."""
+    frames = read_frames(args.structure, **unsaid(args))
+    take_results(frames, args.structure, args.energy_key, args.forces_key, stress=False)
+    present = {symbol for atoms in frames for symbol in atoms.symbols.species()}
+    if unknown := present - {*(potential.species or present)}:
+        warn(f"{args.structure}: structures with {few(sorted(unknown))} are left out")
+        frames = [atoms for atoms in frames if unknown.isdisjoint(atoms.symbols)]
+    return frames, compare(potential, frames, args.structure, args.seconds)
+
+
+def _differences(potential: Potential, atoms: Atoms, args: argparse.Namespace) -> dict[str, Any]:
+    """The numbers of `check_model`; warns if the forces are not the gradient of the energy."""
+    exact = potential
+    if getattr(potential, "dtype", "float64") != "float64":
+        exact = load_quietly(args.model, args.device, "float64", args.extensions)
+    checked = check_model(potential, exact, atoms)
+    allowed_eV_A = FORCE_ERROR_MAX_EV_A
+    energies = potential.evaluate([atoms], forces=False)[0].member_energies_eV
+    if (energies.astype(np.float32) == energies).any():  # of a calculator in single precision
+        allowed_eV_A += 1e-7 * float(np.abs(energies).max()) / 1e-3  # rounding over the step
+    if checked["max_force_error_eV_A"] > allowed_eV_A:
+        warn(
+            f"{potential.name}: forces differ by {checked['max_force_error_eV_A']:.2g} eV/Å from "
+            "finite differences of the energy: a mistake, or a kink at the cutoff; run no dynamics"
+        )
+    return checked
+
+
+def _description(potential: Potential, checked: dict[str, Any]) -> str:
+    """Rows that say what a model is, and what `_differences` found if it is in ``checked``."""
+    rows = {
+        "SHA-256": potential.digest,
+        "species": " ".join(potential.species) or "not stated",
+        "members": potential.n_members,
+    }
+    if math.isfinite(potential.interaction_range_A):
+        rows["interaction range"] = f"{potential.interaction_range_A:g} Å"
+    rows |= _where_it_runs(potential)
+    if "n_atoms" in checked:
+        rows |= _of_structure(checked)
+    width = max(map(len, rows))
+    return "\n".join(f"{name:{width}}  {text}" for name, text in rows.items())
+
+
+def _of_structure(checked: dict[str, Any]) -> dict[str, Any]:
+    """Rows with the numbers of `check_model`."""
+    spread, virial = "none: a single model has no model error", "not periodic: not checked"
+    if checked["spread_eV"] is not None:
+        per_atom_meV = 1e3 * checked["spread_eV"] / checked["n_atoms"]
+        spread = f"{checked['spread_eV']:.6f} eV ({per_atom_meV:.3f} meV/atom)"
+    if checked["max_virial_error_eV"] is not None:
+        virial = f"within {checked['max_virial_error_eV']:.2g} eV of finite differences"
+    return {
+        "atoms": checked["n_atoms"],
+        "energy": f"{checked['energy_eV']:.6f} eV",
+        "spread": spread,
+        "forces": f"within {checked['max_force_error_eV_A']:.2g} eV/Å of finite differences",
+        "virial": virial,
+        "time per atom": f"{checked['time_per_atom_us']:.1f} µs (energy and forces)",
+    }
+
+
+def _where_it_runs(potential: Potential) -> dict[str, str]:
+    """Rows of `quorum check` that say which code evaluates a model file."""
+    if isinstance(potential, CompiledPotential):
+        return {"runs in": f"compiled kernel ({potential.dtype})"}
+    if "torch" not in sys.modules:  # its import takes seconds
+        return {}
+    from ..models.metatomic import MetatomicPotential
+
+    if not isinstance(potential, MetatomicPotential):
+        return {}
+    capabilities = potential.model.capabilities()
+    energy = capabilities.outputs[potential.output_names[0]]
+    units = f"{capabilities.length_unit or '?'}, {energy.unit or '?'}"
+    return {"runs in": f"torch ({potential.dtype})", "units in the file": units}
