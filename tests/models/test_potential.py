@@ -1,6 +1,7 @@
 """Energies, forces and virials of metatomic files against ASE and finite differences."""
 
 import copy
+import json
 import os
 import pickle
 import subprocess
@@ -397,6 +398,19 @@ def test_hea25_errs_as_it_says():
     assert 0.4 < np.sqrt(np.mean(z**2)) < 1.6
     off = np.concatenate([one.forces_eV_A - atoms.get_forces() for one, atoms in found])
     assert off.std() < 0.4
+
+
+@pytest.mark.parametrize("lattice", ["bcc", "fcc"])
+def test_hea25_has_the_titanium_that_it_states(lattice):
+    def lowest_meV(unit):
+        cells = [unit.copy() for _ in range(21)]
+        for atoms, volume_A3 in zip(cells, np.linspace(16.5, 18.5, 21), strict=True):
+            atoms.set_cell(unit.cell * np.cbrt(volume_A3 * len(unit) / unit.cell.volume), True)
+        return 1e3 * min(p.energy_eV for p in load_potential("hea25").evaluate(cells)) / len(unit)
+
+    stated = json.loads((DATA / "hea25.json").read_text("utf-8"))["not_for"]["titanium"]
+    above_meV = lowest_meV(bulk("Ti", lattice, 3.0)) - lowest_meV(bulk("Ti", "hcp", 3.0, c=4.755))
+    assert above_meV == pytest.approx(stated["above_hcp_meV"][lattice], abs=1.0)
 
 
 def test_the_spread_has_one_member_less_in_its_denominator():
