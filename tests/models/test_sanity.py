@@ -51,7 +51,7 @@ def test_a_cold_run_is_nearly_harmonic(monkeypatch):
     assert run.energies_eV[10:].mean() == pytest.approx(1.5 * kT_eV, rel=0.06)
     volumes = run.volumes[10:] * examine(copper(), seconds=0).stretches[0].atoms.get_volume()
     growth = volumes.mean() / (BOND_A**3 / 2**0.5) - 1
-    assert growth == pytest.approx(3 * 13 * kT_eV / (200 * DEPTH_EV), rel=0.2)
+    assert growth == pytest.approx(3 * 13 * kT_eV / (200 * DEPTH_EV), rel=0.12)
     # volumes fluctuate as kT/(N B V)
     assert run.volumes[10:].var() == pytest.approx(kT_eV / (48 * 20), rel=0.45)
 
