@@ -1,6 +1,7 @@
 // libquorum_pair.so: pair_style quorum, the fixes for swaps and biases, and what plugin.cpp opens of
 // them. One unit, because reading headers takes most of the time.
 
+#include "pair/lookout.cpp"
 #include "pair/pair_quorum.cpp"
 #include "pair/pair_setup.cpp"
 

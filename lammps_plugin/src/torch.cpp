@@ -239,6 +239,10 @@ class TorchModel : public Evaluator {
       lists_.push_back(list);
     }
 
+    info_.built_in_cutoff_A = built_in_cutoff_A(module_);
+    const auto range = metadata->extra.find("quorum:data_range");
+    if (range != metadata->extra.end()) info_.data_range = range->value();
+
     const auto offered = capabilities->outputs();
     const auto sigma = metadata->extra.find("quorum:baseline_sigma_eV");
     info_.has_baseline = sigma != metadata->extra.end();

@@ -25,6 +25,7 @@ from ..checks import at_least, expect
 from ..errors import QuorumError, progress, warn
 from ..figures import save as save_figure
 from ..figures.quality import draw_parity, reliability_figure
+from ..models._data_range import as_metadata
 from ..models._sanity import examine
 from ..models.calculators import elemental_crystal
 from ..models.committee import assemble, converted, save
@@ -119,7 +120,10 @@ def run_import(args: argparse.Namespace) -> None:
     paths = [find_model(m) for m in args.models]
     if args.member is not None:
         expect(len(paths) == 1, "--member", args.models, "one file")
-        save(single_member(paths[0], args.member), out)
+        member = single_member(paths[0], args.member)
+        metadata = member.metadata()
+        metadata.extra = as_metadata(MetatomicPotential(paths[0]).data_range, 0.0)
+        save(member, out)
         print(f"{out}: member {args.member} of {paths[0]}")
         return
     if len(paths) < 2 and args.head is None and paths[0].suffix == ".pt":

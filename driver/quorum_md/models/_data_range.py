@@ -22,6 +22,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 import numpy as np
+from ase.data import chemical_symbols
 
 from ..arrays import Array, Integers
 
@@ -79,7 +80,25 @@ def from_text(text: str) -> DataRange | None:
         return None
     if not (0 < cutoff_A < np.inf and (rows >= 0).all() and np.isfinite(rows).all()):
         return None
+    if not np.isin(rows[:, 0], range(len(chemical_symbols))).all():
+        return None
     return DataRange(cutoff_A, {int(z): ElementRange(*values) for z, *values in rows.tolist()})
+
+
+def of_file(extra: Mapping[str, str], cutoff_A: float) -> DataRange:
+    """Range in the metadata of a built-in potential; without elements if none can be used."""
+    stored = from_text(extra.get(RANGE_KEY, ""))
+    return stored if stored and abs(stored.cutoff_A - cutoff_A) < 1e-6 else DataRange(cutoff_A, {})
+
+
+def as_metadata(data_range: DataRange | None, spread_factor: float) -> dict[str, str]:
+    """Metadata with a range, if one is known, for a file that is made from another.
+
+    `spread_factor` is that of `DataRange.with_spread_times`.
+    """
+    if data_range is None or not data_range.elements:
+        return {}
+    return {RANGE_KEY: data_range.with_spread_times(spread_factor).text()}
 
 
 def surroundings(
@@ -91,7 +110,7 @@ def surroundings(
     """
     closeness = 1 - (distances_A / cutoff_A) ** 2
     density = np.bincount(first, closeness * closeness * closeness, n_atoms)
-    return np.bincount(first, minlength=n_atoms), density
+    return np.bincount(first, minlength=n_atoms).astype(np.int64), density.astype(float)
 
 
 def measure(

@@ -24,6 +24,8 @@ from ase.stress import voigt_6_to_full_3x3_stress
 from ..arrays import Array
 from ..errors import QuorumError
 from . import member_files
+from ._alarm import alarm_of
+from ._data_range import common as common_range
 from .frozen import Frozen, JoinedFrozen, near_rows
 from .member_files import CalculatorResults, results_of
 from .potential import Evaluation, Potential, WeightedBaseline, check_gpu
@@ -48,7 +50,8 @@ class AsePotential(Potential):
         if self._suffix and "energy_comm" not in offered:
             raise QuorumError(f"{self.name} gives only the mean of its models; list one for each")
 
-    def calculator(self) -> Any:
+    def calculator(self, outside: str = "warn") -> Any:
+        alarm_of(self.name, self.data_range, outside)  # refuses what it cannot do
         return self.calculator_
 
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
@@ -196,6 +199,8 @@ class JoinedPotential(Potential):
         self.name = " + ".join(p.name for p in parts)
         self.has_virial = all(p.has_virial for p in parts)
         self.digest = hashlib.sha256(" ".join(p.digest for p in parts).encode()).hexdigest()
+        # also with a baseline, which does not take over where the members agree and are wrong
+        self.data_range = common_range([p.data_range for p in (parts[:-1] if weighting else parts)])
 
     @property
     def member_names(self) -> tuple[str, ...]:

@@ -36,6 +36,7 @@ from torch import Tensor
 from ..errors import QuorumError
 from ..files import write_atomically, writing
 from ..outputs import ModelFile, check_outputs
+from ._data_range import RANGE_KEY, as_metadata
 from .calculators import AsePotential, JoinedPotential, mace_calculator
 from .density import energy_map
 from .metatomic import (
@@ -246,6 +247,11 @@ def assemble(
         ALPHA_KEY: repr(alpha * scaled),
         **(extra or {}),
     }
+    notes.pop(RANGE_KEY, None)
+    if len(parts) == 1 and weighting is None:  # the same members, with their deviations scaled
+        notes |= as_metadata(parts[0].data_range, alpha)
+    else:
+        notes |= as_metadata(joined.data_range, 0.0)
     if alpha_error is not None:
         notes[ALPHA_ERROR_KEY] = repr(alpha_error * scaled)
     if weighting is not None:

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import ctypes
 import io
-import re
 import threading
 import weakref
 import zipfile
@@ -34,9 +33,11 @@ from ..errors import QuorumError, warn
 from ..files import sha256_of, write_atomically
 from ..native import kept_folder, n_threads, open_library
 from ..neighbours import Neighbours, complete_cells, periodic_box
+from ._built_in import COMMITTEE, NETWORK, class_of
+from ._data_range import RANGE_KEY, of_file
 from .frozen import Frozen, Question, near_of, rows_of
 from .potential import DATA, Evaluation, Potential
-from .torchscript import StoredObject, read_torchscript
+from .torchscript import read_torchscript
 
 if TYPE_CHECKING:
     from .metatomic import MetatomicPotential
@@ -44,9 +45,6 @@ if TYPE_CHECKING:
 
 _NAME = "kernel of the built-in potential"
 _MADE_OF = ("density.cpp", "density/*", "common/cells.*", "model/evaluator.h")
-# torch may insert a word into the name of a class
-_NETWORK = re.compile(r"__torch__\.quorum_md\.models\.density\.(\w+\.)?DensityPotential")
-_COMMITTEE = re.compile(r"__torch__\.quorum_md\.models\.committee\.(\w+\.)?Committee")
 # Tensors of a file, with a letter for each axis: elements s, pairs of elements p, pseudo-elements
 # a, angular momenta l, radial functions n, r = a n, channels q, partners t, features f, hidden
 # layers h and g, members k.
@@ -259,6 +257,7 @@ class CompiledPotential(Potential):
         self.dtype = str(parameters["dtype"])
         self.species = tuple(chemical_symbols[z] for z in sorted(parameters["numbers"]))
         self._mean = np.full(self.n_members, 1.0 / self.n_members)  # as cotangents
+        self.data_range = of_file({RANGE_KEY: str(parameters.get("data_range"))}, self.cutoff_A)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickle only the arguments: another process loads the file again."""
@@ -426,7 +425,7 @@ def parameters_of(potential: MetatomicPotential) -> dict[str, Any] | None:
         or potential.interaction_range_A > potential.cutoff_A + 1e-6
     ):
         return None
-    parameters = _parameters(network, tensors, known, potential.dtype)
+    parameters = _parameters(network, tensors, known, potential.dtype, potential.metadata.extra)
     sizes = sizes_of(parameters)
     fits = (sizes.get("s"), sizes.get("k")) == (len(known), potential.n_members)
     return parameters if fits else None
@@ -438,11 +437,12 @@ def parameters_of_shipped(path: Path, dtype: str | None = None) -> dict[str, Any
     parts = _network(model)
     assert parts is not None
     declared = model._capabilities
-    return _parameters(*parts, np.array(declared.atomic_types), dtype or declared.dtype)
+    known = np.array(declared.atomic_types)
+    return _parameters(*parts, known, dtype or declared.dtype, model._metadata.extra)
 
 
 def _parameters(
-    network: Any, tensors: dict[str, Any], known: Integers, dtype: str
+    network: Any, tensors: dict[str, Any], known: Integers, dtype: str, extra: Mapping[str, str]
 ) -> dict[str, Any]:
     """Join tensors and settings of a network; ``known`` has its atomic numbers in any order."""
     return tensors | {
@@ -451,16 +451,14 @@ def _parameters(
         "numbers": known[np.argsort(np.asarray(network.species_of_type)[known])],
         "cutoff_A": network.cutoff_A,
         "dtype": dtype,
+        "data_range": extra.get(RANGE_KEY, ""),
     }
 
 
 def _network(module: Any) -> tuple[Any, dict[str, Any]] | None:
     """Network of a file, alone or inside a committee, and its tensors; None for other models."""
-    if isinstance(module, StoredObject):
-        kind = module.class_name
-    else:
-        kind = module._c._type().qualified_name() if hasattr(module, "_c") else ""
-    if _COMMITTEE.fullmatch(kind):
+    kind = class_of(module)
+    if COMMITTEE.fullmatch(kind):
         models = list(module.models.children())
         if len(models) != 1 or module.has_baseline:
             return None
@@ -475,7 +473,7 @@ def _network(module: Any) -> tuple[Any, dict[str, Any]] | None:
                 tensors[f"deviation_{name}"] -= mean[:, None]
                 tensors[f"deviation_{name}"] *= module.alpha
         return parts
-    if not _NETWORK.fullmatch(kind):
+    if not NETWORK.fullmatch(kind):
         inner = getattr(module, "module", None)
         return None if inner is None else _network(inner)
     tensors = {}

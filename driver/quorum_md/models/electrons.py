@@ -25,6 +25,7 @@ from torch import Tensor
 
 from ..errors import QuorumError
 from ..units import BOLTZMANN_EV_K
+from ._data_range import as_metadata
 from .committee import energy_outputs, rows_of_elements, rows_of_systems, sum_by_system
 from .density.properties import AXIS_KEY, MEMBERS_KEY
 from .metatomic import MetatomicPotential, load_file, quiet_metatomic, with_dtype
@@ -231,6 +232,7 @@ def with_hot_electrons(
         supported_devices=["cpu", "cuda"],
         dtype="float64",
     )
-    metadata = mta.ModelMetadata(name=f"{energy.name} with electrons at {temperature_K:g} K")
+    name = f"{energy.name} with electrons at {temperature_K:g} K"
+    metadata = mta.ModelMetadata(name=name, extra=as_metadata(energy.data_range, 0.0))
     with quiet_metatomic():
         return mta.AtomisticModel(module.eval(), metadata, capabilities)

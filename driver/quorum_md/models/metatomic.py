@@ -39,6 +39,8 @@ from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..files import sha256_of
 from ..neighbours import Neighbours
+from ._built_in import built_in_cutoff_A
+from ._data_range import of_file
 from .potential import DATA, WeightedBaseline, check_gpu, find_model
 from .probe import BASELINE_OUTPUT, check_gradient, probe, say, say_first_use
 from .systems import DTYPES, SystemBatch, SystemPotential, call_model
@@ -195,6 +197,8 @@ class MetatomicPotential(SystemPotential):
         if sigma is not None:
             self.weighting = WeightedBaseline(float(sigma))
             self.output_names.append(BASELINE_OUTPUT)
+        if cutoff_A := built_in_cutoff_A(self.model.module):
+            self.data_range = of_file(self.metadata.extra, cutoff_A)
         self.declared_range_A = capabilities.engine_interaction_range("angstrom")
         if extension_names(self.path):
             check_gradient(self)

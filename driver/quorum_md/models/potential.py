@@ -24,6 +24,8 @@ from ase.data import atomic_numbers, chemical_symbols
 from .. import former
 from ..arrays import VOIGT, Array, Integers
 from ..errors import QuorumError, warn
+from ._alarm import DynamicsWatch, alarm_of
+from ._data_range import DataRange
 
 # Models that come with the package: data/<name>.pt
 DATA = Path(__file__).resolve().parent.parent / "data"
@@ -146,6 +148,8 @@ class Potential(ABC):
         has_virial: whether the model gives virials; some ASE calculators do not
         digest: SHA-256 of its files, by which results name the model; empty for a calculator
         aligns: whether zeros of energy are aligned when it is joined with other potentials
+        data_range: range of the training data, for the alarm of runs; None unless the members are
+            those of the built-in potential
     """
 
     species: tuple[str, ...]
@@ -156,6 +160,7 @@ class Potential(ABC):
     has_virial: bool = True
     digest: str = ""
     aligns: bool = False
+    data_range: DataRange | None = None
     _offsets_seen: bool = False
 
     @property
@@ -301,9 +306,9 @@ class Potential(ABC):
     def __deepcopy__(self, memo: dict[int, Any]) -> Potential:
         return self  # only caches in it ever change
 
-    def calculator(self) -> Calculator:
-        """This potential as an ASE calculator."""
-        return QuorumCalculator(self)
+    def calculator(self, outside: str = "warn") -> Calculator:
+        """This potential as an ASE calculator; `QuorumCalculator` explains *outside*."""
+        return QuorumCalculator(self, outside=outside)
 
 
 class QuorumCalculator(Calculator):
@@ -314,13 +319,20 @@ class QuorumCalculator(Calculator):
     ``results["energy_ensemble"]`` (K,) has the energies of the members, and
     ``results["energy_uncertainty"]`` their standard deviation, except for a single model. Both are
     also put into ``atoms.info``, so that extxyz files keep them.
+
+    The keyword *outside* says what happens when dynamics leaves the data of the built-in potential:
+    "warn" once (the default); "stop", which writes the frame to ``outside-STEP.extxyz`` and raises
+    QuorumError; or "ignore".
     """
 
     implemented_properties = ["energy", "free_energy", "forces", "stress", "energies"]
 
     def __init__(self, potential: Potential, **kwargs: Any):
+        outside = kwargs.pop("outside", "warn")  # all other keywords are ASE's
         super().__init__(**kwargs)
         self.potential = potential
+        alarm = alarm_of(potential.name, potential.data_range, outside)
+        self._watch = alarm and DynamicsWatch(alarm)
 
     def check_state(self, atoms: Atoms, tol: float = 1e-15) -> list[str]:
         """Changes of the atoms since the last calculation.
@@ -369,6 +381,8 @@ class QuorumCalculator(Calculator):
         if result.virial_eV is not None:
             virial_eV = 0.5 * (result.virial_eV + result.virial_eV.T)
             self.results["stress"] = -virial_eV.ravel()[VOIGT] / structure.get_volume()
+        if self._watch:
+            self._watch(structure, result.atom_member_energies_eV)
 
 
 @dataclass(frozen=True)

@@ -138,6 +138,25 @@ DensityParameters read(const torch::jit::Module &file, const std::vector<int> &a
   return p;
 }
 
+// Shortest cutoff of the built-in potentials that give the members of a module; 0 if others do.
+double built_in_cutoff_A(const torch::jit::Module &module)
+{
+  if (is_class(module, "quorum_md.models.density", "DensityPotential"))
+    return module.hasattr("cutoff_A") ? module.attr("cutoff_A").toDouble() : 0.0;
+  if (is_class(module, "quorum_md.models.committee", "Committee")) {
+    const auto models = attribute(module, "models").toModule().children();
+    auto n_left = models.size() - attribute(module, "has_baseline").toBool();
+    double cutoff_A = HUGE_VAL;
+    for (auto model = models.begin(); n_left > 0; ++model, n_left--)
+      cutoff_A = std::min(cutoff_A, built_in_cutoff_A(*model));
+    return cutoff_A;
+  }
+  const char *inner =
+      is_class(module, "quorum_md.models.electrons", "HotElectrons") ? "committee" : "module";
+  const bool wraps = module.hasattr(inner) && module.attr(inner).isModule();
+  return wraps ? built_in_cutoff_A(module.attr(inner).toModule()) : 0.0;
+}
+
 // Atoms of every element closer and farther than they ever are, within the cutoff of each other.
 Cluster few_atoms(const DensityParameters &p, const std::vector<int> &atomic_numbers)
 {

@@ -293,6 +293,8 @@ void PairQuorum::compute(int eflag, int vflag)
   }
   take_rows(*rows_eV, drive);
   if (deviation) write_deviation();
+  if (lookout_ && lookout_->is_due() && unit_ != 0.0)
+    lookout_->look(*list, numbers_, spread_, std::abs(unit_));
   if (model_->info().whole_system && ++n_evaluated_ == 5 && comm->me == 0)
     utils::logmesg(lmp, "  {} takes {:.3g} ms per step\n", options_.file, 1e3 * model_->info().seconds);
 }

@@ -6,6 +6,7 @@
 #include "model/drive.h"
 #include "pair.h"
 #include "pair/deviation.h"
+#include "pair/lookout.h"
 #include "model/atom_energies.h"
 
 #include <functional>
@@ -95,6 +96,8 @@ class PairQuorum : public Pair {
   std::unique_ptr<quorum::Deviation> deviation_;
   std::vector<double> member_forces_;     // of one member, on local atoms and ghosts
   quorum::AtomEnergies atom_energies_;
+  std::string outside_;                   // value of the keyword
+  std::unique_ptr<Lookout> lookout_;      // none if the model has no alarm
 };
 
 }    // namespace LAMMPS_NS

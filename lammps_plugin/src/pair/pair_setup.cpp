@@ -56,6 +56,7 @@ void PairQuorum::settings(int narg, char **arg)
   options_.file = find_model(arg[0]);
   options_.local_rank = local_rank(comm->me);
   deviation_.reset();
+  outside_ = "warn";
   for (int k = 1; k < narg; k += 2) {
     const std::string key = arg[k];
     const bool two = key == "deviation";
@@ -74,6 +75,11 @@ void PairQuorum::settings(int narg, char **arg)
         error->all(FLERR, "pair_style quorum: keyword kernel: got {}; expected on, off or auto",
                    value);
       options_.kernel = value;
+    } else if (key == "outside") {
+      if (value != "warn" && value != "stop" && value != "ignore")
+        error->all(FLERR, "pair_style quorum: keyword outside: got {}; expected warn, stop or ignore",
+                   value);
+      outside_ = value;
     } else if (key == "members")
       options_.members = utils::logical(FLERR, value, false, lmp) == 1;
     else if (two) {
@@ -84,7 +90,7 @@ void PairQuorum::settings(int narg, char **arg)
       deviation_ = std::make_unique<quorum::Deviation>(n, arg[++k + 1]);
     } else
       error->all(FLERR, "pair_style quorum: unknown keyword {}; expected device, dtype, kernel, "
-                 "members, extensions or deviation", key);
+                 "members, outside, extensions or deviation", key);
   }
   // LAMMPS keeps the coefficients of a style that is given again. So the model is opened with these
   // settings by pair_coeff, or else by the next run.
@@ -176,6 +182,13 @@ void PairQuorum::load()
   if (comm->me == 0)
     // indented, and no command first: logs are read again, by people and by programs
     utils::logmesg(lmp, "  {} (SHA-256 {}) runs in {}\n", options_.file, sha256, info.evaluator);
+
+  lookout_.reset();
+  if (info.built_in_cutoff_A > 0.0 && outside_ != "ignore")
+    lookout_ = std::make_unique<Lookout>(lmp, info, outside_ == "stop");
+  else if (outside_ == "stop")
+    error->all(FLERR, "pair_style quorum: keyword outside: {} has no alarm, which is for files of the "
+               "built-in potential; leave it out", options_.file);
 
   atom_energies_.forget();
   nextra = options_.members ? n_members_ : 0;
