@@ -325,6 +325,8 @@ def add_client(parser: Parser, add: Add) -> None:
     add("--reconnect", nargs="?", const="lost", default="never", choices=when, help=again)
     add("--member-forces", action="store_true", help="send committee_force")
     add("--member-virials", action="store_true", help="send committee_virial")
+    left = "what to do when the run leaves the data of the model [warn]"
+    add("--outside", default="warn", choices=("warn", "stop", "ignore"), help=left)
     add("--no-pbc", dest="pbc", action="store_false", help="ignore the cell")
     add("--prefix", default="/tmp/ipi_", help="i-PI's sockets_prefix [%(default)s]")
 

@@ -358,6 +358,7 @@ def _inputs(section: Section, args: argparse.Namespace) -> dict[str, Any]:
         "members": frames.potentials,
         "committee_unit": args.committee_unit,
         "notes": notes_on(frames),
+        "outside_data": [departure.numbers() for departure in frames.departures],
         "potential": section.potential or None,
     }
 

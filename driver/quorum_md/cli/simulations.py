@@ -61,10 +61,12 @@ def run_client(args: argparse.Namespace) -> int:
     named = with_digests({model.potential.digest: args.model})
     log(f"{named}: {model.potential.n_members} members, {model.n_atoms} atoms")
     model.warm_up()  # the <timeout> of i-PI counts from the first structure
-    client = Client(model.compute, log)
+    client = Client(model.serve, log)
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, client.stop)
     client.run(address, args.wait, args.reconnect)
+    if model.stopped:
+        raise model.stopped
     mean_ms = 1e3 * client.evaluation_s / max(client.evaluations, 1)
     reason = {"exit": "i-PI has finished", "lost": "i-PI closed the socket", "stopped": "stopped"}
     log(f"{reason[client.ended]}; {client.evaluations} evaluations of {mean_ms:.3g} ms")

@@ -20,6 +20,7 @@ from ..files import CONTINUE, reading, writing
 from ..lammps.replica import Configuration, F, Replica, Sample, SystemFacts, check_masses
 from ..units import thermal_energy_eV
 from .input import RemdFile, members_of, script_lines
+from .records import LOG
 
 
 class Layout:
@@ -126,7 +127,7 @@ class LammpsStates:
                 self.layout.group,
                 f"state {s} ({kelvin:g} K)",
                 arguments=lammps.arguments,
-                log=file.folder / "logs" / f"state-{s:03d}.lammps",
+                log=file.folder / LOG.format(s),
                 variables={
                     "temperature": kelvin,
                     "replica": s,

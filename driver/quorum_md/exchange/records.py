@@ -26,6 +26,7 @@ import numpy.typing as npt
 
 from ..errors import QuorumError
 from ..files import GrowingFile, read_json, replacing, write_atomically, write_json, writing
+from ..runs._departures import Departure, of_looks, up_to
 from ..runs.records import open_record, write_dataset, write_records
 from ..runs.run import REPLICA, Bias, ColumnRoles, Run
 from ..tables import Column, PathLike, Table
@@ -41,6 +42,7 @@ JournalRows = npt.NDArray[np.void]
 FORMAT = "quorum-md journal"
 VERSION = 2
 TRAJECTORY = "trajectories/state-{:03d}.extxyz"  # in the folder of the record
+LOG = "logs/state-{:03d}.lammps"
 _CHECKSUM = 8  # bytes of the checksum behind a row
 
 
@@ -293,7 +295,20 @@ def write_exchange_records(
             write_dataset(group, "crossed_eV", np.asarray(rows["crossed_eV"]), "eV")
 
     runs = [state_run(path, header, rows, s) for s in range(len(header.temperatures_K))]
-    write_records(path, [replace(run, n_atoms=n_atoms) for run in runs], more)
+    for state, run in enumerate(runs):
+        departures = departures_of(Path(path).parent, header, state)
+        departures = up_to(departures, int(run.steps.max(initial=0)))
+        runs[state] = replace(run, n_atoms=n_atoms, departures=departures)
+    write_records(path, runs, more)
+
+
+def departures_of(folder: Path, header: JournalHeader, state: int) -> tuple[Departure, ...]:
+    """Stretches in which a state was outside the data of its model, by the log of its LAMMPS."""
+    try:
+        with open(folder / LOG.format(state), encoding="utf-8", errors="replace") as lines:
+            return of_looks(lines, header.steps)
+    except OSError:  # the logs were removed
+        return ()
 
 
 def state_run(path: PathLike, header: JournalHeader, rows: JournalRows, state: int) -> Run:

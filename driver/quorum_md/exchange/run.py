@@ -188,6 +188,7 @@ class _Run:
         self.identity = script_identity(file)
         self.journal: records.Journal | None = None  # None on all ranks but the first
         self._lock: Any = None
+        self._has_warned = False  # that a state has left the data of its model
         self._n_atoms: int | None = None  # known once LAMMPS has the system
         # trajectories of the states for which this is the first rank
         self.frames: dict[int, files.GrowingFile] = {}
@@ -381,6 +382,15 @@ class _Run:
             self.checkpoints.finish(self.attempt, content, n_files)
         self.world.Barrier()
 
+    def _warn_of_departures(self, header: records.JournalHeader) -> None:
+        """Pass on the first warning that a state has left the data; LAMMPS has no screen here."""
+        for state, kelvin in enumerate(header.temperatures_K):
+            if self._has_warned:
+                return
+            for departure in records.departures_of(self.folder, header, state)[:1]:
+                self.tell(f"warning: state {state} ({kelvin:g} K): {departure.sentence}")
+                self._has_warned = True
+
     def _report(self, last: bool) -> None:
         """Print a line, and write records and tables if the run ends or has grown enough."""
         of = max(self.attempt, self.settings.exchange.attempts)
@@ -390,6 +400,7 @@ class _Run:
 
             journal = records.read_rows(self.folder)
             records.write_exchange_records(self.folder / records.NAME, *journal, self._n_atoms)
+            self._warn_of_departures(journal[0])
             write_summary(self.folder, of)
             self._recorded = self.attempt
         end = ", the last" if self.attempt == of else ""

@@ -22,6 +22,7 @@ from multiprocessing.connection import wait
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, ClassVar, NoReturn
+from weakref import WeakSet
 
 import numpy as np
 from ipi.interfaces.sockets import (
@@ -38,14 +39,17 @@ from ipi.pes.dummy import Dummy_driver
 from ipi.utils.softexit import softexit
 
 from ..errors import QuorumError, warn
+from . import patches
+from ._lookout import Lookout
 from .input import from_words
-from .model import Reply
+from .model import IpiModel, Reply
 
 if not hasattr(softexit, "lock"):  # older versions end with exit code 0 after an error
     raise QuorumError("i-PI is older than 3.3.1; run `pip install -U 'ipi>=3.3.1,<3.4'`")
 
 # programs of i-PI, which would show users the traceback of an exception
 _IPI_PROGRAMS = {"i-pi", "i-pi-driver-py", "i-pi-py_driver"}
+_JOINING, _JOINED = threading.Lock(), WeakSet[Any]()  # simulations that drivers gave an alarm
 _WRITE_S = 60.0  # longest time to wait for another thread that writes RESTART
 
 
@@ -133,11 +137,22 @@ class PathDriver(Dummy_driver):
             pos: (N, 3) positions in Bohr; or a list of these.
         """
         batch = isinstance(cell, list)
+        # only i-PI's own program is sure to run the simulation that the driver can find
+        if softexit.hard_exit and isinstance(self.model, IpiModel) and not self.model.is_watched:
+            self._join_plain_i_pi()
         try:
-            replies = self.model.compute(cell if batch else [cell], pos if batch else [pos])
+            replies = self.model.serve(cell if batch else [cell], pos if batch else [pos])
         except QuorumError as error:
             _fail(error)
         return replies if batch else replies[0]
+
+    def _join_plain_i_pi(self) -> None:
+        """Give the simulation of this process an alarm, which only ``quorum i-pi`` does before."""
+        with _JOINING:
+            simulation = patches.simulation_with(self)
+            if simulation is not None and simulation not in _JOINED:
+                _JOINED.add(simulation)
+                Lookout(simulation, _fail)
 
 
 # --- Clients on sockets ---------------------------------------------------------------------------
@@ -260,6 +275,7 @@ class Clients(InterfaceSocket):
     """
 
     wait_s = 0.0  # time without any client after which the run ends; 0 waits forever
+    lookout: Lookout | None = None  # hears what clients say about the data of their model
     jobs: list[Any]  # for each job its request, the client at work, and the time when it began
     _last_s = 0.0  # time of the last call of `poll`
     _longest_s = 0.0  # longest evaluation, without the first one of each client
@@ -387,6 +403,9 @@ class Clients(InterfaceSocket):
         self._alone_s = 0.0
         if not first:
             self._longest_s = max(self._longest_s, silent_s)
+        if self.lookout:
+            for answered in request if isinstance(request, list) else [request]:
+                self.lookout.hear(answered)
 
     def _give_up(self, client: ClientConnection, why: str = "", advice: str = "") -> None:
         """Give the jobs of a client to others. The next round removes the client."""

@@ -20,6 +20,7 @@ from ase.data import covalent_radii, vdw_radii
 from ..checks import one_of
 from ..errors import QuorumError, warn
 from ..models import Prediction, load_potential
+from ..models._alarm import EVERY, History, Look, Places, alarm_of
 from ..models.potential import check_cell
 from ..neighbours import NeighborList, periodic_box
 from ..order_parameters import BACKENDS, open_variables
@@ -31,6 +32,13 @@ Arrays = Sequence[np.ndarray]
 
 # energy, forces (N, 3), virial (3, 3) = minus stress times volume, and extras, a JSON object
 Reply = tuple[float, np.ndarray, np.ndarray, str]
+
+# Field of a client's extras: "" or the finding of its alarm. If the run is to stop, STOP and words
+# on the frame follow. i-PI needs the same fields for all beads.
+OUTSIDE_KEY, STOP = "outside_data", "; stop: "
+# structures between two looks of a client: a prime, so that all beads and systems have their turn
+_LOOK_EVERY = EVERY + 1
+_N_PLACES = 256  # structures of other beads and systems that may come between a step and its swaps
 
 
 def to_reply(energy_eV: float, forces_eV_A: Any, virial_eV: Any, extras: str) -> Reply:
@@ -190,6 +198,10 @@ class IpiStructures:
                 warn(f"i-PI's first structure makes sense only with the {unit}; see <initialize>")
         return self.evaluate(structures)
 
+    def serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
+        """Evaluate structures of a run, as `compute` does; a potential also watches the run."""
+        return self.compute(cells_bohr, positions_bohr)
+
     def check_order(self, atoms: Atoms) -> None:
         """Warn if i-PI's *atoms* seem to be in another order than those of the template.
 
@@ -281,7 +293,9 @@ class IpiModel(IpiStructures):
     member_forces: bool = False  # put committee_force into the extras
     member_virials: bool = False  # put committee_virial into the extras
     pbc: bool = True  # i-PI always has a cell; False ignores it
+    outside: str = "warn"  # when the run leaves the data of the model: warn, stop or ignore
     collided = False  # whether a warning about atoms that are too close was given
+    is_watched = False  # whether i-PI's own process looks at the run, so that `serve` need not
 
     def __post_init__(self) -> None:
         super().__init__(self.template, self.pbc)
@@ -289,6 +303,10 @@ class IpiModel(IpiStructures):
         self.potential.check_elements(self.atoms, self.template)
         if not self.potential.has_virial:
             warn(f"{self.model} gives no stress: keep the cell fixed; pressures will be nan")
+        self.alarm = alarm_of(self.model, self.potential.data_range, self.outside)
+        self.stopped: QuorumError | None = None  # the error with which the alarm ends the run
+        self._history, self._places = History(), Places(_N_PLACES)
+        self._n_served, self._next_look = 0, _LOOK_EVERY
 
     def __str__(self) -> str:
         return f"{self.model}, {self.potential.n_members} members, {self.n_atoms} atoms"
@@ -296,7 +314,7 @@ class IpiModel(IpiStructures):
     def evaluate(self, structures: Sequence[Atoms]) -> list[Reply]:
         """Evaluate all structures in one call of the model."""
         has_virial, replies = self.potential.has_virial, []
-        predictions = self.potential.evaluate(
+        self._predictions = predictions = self.potential.evaluate(
             structures,
             virial=has_virial,
             member_forces=self.member_forces,
@@ -314,6 +332,50 @@ class IpiModel(IpiStructures):
             extras = committee_extras(prediction)
             replies.append(to_reply(energy_eV, forces_eV_A, virial, extras))
         return replies
+
+    def look(self, atoms: Atoms) -> Look:
+        """Compare a structure with the range of the data, for a model that has an `alarm`."""
+        assert self.alarm is not None
+        if not self.alarm.needs_members:
+            return self.alarm.look(atoms, None)
+        (prediction,) = self.potential.evaluate(atoms, forces=False)
+        return self.alarm.look(atoms, prediction.atom_member_energies_eV)
+
+    def serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
+        """Evaluate structures of a run, and say in the extras if it is outside the model's data.
+
+        If the run is to stop there, i-PI is told first: the next call raises `QuorumError`.
+        """
+        if self.stopped:
+            raise self.stopped
+        replies = self.compute(cells_bohr, positions_bohr)
+        if self.is_watched or self.potential.data_range is None:
+            return replies
+        for k, (energy, forces, virial, extras) in enumerate(replies):
+            finding = self.alarm and self._finding(self._batch[k], self._predictions[k])
+            said = json.dumps(finding) if finding else '""'
+            replies[k] = energy, forces, virial, f'{extras[:-1]}, "{OUTSIDE_KEY}": {said}}}'
+        return replies
+
+    def _finding(self, atoms: Atoms, prediction: Prediction) -> str:
+        """Count a structure, and return the value of `OUTSIDE_KEY` for it."""
+        assert self.alarm is not None
+        self._n_served += 1
+        self._places.add(atoms.positions)
+        if self._n_served < self._next_look or self.stopped:
+            return ""
+        if not self._places.are_new():  # the trial of a swap
+            return ""
+        self._next_look = self._n_served + _LOOK_EVERY
+        look = self.alarm.look(atoms, prediction.atom_member_energies_eV)
+        if not self._history.is_outside(look):
+            return ""
+        try:
+            self.alarm.sound(atoms, look, self._n_served, "evaluation")
+        except QuorumError as error:
+            self.stopped = error
+            return look.finding + STOP + self.alarm.frame_words
+        return look.finding
 
     def warm_up(self) -> None:
         """Evaluate the template, so that all is compiled and loaded before the first step."""

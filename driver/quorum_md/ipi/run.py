@@ -26,6 +26,7 @@ from ..files import with_digests, write_atomically
 from ..order_parameters import find_kernel
 from ..runs.ipi_files import MOVING_CELL
 from . import BIAS_FILE, PES_FILE, patches
+from ._lookout import Lookout
 from .driver import Clients, PathDriver, end_i_pi, end_with_thread
 from .exchange import ExchangeRun, check_exchange
 from .input import copy_options, from_words, read_input, read_options, read_state, state_line
@@ -315,11 +316,10 @@ def run_ipi(
     sampling.after_binding(simulation)
     patches.spare_threads(simulation)
     for field in simulation.fflist.values():
-        driver = getattr(
-            getattr(field, "ff", field), "driver", None
-        )  # ffrotations has it one level deeper
+        driver = patches.driver_of(field)
         if isinstance(driver, PathDriver):
             driver.model.start_known = True
+    Clients.lookout = Lookout(simulation, end_i_pi)
     simulation.outputs.append(HeatCheck(path, simulation))
     room = SpareRoom(simulation)
     # as in i-PI's own program: threads of libraries may crash an interpreter that ends normally

@@ -20,7 +20,7 @@ from ..averages.ensemble import reference_energies
 from ..errors import QuorumError, warn
 from ..tables import Column, PathLike, Table
 from ..units import HARTREE_EV, ipi_unit
-from . import ipi_files
+from . import _departures, ipi_files
 from .ipi_files import Force, IpiInput, IpiSystem
 from .pool import interleaved
 from .run import ALLOWED_KT, REPLICA, Bias, ColumnRoles, Run, assemble, positive_temperature, rms
@@ -220,8 +220,15 @@ def _read(
         n_beads=len(paths) or own.n_beads or 1,
         timestep_fs=own.timestep_fs,
         damped=own.damped,
+        departures=_departures.of_ipi_properties(table.path, _place_of_step(table)),
     )
     return _with_reference(run, reference, own.forces)
+
+
+def _place_of_step(table: Table) -> int:
+    """Number of words before the step in a row of a properties file."""
+    names = [column.name for column in table.columns]
+    return sum(int(np.prod(x.values.shape[1:])) for x in table.columns[: names.index("step")])
 
 
 def _biases(run: Run, state: IpiSystem) -> tuple[Bias, ...]:
@@ -284,6 +291,7 @@ def _in_state(
     if replicas is not None:
         column = Column(REPLICA, "", replicas)
         run = replace(run, table=replace(table, columns=[*table.columns, column]))
+    run = replace(run, departures=_departures.in_rows(run.departures, run.steps, chosen))
     return run.part(np.flatnonzero(chosen))
 
 

@@ -19,6 +19,8 @@ from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..files import read_digests
 from ..tables import NumberRows, PathLike, number, taken, text_blocks, text_lines, whole_numbers
+from . import _departures
+from ._departures import Departure
 from .lammps_headings import Headings
 from .lammps_script import MODEL, Script, Words, after, another_process
 from .run import REPLICA, most_common_stride, positive_temperature
@@ -60,6 +62,7 @@ class ThermoTable:
     script: Script = Script()  # settings, from `with_scripts`
     aliases: dict[str, str] = field(default_factory=dict)  # names by `thermo_modify colname`
     returns: tuple[int, ...] = ()  # steps at which it resumes after a run with other settings
+    departures: tuple[Departure, ...] = ()  # stretches outside the data of the model
 
     def column(self, name: str) -> Array:
         """(n,) values of the first column with that name."""
@@ -177,6 +180,7 @@ class _Reader:
         self.rows = NumberRows("", "")
         # for each line that may be a damaged row: the number of rows before it, and its line number
         self.others = array("q")
+        self.alarms: list[str] = []  # lines of the alarm during the current table
 
     def read(self, path: PathLike) -> None:
         """Read a file, which may continue the script of the previous file."""
@@ -202,6 +206,8 @@ class _Reader:
             self._close()
             self.n_atoms, self.interval, self.headings = None, None, Headings()
             self.commands.append(("LAMMPS",))
+        elif _departures.MARK in line:
+            self.alarms.append(line)
         elif self._is_row(place, line):
             return
         elif match := _LOOP.match(line):
@@ -278,11 +284,15 @@ class _Reader:
         """End the table that is being read; LAMMPS prints a row at the last step of a run."""
         self._end_record()
         table, rows, self.table, self.rows = self.table, self.rows, None, NumberRows("", "")
+        alarms, self.alarms = self.alarms, []
         if table is not None and len(rows):
             values = rows.finish()
             steps = values[:, table.names.index("Step")]
             chosen = _rows_of_thermo(steps, self.interval_now, at_last_step)
             self._refuse_damaged(table, steps, chosen, at_last_step)
+            if alarms:
+                departures = _departures.of_lammps_run(alarms, int(steps[chosen][-1]))
+                table = replace(table, departures=departures)
             self.tables.append(replace(table, values=taken(values, chosen), n_atoms=self.n_atoms))
         elif table is not None and at_last_step and table.command == "run":
             raise QuorumError(
@@ -473,7 +483,7 @@ def _rows_of(state: int, tables: list[ThermoTable], exchanges: ThermoTable | Non
 
     The row at the step of an exchange is written before it, and belongs to the state before.
     """
-    rows = []
+    rows, departures = [], list[Departure]()
     for replica, table in enumerate(tables):
         here = np.full(len(table.steps), replica == state)
         if exchanges is not None:
@@ -485,6 +495,7 @@ def _rows_of(state: int, tables: list[ThermoTable], exchanges: ThermoTable | Non
                 # a killed job may lack the last exchanges
                 here &= table.steps <= exchanges.steps[-1] + np.diff(exchanges.steps).max()
         rows.append(here)
+        departures += _departures.in_rows(table.departures, table.steps, here)
     merged = tables[state].joined(tables, rows)
     replicas = np.repeat(np.arange(float(len(tables))), [here.sum() for here in rows])
     order = np.argsort(merged.column("Step"), kind="stable")
@@ -493,4 +504,5 @@ def _rows_of(state: int, tables: list[ThermoTable], exchanges: ThermoTable | Non
         command="run" if exchanges is not None else merged.command,
         names=(*merged.names, REPLICA),
         values=np.column_stack([merged.values, replicas])[order],
+        departures=tuple(sorted(departures, key=lambda x: x.step)),
     )

@@ -12,6 +12,7 @@ import numpy as np
 
 from ..errors import QuorumError, few
 from ..tables import current_branch
+from ._departures import Departure, up_to
 from .lammps_log import ThermoTable
 from .lammps_members import how_to_print
 from .run import most_common_stride
@@ -72,6 +73,12 @@ def select(
                 f"{reason}; --runs, --temperature or --each takes others", []
             ).append(table)
     notes += _listed(left_out)
+    if earlier := [t for t in every if t.departures and t.number < last.number and t not in same]:
+        first = earlier[0].departures[0]
+        notes.append(
+            f"run {earlier[0].number}, which is not averaged, was outside the data of the model "
+            f"from step {first.step} ({first.finding})"
+        )
     later = [t for t in every if t.number > last.number and t.path == last.path]
     if again := [str(t.number) for t in later if t.steps[0] < min(last.steps[-1], t.steps[-1])]:
         notes.append(f"run {again[-1]} has the same steps: give a --trajectory without its frames")
@@ -137,7 +144,10 @@ def _join(path: str, same: list[ThermoTable], last: ThermoTable, notes: list[str
     parts = np.split(keep, np.cumsum([len(table.steps) for table in same])[:-1])
     pairs = pairwise(same)
     returns = tuple(int(b.steps[0]) for a, b in pairs if b.number > a.number + 1)
-    return replace(last.joined(same, parts), path=path, returns=returns)
+    departures: tuple[Departure, ...] = ()
+    for table in same:
+        departures = *up_to(departures, int(table.steps[0])), *table.departures
+    return replace(last.joined(same, parts), path=path, returns=returns, departures=departures)
 
 
 def table_groups(

@@ -166,7 +166,7 @@ def pooled(runs: Sequence[Run], temperature_K: float | None = None) -> Run:
     note = f"{len(runs)} run(s) at {temperatures} K give {n_effective:.0f} frames at {target:g} K"
     note += "" if constant_volume else f" and {first.pressure_bar:g} bar"
     notes = [f"{run.table.path}: {text}" for run in runs for text in run.notes]
-    joined = _joined(runs)
+    joined = _joined([_with_named_departures(run) for run in runs])
     names = dict.fromkeys(column.name for run in runs for column in run.table.columns)
     if lost := [name for name in names if not joined.table.has(name)]:
         notes.append(f"left out: {', '.join(lost)} (not in all runs, or in other units)")
@@ -177,6 +177,14 @@ def pooled(runs: Sequence[Run], temperature_K: float | None = None) -> Run:
         weights=weights,
         carried=not one_state,
         doubts=tuple(dict.fromkeys(filter(None, doubts))),
+    )
+
+
+def _with_named_departures(run: Run) -> Run:
+    """A run whose stretches outside the model's data say its temperature, among other runs."""
+    where = f", in the run at {run.temperature_K:g} K"
+    return replace(
+        run, departures=tuple(replace(x, finding=x.finding + where) for x in run.departures)
     )
 
 
@@ -283,6 +291,7 @@ def _joined(runs: Sequence[Run]) -> Run:
         n_discarded=sum(run.n_discarded for run in runs),
         committee_paths=tuple(path for run in runs for path in run.committee_paths),
         checked=all(run.checked for run in runs),
+        departures=tuple(sorted((x for run in runs for x in run.departures), key=lambda x: x.step)),
         weights=None,
         bias_eV=None,
     )

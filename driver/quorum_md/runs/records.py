@@ -8,7 +8,8 @@
                          if unknown), timestep_fs (NaN if unknown), driven_by, notes, exchange (name
                          of the replica exchange, or ""), potentials (names of the members), models
                          (JSON: model files by SHA-256), trajectories (a file per bead), folder
-                         (where the record was written)
+                         (where the record was written), departures (JSON: stretches outside the
+                         data of the model)
         step             (n,) increasing whole numbers
         member_energies  (n, K), attribute unit = "eV"
         driving_energy   (n,), attribute unit = "eV"
@@ -39,6 +40,7 @@ from ..errors import QuorumError
 from ..files import add_seal, check_seal, write_atomically
 from ..outputs import RECORD_FORMAT, RecordFile
 from ..tables import Column, PathLike, Table
+from ._departures import Departure
 from .lammps_script import ALIASES
 from .run import Bias, ColumnRoles, Run, assemble
 
@@ -136,6 +138,7 @@ def _write(group: h5py.Group, run: Run) -> None:
     group.attrs["trajectories"] = [os.path.abspath(file) for file in run.trajectories]
     group.attrs["potentials"] = list(run.potentials)
     group.attrs["biases"] = json.dumps([asdict(bias) for bias in run.biases])
+    group.attrs["departures"] = json.dumps([asdict(departure) for departure in run.departures])
     group.attrs["models"] = json.dumps(run.table.models)
     group.attrs["driving_column"] = run.roles.driving
     group.attrs["volume_column"] = run.roles.volume
@@ -210,4 +213,5 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
         damped=bool(attributes.get("damped", False)),
         biases=tuple(Bias(**fields) for fields in json.loads(attributes.get("biases", "[]"))),
         trajectories=trajectories,
+        departures=tuple(Departure(**x) for x in json.loads(attributes.get("departures", "[]"))),
     )

@@ -29,6 +29,7 @@ from ..checks import expect
 from ..errors import QuorumError, warn
 from ..tables import Column, Table, check_finite, energy_unit_eV, fluctuates
 from ..units import BOHR_A, ENERGY_EV, EV_A3_BAR, ipi_unit, thermal_energy_eV
+from ._departures import Departure
 
 if TYPE_CHECKING:
     from ..observables import Axis
@@ -121,6 +122,7 @@ class Run:
     trajectories: tuple[str, ...] = ()  # files with the positions of these frames, one per bead
     potentials: tuple[str, ...] = ()  # names of the members, if these have any
     doubts: tuple[str, ...] = ()  # signs that it did not sample the ensemble that it states
+    departures: tuple[Departure, ...] = ()  # stretches outside the data of its model
 
     @property
     def rows(self) -> NDArray[np.intp]:
@@ -205,7 +207,9 @@ class Run:
         return observable, self._doubted(result)
 
     def _doubted(self, result: Reweighted) -> Reweighted:
-        """Add the doubts about the run's ensemble to the verdict of an average."""
+        """Add what is wrong with the whole run to the verdict of an average."""
+        if self.departures:  # all other reasons would advise to run longer
+            return replace(result, verdict="invalid", reasons=[self.departures[0].sentence])
         if not self.doubts:
             return result
         verdict = worst(result.verdict, "doubtful")
@@ -465,7 +469,20 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
     if not run.exchange and run.table.has(REPLICA):
         run = replace(run, exchange=str(Path(run.table.files[0]).parent))
     run = replace(run.part(np.flatnonzero(keep)), n_discarded=int((~keep).sum()))
+    run = _without_early_departures(run)
     return _checked(run) if len(run.steps) >= 20 else run
+
+
+def _without_early_departures(run: Run) -> Run:
+    """Keep the stretches outside the model's data that touch the frames, and note earlier ones."""
+    early = [x for x in run.departures if len(run.steps) and x.end_step <= run.steps[0]]
+    if not early:
+        return run
+    run = run.with_note(
+        f"outside the data of the model from step {early[0].step} ({early[0].finding}), but back "
+        "before the frames that are averaged"
+    )
+    return replace(run, departures=tuple(x for x in run.departures if x not in early))
 
 
 def _transient(run: Run) -> int:

@@ -1,0 +1,111 @@
+"""Stretches in which a run was outside the data of its model, from the lines that engines write.
+
+``pair_style quorum`` writes a line into the log when a run is outside, and one when it is back.
+Every `run` command says so anew. The driver of i-PI writes a comment into the properties file at
+every look that finds the run outside.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+import numpy as np
+from numpy.typing import NDArray
+
+from ..arrays import Integers
+from ..models._alarm import EVERY, LOOKS, left_at
+from ..tables import PathLike, text_blocks
+
+MARK = " the data of the model "  # in all lines of the engines
+_OUTSIDE = re.compile(rf"[#\s]*quorum: the run is outside{MARK}at step (\d+): (atom \d+ \(\w+\).*)")
+_INSIDE = re.compile(rf"\s*quorum: the run is inside{MARK}since step (\d+)\s*$")
+_OPEN = 2**62  # the end of a stretch, as long as no line has told it
+
+
+@dataclass(frozen=True)
+class Departure:
+    """A stretch of a run outside the data of its model."""
+
+    step: int  # at which the alarm was raised
+    end_step: int  # first step that no longer belongs to it
+    finding: str  # which atom was outside at `step`, and how
+
+    @property
+    def sentence(self) -> str:
+        """When and how the run left the data, and what to do."""
+        return left_at(self.step, self.finding)
+
+    def numbers(self) -> dict[str, object]:
+        """The stretch for programs. Atoms have the numbers of the engine."""
+        _, atom, element, *_ = self.finding.split()
+        return vars(self) | {"atom": int(atom), "element": element.strip("()")}
+
+
+def line_of(step: int, finding: str) -> str:
+    """The line that says that a run is outside."""
+    return f"quorum: the run is outside{MARK}at step {step}: {finding}"
+
+
+def of_lammps_run(lines: Iterable[str], last_step: int) -> tuple[Departure, ...]:
+    """Stretches of one `run` command, from lines of the log and the step of its last row."""
+    found: list[Departure] = []
+    for line in lines:
+        if match := _OUTSIDE.match(line):
+            found.append(Departure(int(match[1]), _OPEN, match[2].strip()))
+        elif found and (match := _INSIDE.match(line)):
+            found[-1] = replace(found[-1], end_step=int(match[1]))
+    return tuple(replace(x, end_step=min(x.end_step, max(x.step, last_step) + 1)) for x in found)
+
+
+def of_looks(lines: Iterable[str], n_steps: int = EVERY) -> tuple[Departure, ...]:
+    """Stretches of a run whose lines each stand for the next `n_steps` steps.
+
+    A line with an earlier step shows a restart, which undoes what came later.
+    """
+    found: list[Departure] = []
+    for line in lines:
+        match = _OUTSIDE.match(line) if MARK in line else None
+        if not match:
+            continue
+        step = int(match[1])
+        if found and found[-1].end_step > step + n_steps:
+            found = [*up_to(found, step)]
+        if found and step < found[-1].end_step + LOOKS * EVERY:  # too soon to have been back
+            found[-1] = replace(found[-1], end_step=step + n_steps)
+        else:
+            found.append(Departure(step, step + n_steps, match[2].strip()))
+    return tuple(found)
+
+
+def of_ipi_properties(path: PathLike, step_column: int) -> tuple[Departure, ...]:
+    """Stretches in a properties file of i-PI, without those that a restart has undone."""
+    lines: list[tuple[int, str]] = []
+    for _, text in text_blocks(path, "i-PI"):
+        for line in text.split("\n") if lines or MARK in text else ():
+            if match := _OUTSIDE.match(line):
+                lines.append((int(match[1]), line))
+            elif line.strip()[:1] not in ("", "#"):  # a row follows the comment of its step
+                while lines and lines[-1][0] > float(line.split()[step_column]):
+                    lines.pop()
+    return of_looks(line for _, line in lines)
+
+
+def up_to(departures: Iterable[Departure], step: int) -> tuple[Departure, ...]:
+    """The stretches up to a step, from which the run was repeated."""
+    return tuple(
+        replace(x, end_step=min(x.end_step, step + 1)) for x in departures if x.step <= step
+    )
+
+
+def in_rows(
+    departures: Sequence[Departure], steps: Integers, chosen: NDArray[np.bool_]
+) -> tuple[Departure, ...]:
+    """The stretches that touch chosen rows, of a replica that was in other states too."""
+    kept = []
+    for departure in departures:
+        first, end = np.searchsorted(steps, [departure.step, departure.end_step])
+        if chosen[min(first, len(steps) - 1) : max(end, first + 1)].any():
+            kept.append(departure)
+    return tuple(kept)
