@@ -202,20 +202,24 @@ class DynamicsWatch:
     """
 
     def __init__(self, alarm: Alarm) -> None:
-        self._alarm, self._history, self._places = alarm, History(), Places(1)
-        self._step, self._momenta = -1, b""
+        self._alarm, self._history = alarm, History()
+        self._step, self._positions, self._momenta = -1, b"", b""  # bytes are quickest to compare
 
     def __call__(self, atoms: Atoms, atom_member_energies_eV: Array | None) -> None:
         """Follow the run by one more structure that was evaluated."""
-        if not atoms.has("momenta"):
-            self._step = -1
+        momenta, positions = atoms.arrays.get("momenta"), atoms.arrays["positions"].tobytes()
+        if momenta is None:
+            self._step, self._positions = -1, b""
+        if momenta is None or positions == self._positions:
             return
-        self._places.add(atoms.positions)
-        if self._step >= 0 and not self._places.are_new():
+        old_positions, old_momenta = self._positions, self._momenta
+        self._step, self._positions, self._momenta = self._step + 1, positions, momenta.tobytes()
+        if self._step % EVERY or not self._step or self._momenta == old_momenta:
             return
-        self._step += 1
-        before, self._momenta = self._momenta, atoms.arrays["momenta"].tobytes()
-        if self._step and self._step % EVERY == 0 and self._momenta != before:
+        places = Places(1)
+        places.add(np.frombuffer(old_positions))
+        places.add(atoms.positions)
+        if places.are_new():
             look = self._alarm.look(atoms, atom_member_energies_eV)
             if self._history.is_outside(look):
                 self._alarm.sound(atoms, look, self._step)
