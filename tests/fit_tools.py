@@ -74,11 +74,11 @@ def rms(values: Array) -> float:
     return float(np.sqrt(np.mean(values**2)))
 
 
-def fitted_trainee(batch: TrainingBatch) -> Trainee:
+def fitted_trainee(batch: TrainingBatch, sizes: tuple = (6, 2, 10, 4, (16, 16))) -> Trainee:
     """A network in double precision with random weights."""
     from quorum_md.models.density import DensityNet
 
-    trainee = Trainee(DensityNet(2, 6, 2, 10, 4, (16, 16)))
+    trainee = Trainee(DensityNet(2, *sizes))
     single = copy.copy(batch)
     single._vectors = batch._vectors.float()
     trainee.initialise([single], torch.Generator().manual_seed(0))

@@ -88,6 +88,10 @@ NAMES = {  # former module: names that it had, and the modules that have them no
         ("check_model", "finite_difference_forces", "finite_difference_virial"),
         "models.differences",
     ),
+    "learning.cells": dict.fromkeys(
+        ("free_atoms", "random_packings", "with_close_pairs"), "learning._former_cells"
+    ),
+    "models.density.fit": {"CALIBRATION_MIN": "models.density._judge"},
     "models.load": {
         "read_frames": "structures.read",
         "read_with_ase": "former",

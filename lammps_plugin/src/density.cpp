@@ -75,6 +75,19 @@ struct QuorumStill {
   void *density, *to_embedding, *gradient;
 };
 
+// One step of the training; see Lesson, with numbers in the precision that is said. Weights and their
+// slopes are in the order of Slopes. Without `memory`, only `n_bytes` is set, to its length; without
+// slopes, the step is predicted.
+struct QuorumLesson {
+  DensitySizes sizes;
+  int single_precision;
+  double cutoff_A;
+  int64_t n_atoms, n_bytes;
+  const long long *first_edge, *species, *owner, *second;
+  void *vectors_A, *memory, *energies, *forces, *virials;
+  void *weights[9], *slopes[9];
+};
+
 }
 
 namespace {
@@ -270,14 +283,52 @@ class Kernel {
   std::vector<int32_t> before_;
 };
 
-template <class Real> void train(const QuorumStill &of)
+// A network without tensors.
+template <class Real> Network<Real> bare_network(const DensitySizes &sizes, double cutoff_A)
 {
   Network<Real> net{};
-  net.n_species = of.n_species;
-  net.n_channels = of.n_alchemical;
-  net.n_radial = of.n_radial;
-  net.cutoff_A = of.cutoff_A;
-  net.radial_norm = std::sqrt(2.0 / of.cutoff_A);
+  static_cast<DensitySizes &>(net) = sizes;
+  net.n_channels = sizes.n_alchemical;
+  net.cutoff_A = cutoff_A;
+  net.radial_norm = std::sqrt(2.0 / cutoff_A);
+  return net;
+}
+
+template <class Real> void teach(QuorumLesson &of)
+{
+  const auto reals = [](void *start) { return static_cast<Real *>(start); };
+  const auto tensors = [&](void *const *t) {
+    return Slopes<Real>{reals(t[0]), reals(t[1]), reals(t[2]), reals(t[3]), reals(t[4]),
+                        reals(t[5]), reals(t[6]), reals(t[7]), reals(t[8])};
+  };
+  auto net = bare_network<Real>(of.sizes, of.cutoff_A);
+  const auto weights = tensors(of.weights);
+  net.mixing = weights.mixing;
+  net.scale = weights.scale;
+  net.shift = weights.shift;
+  net.linear = weights.weight_1;
+  net.gate = weights.gate;
+  net.bias_1 = weights.bias_1;
+  net.weight_2 = weights.weight_2;
+  net.bias_2 = weights.bias_2;
+  net.heads = weights.head;
+  const Lesson<Real> lesson{long(of.n_atoms), of.first_edge,      of.species,
+                            of.owner,         of.second,          reals(of.vectors_A),
+                            of.memory,        reals(of.energies), reals(of.forces),
+                            reals(of.virials)};
+  const auto code = code_for_this_processor<Real>();
+  if (!of.memory)
+    of.n_bytes = int64_t(code.lesson_bytes(net, lesson));
+  else if (!of.slopes[0])
+    code.predict(net, lesson);
+  else
+    code.learn(net, lesson, tensors(of.slopes));
+}
+
+template <class Real> void train(const QuorumStill &of)
+{
+  auto net = bare_network<Real>({of.n_species, of.n_radial, of.n_alchemical, 0, 0, 0, 0, 0},
+                                of.cutoff_A);
   net.embedding = static_cast<const Real *>(of.embedding);
   const auto code = code_for_this_processor<Real>();
   const auto *vectors = static_cast<const Real *>(of.vectors_A);
@@ -355,6 +406,13 @@ int quorum_density_train(const QuorumStill *of, char *problem, int length)
 {
   return without_exceptions(problem, length, [&] {
     of->single_precision ? train<float>(*of) : train<double>(*of);
+  });
+}
+
+int quorum_density_lesson(QuorumLesson *of, char *problem, int length)
+{
+  return without_exceptions(problem, length, [&] {
+    of->single_precision ? teach<float>(*of) : teach<double>(*of);
   });
 }
 

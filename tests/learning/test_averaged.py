@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 from ase.build import bulk
 
+from alarm_tools import range_of, with_range
 from quorum_md.lammps import plugin
 from quorum_md.learning.averaged import ENGINES
 from quorum_md.learning.input import Dynamics
@@ -42,6 +43,16 @@ def test_a_run_is_halted_where_the_committee_knows_nothing(tmp_path, engine, cau
     run = run_of(engine, tmp_path, **cause)
     run.go_on(10**7)
     assert run.has_left and not run.n_parts and run.value().is_unknown
+
+
+def test_a_run_that_raises_the_alarm_has_left(tmp_path):
+    """The data of this model are a cold crystal; the loop's own limits would let the run pass."""
+    plugin.build()
+    model = with_range("nbmotaw", tmp_path / "cold.pt", range_of("nbmotaw", [CUBE]).text())
+    state = Conditions(2000.0, 0.0, 1.0, 32)
+    run = ENGINES["lammps"](tmp_path / "run", model, CUBE, state, Dynamics(timestep_fs=4), "volume")
+    run.go_on(1000)
+    assert run.n_parts == 1 and run.value().is_unknown and run.has_left
 
 
 @pytest.mark.parametrize("angle", [90, 88])

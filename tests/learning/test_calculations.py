@@ -11,13 +11,13 @@ import pytest
 from ase.build import bulk
 from ase.io import read, write
 
+from quorum_md import learning
 from quorum_md.errors import QuorumError
 from quorum_md.learning.cells import (
     disordered,
     k_points,
     large_cell,
     near_structures,
-    random_packings,
     small_cells,
 )
 from quorum_md.learning.input import read_learn
@@ -84,7 +84,7 @@ def test_large_cells_are_compact():
 
 def test_atoms_of_random_packings_do_not_overlap():
     cell = bulk("Si", cubic=True) * (2, 1, 1)
-    structures = random_packings([cell], 10, np.random.default_rng(0))
+    structures = learning.cells.random_packings([cell], 10, np.random.default_rng(0))
     closest = [nearest_distance(atoms) / nearest_distance(cell) for atoms in structures]
     assert 0.75 < min(closest) and max(closest) < 1.05
     volumes = [atoms.get_volume() / cell.get_volume() for atoms in structures]

@@ -66,9 +66,9 @@ def test_a_run_ends_before_the_members_disagree():
     assert potential.evaluate([atoms])[0].spread_eV / len(cell) < limit_eV
 
 
-def test_strained_melts_have_colliding_atoms():
+def test_strained_melts_have_other_densities():
     cell, rng = bulk("W", cubic=True) * 2, np.random.default_rng(0)
-    state = Conditions(4000.0, 0.0, 1.0, 32)
-    atoms = snapshot(load_potential("nbmotaw"), cell, state, 4.0, rng, kind=STRAINED_MELT)
-    distances_A = np.sort(atoms.get_all_distances(mic=True)[np.triu_indices(len(atoms), 1)])
-    assert 0.6 < distances_A[0] / 2.737 <= distances_A[1] / 2.737 < 0.8
+    potential, state = load_potential("nbmotaw2"), Conditions(4000.0, 0.0, 1.0, 32)
+    melts = [snapshot(potential, cell, state, 4.0, rng, kind=STRAINED_MELT) for _ in range(4)]
+    assert {atoms.info["config_type"] for atoms in melts} == {STRAINED_MELT}
+    assert np.ptp([atoms.get_volume() / cell.get_volume() for atoms in melts]) > 0.2

@@ -47,13 +47,13 @@ def fitted(frames: list[Atoms]) -> FitResult:
     return fit_potential(frames, training=Training(epochs=60), threads=1, **SMALL)
 
 
-def rounding_of_repulsion(atoms: Atoms, types: list[int]) -> Array:
+def rounding_of_repulsion(atoms: Atoms, types: list[int], reach: list[float]) -> Array:
     """(3,) most that energy, a force and a virial move if the repulsion is in single precision.
 
     A file keeps its parameters so, each to 2⁻²⁴ of itself. The effects of all of them are added.
     1e-9 is for the arithmetic in double precision.
     """
-    exact, zeros = batches.repulsion_tables(types, CUTOFF_A), np.zeros(len(types))
+    exact, zeros = batches.repulsion_tables(types, CUTOFF_A, reach), np.zeros(len(types))
 
     def labels(tables: torch.Tensor) -> list:
         with pytest.MonkeyPatch.context() as patch:
@@ -82,7 +82,7 @@ def test_a_batch_gives_what_the_exported_model_gives(
     potential = copy.deepcopy(fitted.potential).double()
     types = fitted.atomic_types
     reference = np.array(potential.reference_eV)
-    data = [structure(a, types, reference, CUTOFF_A) for a in chosen]
+    data = [structure(a, types, reference, CUTOFF_A, potential.reach) for a in chosen]
     n = len(data)
     batch = TrainingBatch(data, range(n), np.ones(n), CUTOFF_A, dtype=torch.float64)
     trainee = Trainee(potential.net).double()
@@ -95,7 +95,7 @@ def test_a_batch_gives_what_the_exported_model_gives(
     start = 0
     for k, (atoms, p) in enumerate(zip(chosen, predictions, strict=True)):
         results = atoms.calc.results
-        energy_eV, force_eV_A, virial_eV = rounding_of_repulsion(atoms, types)
+        energy_eV, force_eV_A, virial_eV = rounding_of_repulsion(atoms, types, potential.reach)
         # both as errors: references and repulsion drop out
         np.testing.assert_allclose(
             energy[k] - float(batch.energy[k]),
@@ -315,7 +315,7 @@ def test_fine_tuning_begins_with_the_model(frames: list[Atoms], tmp_path: Path) 
     """Before any training it is `hea25`, but for an energy of each kind of atom; an element that
     `hea25` does not know begins as the mean of its elements."""
     how: dict = {"threads": 1, "n_members": 4, "fine_tune": "hea25"}
-    still = Training(epochs=1, learning_rate=1e-12)
+    still = Training(epochs=1, learning_rate=1e-12, fence=False)
     fit_potential(frames[:40], training=still, **how).save(tmp_path / "new.pt")
     new = MetatomicPotential(tmp_path / "new.pt").evaluate(frames[:40])
     old = load_potential("hea25").evaluate(frames[:40])
@@ -355,29 +355,44 @@ def test_fine_tuning_of_what_does_not_help_is_a_new_fit() -> None:
 
 def test_fine_tuning_judges_by_structures_that_are_new(frames: list[Atoms], tmp_path: Path) -> None:
     """What the first fit had is not kept apart by the second, whose errors there are too small."""
-    first = fit_potential(frames, threads=1, training=Training(epochs=2), **SMALL)
+    first = fit_potential(frames, threads=1, training=Training(epochs=2, fence=False), **SMALL)
     first.save(tmp_path / "first.pt")
     how: dict = {"threads": 1, "n_members": 8, "fine_tune": str(tmp_path / "first.pt")}
-    how |= {"training": Training(epochs=1), "held_out_fraction": 0.5}
+    how |= {"training": Training(epochs=1, fence=False), "held_out_fraction": 0.5}
     second = fit_potential(frames, seed=1, **how)
     assert 0 < second.n_held_out <= first.n_held_out
     assert second.n_train + second.n_held_out == len(frames)
     assert {*first.seen} <= {*second.seen}
     with pytest.warns(QuorumWarning, match="are training data too; they are left out"):
-        third = fit_potential(frames[:80], held_out=frames[40:], threads=1, **SMALL)
+        third = fit_potential(
+            frames[:80], held_out=frames[40:], threads=1, training=Training(epochs=1), **SMALL
+        )
     assert third.n_held_out == len(frames) - 80
 
 
+@pytest.mark.parametrize("processor", [None, "generic"])
+@pytest.mark.parametrize(
+    "sizes",
+    [(6, 2, 10, 4, (16, 16)), (3, 1, 3, 3, (37, 5)), (5, 2, 35, 1, (7, 33))],
+    ids=["usual", "one pseudo-element", "wider than the lanes"],
+)
 def test_compiled_gradients_are_those_of_torch(
-    frames: list[Atoms], monkeypatch: pytest.MonkeyPatch
+    frames: list[Atoms], monkeypatch: pytest.MonkeyPatch, sizes: tuple, processor: str | None
 ) -> None:
     """Of the loss with respect to all weights, through forces and virials."""
-    data = [structure(a, [29, 79], np.zeros(2), CUTOFF_A) for a in frames[:20]]
+    if processor:
+        monkeypatch.setenv("QUORUM_KERNEL", processor)
+    lone = labelled(Atoms("Au", cell=[20, 20, 20], pbc=True), "free")
+    data = [structure(a, [29, 79], np.zeros(2), CUTOFF_A) for a in [*frames[:19], lone]]
     batch = TrainingBatch(data, range(20), np.ones(20), CUTOFF_A, dtype=torch.float64)
-    trainee = fitted_trainee(batch)
+    trainee = fitted_trainee(batch, sizes)
+    generator = torch.Generator().manual_seed(1)
+    for weight in trainee.parameters():  # no factor is 1, and no shift 0
+        weight.data += 0.02 * torch.randn(weight.shape, generator=generator)
 
     def gradients() -> tuple[torch.Tensor, ...]:
-        return torch.autograd.grad(loss(trainee, batch, [batch], 3.0, 2.0), trainee.parameters())
+        value = loss(trainee, batch, [batch], 3.0, 2.0)
+        return value, *torch.autograd.grad(value, trainee.parameters())
 
     compiled = gradients()
     monkeypatch.setattr(batches, "has_kernel", lambda: False)

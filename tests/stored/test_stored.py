@@ -176,3 +176,14 @@ def test_members_of_a_baseline_without_their_spring_are_refused(tmp_path, monkey
     assert main(["remd", "run.toml", "--resume"]) == 2
     assert "lack the energy of fix tie (spring/self)" in capsys.readouterr().err
     assert Path("remd/journal.bin").read_bytes() == before
+
+
+def test_a_fit_that_was_killed_before_the_fence_ends_as_it_began(tmp_path, monkeypatch, capsys):
+    """Its state has format 1. The energy is that of the version which wrote it."""
+    monkeypatch.chdir(shutil.copytree(HERE / "4b1093a" / "fit", tmp_path / "fit"))
+    sizes = "--members 4 --radial 4 --alchemical 2 --channels 6 --partners 2 --hidden 8"
+    quorum(*f"fit data.extxyz -o mine.pt --cutoff 4.0 --epochs 12 --threads 1 {sizes}".split())
+    said = capsys.readouterr().err
+    assert "goes on after 5 epochs" in said and "so it has no fence" in said
+    (first,) = load_potential("mine.pt").evaluate([ase.io.read("data.extxyz", 0)])
+    assert first.energy_eV == pytest.approx(-39.8668554159, abs=0.05)

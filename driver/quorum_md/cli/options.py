@@ -16,7 +16,7 @@ Add = Callable[..., Any]  # add_argument of a parser, or of a group of options
 
 # help of every argument that names a model
 MODEL = (
-    "nbmotaw, hea25, a metatomic file (.pt), a MACE file (.model), a Python file that defines "
+    "nbmotaw2, hea25, a metatomic file (.pt), a MACE file (.model), a Python file that defines "
     "`members` (ASE calculators or model files), or several of these in quotes"
 )
 _CODE = "compiled code that the model needs; like the model file, it runs with your rights"
@@ -197,17 +197,20 @@ def add_fit(parser: Parser, add: Add) -> None:
     add("--learning-rate", type=float, default=0.01, help="[0.01]; a tenth with --fine-tune")
     weight = (
         "weight of squared energy errors per atom, (eV/atom)⁻², against squared force "
-        "errors, (eV/Å)⁻²; stress has 3 %% of it [2000]"
+        "errors, (eV/Å)⁻²; stress has 3 %% of it [100; up to 1000 for 5000 structures; 2000 with "
+        "--fine-tune]"
     )
     energy: dict[str, Any] = {"dest": "final_energy_weight", "metavar": "W", "help": weight}
-    add("--energy-weight", type=float, default=2000.0, **energy)
+    add("--energy-weight", type=float, **energy)
+    fence = "no made-up structures that keep matter from boiling or collapsing outside the data"
+    add("--no-fence", dest="fence", action="store_false", help=fence)
     add("--no-stress", dest="stress", action="store_false", help="ignore stress in the data")
     rare = "give rare groups the weight (median size / size)^X [0.7]"
     add("--balance", type=float, default=0.7, metavar="X", help=rare)
     for option, name, default, text in (
         ("--radial", "n_radial", 8, "radial functions"),
         ("--alchemical", "n_alchemical", 4, "pseudo-elements"),
-        ("--channels", "n_mixed", 24, "channels after mixing"),
+        ("--channels", "n_mixed", 24, "channels after mixing; at most radial × pseudo-elements"),
         ("--partners", "n_partners", 8, "channels that each channel is multiplied with"),
         ("--hidden", "n_hidden", 64, "hidden units"),
     ):
@@ -311,7 +314,7 @@ def add_i_pi(parser: Parser, add: Add) -> None:
 def add_client(parser: Parser, add: Add) -> None:
     """The input of i-PI needs <ffsocket mode='unix'> <address>ADDRESS</address> </ffsocket>.
     Example:
-      quorum client --unix $SLURM_JOB_ID --model nbmotaw --template start.xyz
+      quorum client --unix $SLURM_JOB_ID --model nbmotaw2 --template start.xyz
     """
     where = parser.add_mutually_exclusive_group(required=True)
     where.add_argument("--unix", metavar="ADDRESS", help="UNIX socket, as in i-PI's <address>")

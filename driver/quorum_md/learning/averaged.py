@@ -128,6 +128,9 @@ class AveragedRun(ABC):
         if self.has_left:
             return Value(kelvin, reasons=[_LEFT_REASON])
         runs = self._read()
+        if any(run.departures for run in runs):  # the alarm of the model; running on would not help
+            write_atomically(self.folder / _LEFT, f"{_LEFT_REASON}\n")
+            return Value(kelvin, reasons=[_LEFT_REASON])
         if runs[0].table.has(name) or name.partition(":")[0] not in RECIPES:
             frames = pooled(runs)
             observable = frames.observable(name)

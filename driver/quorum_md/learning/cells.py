@@ -11,22 +11,13 @@ from ase.geometry import minkowski_reduce
 from numpy.typing import NDArray
 
 from ..arrays import Array
-from ..neighbours import NeighborList
-from ..pinning.crystal import nearest_distance
 
 _MOST_SHAPES = 16
 _LONGEST = 2.0  # longest over shortest edge: atoms of thinner cells move in step with their images
 STRAINS = (-0.03, -0.02, -0.01, 0.0, 0.01, 0.02, 0.03)  # of lengths, in perfect crystals
 _STRAIN = 0.02  # standard deviation of the strains of disordered cells
 _DISPLACEMENTS = (0.01, 0.04)  # of atoms in disordered cells, over the distance of neighbours
-# range of strains of melts: nobody knows their density at first, and a committee that has not seen
-# dense and stretched ones lets them collapse or boil
-MELT_STRAINS = (-0.1, 0.17)
-_FREE_A = 10.0  # distance of a free atom from its images
-# number of colliding pairs in a melt, and the range of their distances over that of the crystal
-_N_CLOSE, _COLLIDING = 2, (0.66, 0.8)
-_MOST_PUSHES = 1000  # steps that move overlapping atoms apart
-_CLOSEST = (0.8, 0.95)  # range of shortest distances in random packings, over that of the crystal
+MELT_STRAINS = (-0.1, 0.17)  # range of strains of melts: nobody knows their density at first
 
 
 def _hermite(n: int) -> Iterator[NDArray[np.int64]]:
@@ -116,47 +107,5 @@ def disordered(cells: list[Atoms], n_wanted: int, rng: np.random.Generator) -> l
         atoms = deformed(cell, (noise + noise.T) / 2)
         spacing_A = (atoms.get_volume() / len(atoms)) ** (1 / 3)
         atoms.positions += rng.normal(0, rng.uniform(*_DISPLACEMENTS) * spacing_A, (len(atoms), 3))
-        structures.append(atoms)
-    return structures
-
-
-def with_close_pairs(atoms: Atoms, nearest_A: float, rng: np.random.Generator) -> Atoms:
-    """A copy in which some neighbours are much closer than in the crystal, `nearest_A`.
-
-    Small cells never show the rare collisions of a large, hot melt. A committee that has not seen
-    them may let atoms fall into each other.
-    """
-    squeezed, free = atoms.copy(), list(range(len(atoms)))
-    for _ in range(min(_N_CLOSE, len(atoms) // 2)):
-        first = free.pop(int(rng.integers(len(free))))
-        second = free.pop(int(squeezed.get_distances(first, free, mic=True).argmin()))
-        squeezed.set_distance(first, second, nearest_A * rng.uniform(*_COLLIDING), mic=True)
-    return squeezed
-
-
-def free_atoms(cell: Atoms) -> list[Atoms]:
-    """Each element of a cell as one atom by itself: where melts must not want to go."""
-    return [
-        Atoms([element], [[0.0, 0.0, 0.0]], cell=[_FREE_A] * 3, pbc=True)
-        for element in sorted(set(cell.symbols))
-    ]
-
-
-def random_packings(cells: list[Atoms], n_wanted: int, rng: np.random.Generator) -> list[Atoms]:
-    """Cells with atoms at random places that do not overlap: a first idea of the melt."""
-    structures = []
-    for k in range(n_wanted):
-        cell = cells[k % len(cells)]
-        closest_A = nearest_distance(cell) * rng.uniform(*_CLOSEST)
-        atoms = scaled(cell, 1 + rng.uniform(*MELT_STRAINS))
-        atoms.set_scaled_positions(rng.random((len(atoms), 3)))
-        finder = NeighborList(cutoff=closest_A, full_list=True)
-        for _ in range(_MOST_PUSHES):
-            first, vectors_A = finder.compute(atoms.positions, atoms.cell.array, atoms.pbc, "iD")
-            if not len(first):
-                break
-            lengths_A = np.linalg.norm(vectors_A, axis=1, keepdims=True)
-            apart_A = (1.02 * closest_A - lengths_A) / 2 * vectors_A / np.maximum(lengths_A, 1e-6)
-            np.subtract.at(atoms.positions, first, apart_A)
         structures.append(atoms)
     return structures

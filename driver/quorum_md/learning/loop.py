@@ -34,11 +34,9 @@ from .averaged import ENGINES, AveragedRun
 from .cells import (
     STRAINS,
     disordered,
-    free_atoms,
     k_points,
     large_cell,
     near_structures,
-    random_packings,
     scaled,
     small_cells,
 )
@@ -53,7 +51,6 @@ MET, PERSON = 0, 4  # exit codes, beside STOPPED for a budget that is spent
 _MOST_SCALED = 5  # times that the crystal is sought at other volumes
 _N_NEAR = 5  # first disordered cells, by which units are checked
 _N_FIRST = 9  # further ones for the first fit
-_N_PACKINGS = 16  # random packings, from which the first fit learns of melts
 _N_STRAINED = 16  # melts of random densities, from which the second fit learns their volume
 _RUN_ATOMS, _BOX_ATOMS = 64, 500  # smallest numbers in runs of a crystal, and beside its melt
 # A melting point is run once its model error is at most so many times the one that is wanted: for
@@ -71,7 +68,8 @@ _MELTING_KINDS = [
 ]
 # Sizes of the fits for a melting point. With those of `quorum fit`, a network learns the energies
 # of a few melts by heart, and is twice as far off for other melts.
-_N_HIDDEN, _ENERGY_WEIGHT = 32, 20.0
+_N_HIDDEN, _MELT_ENERGY_WEIGHT = 32, 20.0
+_CRYSTAL_ENERGY_WEIGHT = 2000.0  # with it that of the stress, which decides the volume of a crystal
 _N_CHECKED = 3  # structures of the last check
 _MOST_PARTS = 5  # continuations of a run, each of which doubles its length
 _MOST_LEFT = 3  # rounds in a row whose runs leave the known region
@@ -249,10 +247,8 @@ class _Loop:
             self.labels.compute(disordered(self.cells, _N_FIRST, rng))
         kinds = {atoms.info.get("config_type") for atoms in given}
         if is_melting_point and not kinds & {MELT, STRAINED_MELT}:
-            packings = random_packings(self.cells, _N_PACKINGS, rng)
-            self.labels.compute([*free_atoms(self.cell), *packings])
-            self._fit(packed := folder / "packings.pt", 0)
-            self._label(folder / MELTS, packed, [(STRAINED_MELT, False)] * _N_STRAINED, rng)
+            self._fit(first := folder / "crystals.pt", 0)  # whose melts are those of its fence
+            self._label(folder / MELTS, first, [(STRAINED_MELT, False)] * _N_STRAINED, rng)
         n_missing = _HELD_OUT - sum(map(is_held_out, given))
         if n_missing > 0:
             self._fit(start := folder / "start.pt", 0)
@@ -337,14 +333,8 @@ class _Loop:
         held_out = usual if len(usual) >= _HELD_OUT else held_out
         training = [atoms for k, atoms in enumerate(frames) if k not in held_out]
         committee = self.settings.committee
-        options: dict[str, Any] = {"training": Training(epochs=committee.epochs)}
-        if self.settings.average.is_melting_point:
-            n_channels = FitOptions.n_radial * len(set(self.cell.symbols))
-            options = {
-                "n_mixed": min(FitOptions.n_mixed, n_channels),
-                "n_hidden": _N_HIDDEN,
-                "training": Training(epochs=committee.epochs, final_energy_weight=_ENERGY_WEIGHT),
-            }
+        is_melting_point = self.settings.average.is_melting_point
+        weight = _MELT_ENERGY_WEIGHT if is_melting_point else _CRYSTAL_ENERGY_WEIGHT
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", QuorumWarning)  # of few data
             result = fit_potential(
@@ -356,7 +346,8 @@ class _Loop:
                 seed=self.settings.run.seed + number,
                 shown=True,
                 kept_state=path.with_suffix(".training"),
-                **options,
+                n_hidden=_N_HIDDEN if is_melting_point else FitOptions.n_hidden,
+                training=Training(epochs=committee.epochs, final_energy_weight=weight),
             )
         result.save(path)
         write_json(report, result.numbers())
@@ -404,7 +395,7 @@ class _Loop:
             n_parts = averaged.n_parts
             if value.sampling_error <= goal and (known or value.model_error > average.error):
                 return value
-            if n_parts > _MOST_PARTS:
+            if n_parts > _MOST_PARTS or averaged.has_left:
                 return value
             self._in_time()
             averaged.go_on(run.steps * 2 ** (n_parts - 1))  # as long as all before

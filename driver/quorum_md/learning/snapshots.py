@@ -10,15 +10,14 @@ import numpy as np
 from ase import Atoms, units
 from ase.md.langevin import Langevin
 
-from ..pinning.crystal import nearest_distance
 from ..units import EV_A3_GPA
-from .cells import MELT_STRAINS, deformed, scaled, with_close_pairs
+from .cells import MELT_STRAINS, deformed, scaled
 
 if TYPE_CHECKING:
     from ..models import Potential
 
-# `config_type` of the structures: the phases, a melt with a random density and colliding atoms, and
-# the last frame of a run that has left what the committee knows
+# `config_type` of the structures: the phases, a melt with a random density, and the last frame
+# of a run that has left what the committee knows
 CRYSTAL, MELT, STRAINED_MELT, HALTED = "crystal", "melt", "strained_melt", "halted"
 _FORCE_MAX_EV_A = 20.0  # beyond it, atoms are closer than in any crystal or melt
 _STRAIN = 0.01  # standard deviation of the random strains of a cell
@@ -58,7 +57,7 @@ class _SmallRun:
     ) -> None:
         self.atoms, self.conditions, self.rng, self.last = atoms, conditions, rng, atoms.copy()
         self.sites = atoms.get_scaled_positions(wrap=False)
-        atoms.calc = potential.calculator()
+        atoms.calc = potential.calculator(outside="ignore")  # `advance` has limits of its own
         # twice as hot as the crystal, which soon takes half of it as potential energy
         masses_kT = atoms.get_masses()[:, None] * 2 * units.kB * conditions.temperature_K
         atoms.set_momenta(rng.normal(size=(len(atoms), 3)) * np.sqrt(masses_kT))
@@ -156,6 +155,4 @@ def snapshot(
     except _LeftKnown:
         kind = HALTED
     last = run.last
-    if kind == STRAINED_MELT:
-        last = with_close_pairs(last, nearest_distance(cell), rng)
     return Atoms(last.numbers, last.positions, cell=last.cell, pbc=True, info={"config_type": kind})

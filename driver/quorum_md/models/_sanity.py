@@ -36,8 +36,8 @@ STEPS_LEAST = N_STEPS // 10  # a shorter hot run shows nothing
 ROWS_MAX = 10  # of the table of dimers
 
 _REFIT = (
-    "Run it only near its data, well below the melting point. To mend it, add hot, stretched and "
-    "compressed structures to the data, and fit again."
+    "Run it only near its data, well below the melting point. To mend it, fit again with the "
+    "fence of `quorum fit` and enough epochs, or add hot, stretched and compressed structures."
 )
 _GIVE = "Give a structure of your material: quorum check MODEL STRUCTURE."
 _LONGER = "Allow more time: quorum check MODEL STRUCTURE --seconds 600."

@@ -63,6 +63,25 @@ template <class Real> struct Still {
   Real *embedding;           // (species, channels) adds the gradient of Σ cotangent · density
 };
 
+// Structures of one step of the training. Its network has a channel for each element and one column,
+// and `products` follows `linear` in memory.
+template <class Real> struct Lesson {
+  long n_atoms;
+  const long long *first_edge;         // (atoms + 1)
+  const long long *species, *owner;    // element and structure of each atom
+  const long long *second;             // per edge, the neighbour
+  const Real *vectors_A;               // 3 per edge
+  void *memory;                        // aligned to 64 bytes; `learn` needs what `predict` left there
+  // (structures), (3, atoms) and (structures, 6), in eV and Å. `predict` adds to them; for `learn`
+  // they hold the slopes of the loss by them.
+  Real *energies, *forces, *virials;
+};
+
+// Slopes of the loss by the tensors of a Network, in their shapes; zero before `learn`.
+template <class Real> struct Slopes {
+  Real *mixing, *scale, *shift, *weight_1, *gate, *bias_1, *weight_2, *bias_2, *head;
+};
+
 // The code for one kind of processor and one precision.
 template <class Real> struct BlockCode {
   const char *processor;
@@ -71,6 +90,9 @@ template <class Real> struct BlockCode {
   // returns the length of the shortest edge, in Å
   double (*run)(const Network<Real> &, const Block<Real> &, Workspace<Real> &);
   void (*train)(const Network<Real> &, const Block<Real> &, Workspace<Real> &, const Still<Real> &);
+  unsigned long (*lesson_bytes)(const Network<Real> &, const Lesson<Real> &);
+  void (*predict)(const Network<Real> &, const Lesson<Real> &);
+  void (*learn)(const Network<Real> &, const Lesson<Real> &, const Slopes<Real> &);
 };
 
 // The best code for the processor that runs this. The environment variable QUORUM_KERNEL (generic,

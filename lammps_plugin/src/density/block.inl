@@ -87,6 +87,7 @@ static unsigned long bytes(const Net &net, int capacity)
 #include "density/neighbors.inl"
 #include "density/network.inl"
 #include "density/training.inl"
+#include "density/lesson.inl"
 
 static double run(const Net &net, const Block<real> &block, Workspace<real> &work)
 {
@@ -118,4 +119,4 @@ static double run(const Net &net, const Block<real> &block, Workspace<real> &wor
   return shortest_A;
 }
 
-static const BlockCode<real> code = {PROCESSOR, LANES, bytes, run, train};
+static const BlockCode<real> code = {PROCESSOR, LANES, bytes, run, train, lesson_bytes, predict, learn};

@@ -108,16 +108,21 @@ QUORUM_INLINE vec exponential(const vec &x)
   return e * (vec) power;
 }
 
-// silu(z) in place, and its derivative.
-QUORUM_INLINE void activate(vec &z, vec &slope)
+QUORUM_INLINE vec sigmoid(const vec &z)
 {
   const real limit = sizeof(real) == 4 ? real(85) : real(700);
   vec minus = -z;
   minus = minus > limit ? all(limit) : minus;
   minus = minus < -limit ? all(-limit) : minus;
-  const vec sigmoid = real(1) / (real(1) + exponential(minus));
-  slope = sigmoid * (real(1) + z * (real(1) - sigmoid));
-  z *= sigmoid;
+  return real(1) / (real(1) + exponential(minus));
+}
+
+// silu(z) in place, and its derivative.
+QUORUM_INLINE void activate(vec &z, vec &slope)
+{
+  const vec s = sigmoid(z);
+  slope = s * (real(1) + z * (real(1) - s));
+  z *= s;
 }
 
 // --- products of matrices --------------------------------------------------------------------

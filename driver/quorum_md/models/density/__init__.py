@@ -23,7 +23,8 @@ For a centre i of element Z_i and its neighbours j at r_ij = d u inside the cuto
    the number of members;
 6. a screened nuclear repulsion (Ziegler, Biersack, Littmark 1985) at short distance, half of it
    to each atom of a pair, switched off smoothly between two fractions of the sum of the covalent
-   radii (`repulsion`), so that atoms never fall into each other where there are no data.
+   radii (`repulsion`), so that atoms never fall into each other where there are no data. A fit
+   lets it end sooner if its data have closer atoms.
 
 Units: eV, Å. Orders of the file's tensors: lm = l² + l + m; channel a n at a·n_radial + n − 1;
 features are c[00, :], then for l = 0…3 the products at q·Q₂ + q′.
@@ -96,12 +97,20 @@ def spherical_harmonics(u: torch.Tensor) -> torch.Tensor:
     )
 
 
-def repulsion_tables(atomic_types: Sequence[int], cutoff_A: float) -> torch.Tensor:
-    """Parameters of `repulsion` for every pair of elements (4, S, S)."""
+def repulsion_tables(
+    atomic_types: Sequence[int], cutoff_A: float, reach: Sequence[float] | None = None
+) -> torch.Tensor:
+    """Parameters of `repulsion` for every pair of elements (4, S, S).
+
+    ``reach`` (S,) is where the repulsion of each element ends, in covalent radii; None for
+    `REPULSION_OUTER`.
+    """
     z = torch.tensor(list(atomic_types), dtype=torch.float64)
     radii = torch.tensor([float(covalent_radii[t]) for t in atomic_types], dtype=torch.float64)
     strength = COULOMB_EV_A * z[:, None] * z[None, :]
     length = ZBL_LENGTH_A / (z[:, None] ** 0.23 + z[None, :] ** 0.23)
+    if reach is not None:
+        radii = radii * torch.tensor(list(reach), dtype=torch.float64) / REPULSION_OUTER
     contact = radii[:, None] + radii[None, :]
     outer = torch.clamp(REPULSION_OUTER * contact, max=cutoff_A)
     inner = torch.minimum(REPULSION_INNER * contact, 0.6 * outer)
@@ -269,6 +278,7 @@ class DensityPotential(torch.nn.Module):
         cutoff_A: cutoff r_c
         mean_weight, mean_shift_eV: head of the mean, w̄ (H,) and e (S,)
         deviation_weight, deviation_shift_eV: δw (H, K) and δe (S, K); each row sums to zero
+        reach: where the repulsion of each element ends; see `repulsion_tables`
     """
 
     def __init__(
@@ -281,11 +291,13 @@ class DensityPotential(torch.nn.Module):
         mean_shift_eV: torch.Tensor,
         deviation_weight: torch.Tensor,
         deviation_shift_eV: torch.Tensor,
+        reach: Sequence[float] | None = None,
     ):
         super().__init__()
         self.net = net
-        self.cutoff_A = cutoff_A
+        self.cutoff_A = float(cutoff_A)
         self.reference_eV: List[float] = [float(e) for e in reference_eV]
+        self.reach: List[float] = list(reach or [REPULSION_OUTER] * len(atomic_types))
         # files without this attribute round the references to single precision
         self.references_in_double: bool = True
         self.n_members: int = deviation_weight.shape[1]
@@ -296,7 +308,7 @@ class DensityPotential(torch.nn.Module):
         self.register_buffer("mean_shift", mean_shift_eV)
         self.register_buffer("deviation_weight", deviation_weight)
         self.register_buffer("deviation_shift", deviation_shift_eV)
-        tables = repulsion_tables(atomic_types, cutoff_A)
+        tables = repulsion_tables(atomic_types, cutoff_A, reach)
         for name, table in zip(("strength", "length", "inner", "outer"), tables, strict=True):
             self.register_buffer(f"pair_{name}", table.flatten())
         self.request = NeighborListOptions(cutoff=cutoff_A, full_list=True, strict=True)

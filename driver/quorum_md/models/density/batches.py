@@ -15,6 +15,7 @@ from typing import Any
 import numpy as np
 import torch
 from ase import Atoms
+from ase.data import covalent_radii
 
 from ...arrays import Array, Integers
 from ...errors import QuorumError, warn
@@ -22,9 +23,12 @@ from ...neighbours import NeighborList, periodic_box
 from ...structures.consistency import check_units
 from ..compiled import call, kernel_code
 from ..potential import check_cell
-from . import DensityNet, environments, repulsion, repulsion_tables
+from . import REPULSION_OUTER, DensityNet, environments, repulsion, repulsion_tables
 
 VOIGT = (0, 1, 2, 1, 0, 0), (0, 1, 2, 2, 2, 1)  # indices of xx yy zz yz xz xy, ASE's order
+# The repulsion is a steep wall, which the network would have to undo where it meets the data. So it
+# ends at this part of their least distance, but at no less than so many covalent radii.
+_CLEARANCE, _LEAST_REACH = 0.92, 0.5
 
 
 @dataclass
@@ -92,6 +96,28 @@ def atomic_references(frames: Sequence[Atoms], atomic_types: Sequence[int]) -> A
     return np.linalg.lstsq(counts / n[:, None], energies / n, rcond=1e-8)[0]
 
 
+def _closest(frames: Sequence[Atoms], atomic_types: Sequence[int]) -> Array:
+    """(n, S) least distance of each element from any atom in each frame, in sums of their covalent
+    radii; at most 1."""
+    result = np.ones((len(frames), len(atomic_types)))
+    reach_A = 2 * covalent_radii[list(atomic_types)].max()
+    neighbors = NeighborList(cutoff=reach_A, full_list=True, n_threads=1)
+    for row, atoms in zip(result, frames, strict=True):
+        i, j, d = neighbors.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "ijd")
+        radii_A, species = (
+            covalent_radii[atoms.numbers],
+            np.searchsorted(atomic_types, atoms.numbers),
+        )
+        np.minimum.at(row, species[i], d / (radii_A[i] + radii_A[j]))
+    return result
+
+
+def _repulsion_reach(closest: Array) -> list[float]:
+    """End of the repulsion of each element in covalent radii, from `_closest` of the data."""
+    reach = np.clip(_CLEARANCE * closest.min(axis=0), _LEAST_REACH, REPULSION_OUTER)
+    return reach.round(3).tolist()
+
+
 def given_forces(atoms: Atoms) -> Array:
     """(n, 3) forces of a frame in eV/Å; NaN if it has none. An atom that is alone in its cell has
     the force 0, by symmetry."""
@@ -100,9 +126,14 @@ def given_forces(atoms: Atoms) -> Array:
 
 
 def structure(
-    atoms: Atoms, atomic_types: Sequence[int], reference_eV: Array, cutoff_A: float
+    atoms: Atoms,
+    atomic_types: Sequence[int],
+    reference_eV: Array,
+    cutoff_A: float,
+    reach: Sequence[float] | None = None,
 ) -> TrainingStructure:
-    """Convert a frame to arrays, with the energies of the elements and the repulsion subtracted."""
+    """Convert a frame to arrays, with the energies of the elements and the repulsion subtracted.
+    ``reach`` is that of `repulsion_tables`."""
     # one thread: tiny structures, and the order of edges must not depend on the machine
     neighbors = NeighborList(cutoff=cutoff_A, full_list=True, n_threads=1)
     box = periodic_box(atoms)
@@ -115,7 +146,7 @@ def structure(
 
     # repulsion of all edges, half a pair each
     r = torch.as_tensor(vectors).requires_grad_(True)
-    pairs = repulsion_tables(atomic_types, cutoff_A)[:, species[i], species[j]]
+    pairs = repulsion_tables(atomic_types, cutoff_A, reach)[:, species[i], species[j]]
     core = 0.5 * repulsion(r.norm(dim=1), pairs).sum()
     edge_gradient = torch.autograd.grad(core, r)[0].numpy()
     forces = given_forces(atoms)
@@ -179,14 +210,15 @@ class TrainingBatch:
 
     def density(self, net: DensityNet) -> torch.Tensor:
         """Neighbour density (16, N, A·n) of the atoms, with the embedding of a network."""
-        if has_kernel():
-            return _Density.apply(net.embedding, self, net.n_radial)
-        return self._density(net, self._vectors)
+        if torch.is_grad_enabled() or not has_kernel():
+            return self._density(net, self._vectors)
+        shape = 16, len(self.centers), net.embedding.shape[1] * net.n_radial
+        density = net.embedding.new_empty(shape)
+        self.call(net.embedding, net.n_radial, density=density)
+        return density
 
     def edges(self, net: DensityNet, slope: torch.Tensor) -> torch.Tensor:
         """∂E/∂r (E, 3) of the vectors in eV/Å, from ``slope``, ∂E/∂density (16, N, A·n) in eV."""
-        if has_kernel():
-            return _Edges.apply(slope, net.embedding, self, net.n_radial)
         vectors = self._vectors.detach().requires_grad_()
         density = self._density(net, vectors)
         return torch.autograd.grad(density, vectors, slope, create_graph=True)[0]
@@ -224,7 +256,7 @@ class TrainingBatch:
         return zeros.index_add(0, self.owner, atomic)
 
 
-# --- The density by compiled code, which halves the time of a fit ---------------------------------
+# --- The density by compiled code -----------------------------------------------------------------
 
 
 class _Still(ctypes.Structure):
@@ -246,51 +278,6 @@ def has_kernel() -> bool:
     try:
         kernel_code()
     except (QuorumError, OSError) as error:
-        warn(f"{error}; the fit takes about twice as long without")
+        warn(f"{error}; the fit takes several times as long without")
         return False
     return True
-
-
-class _Density(torch.autograd.Function):
-    """Density (16, N, A·n) of an embedding (S, A)."""
-
-    @staticmethod
-    def forward(
-        ctx: Any, embedding: torch.Tensor, batch: TrainingBatch, n_radial: int
-    ) -> torch.Tensor:
-        ctx.save_for_backward(embedding)
-        ctx.of = batch, n_radial
-        density = embedding.new_empty((16, len(batch.centers), embedding.shape[1] * n_radial))
-        batch.call(embedding, n_radial, density=density)
-        return density
-
-    @staticmethod
-    def backward(ctx: Any, cotangent: torch.Tensor) -> tuple[torch.Tensor | None, ...]:
-        (embedding,), (batch, n_radial) = ctx.saved_tensors, ctx.of
-        result = torch.zeros_like(embedding)
-        batch.call(embedding, n_radial, cotangent=cotangent.contiguous(), to_embedding=result)
-        return result, None, None
-
-
-class _Edges(torch.autograd.Function):
-    """Gradient (E, 3) with respect to the vectors, from that with respect to the density."""
-
-    @staticmethod
-    def forward(
-        ctx: Any, slope: torch.Tensor, embedding: torch.Tensor, batch: TrainingBatch, n_radial: int
-    ) -> torch.Tensor:
-        slope = slope.contiguous()
-        ctx.save_for_backward(slope, embedding)
-        ctx.of = batch, n_radial
-        edges = torch.empty_like(batch._vectors)
-        batch.call(embedding, n_radial, cotangent=slope, gradient=edges)
-        return edges
-
-    @staticmethod
-    def backward(ctx: Any, cotangent: torch.Tensor) -> tuple[torch.Tensor | None, ...]:
-        (slope, embedding), (batch, n_radial) = ctx.saved_tensors, ctx.of
-        to_slope, to_embedding = torch.empty_like(slope), torch.zeros_like(embedding)
-        asked = {"density": to_slope, "to_embedding": to_embedding}
-        given = {"directions": cotangent.contiguous(), "cotangent": slope}
-        batch.call(embedding, n_radial, **given, **asked)
-        return to_slope, to_embedding, None, None

@@ -36,13 +36,19 @@ SPREAD_MIN = 0.01  # least spread, as a part of the rms error
 _STEPS = 200
 
 
-def energy_features(model: Trainee, batch: TrainingBatch) -> Array:
-    """(B, P) derivatives of the energies with respect to a head's P = H + S weights (hidden units,
-    then shifts per element, whose derivatives are the numbers of atoms)."""
+def _atom_features(model: Trainee, batch: TrainingBatch) -> torch.Tensor:
+    """(N, P) derivatives of the energies of the atoms with respect to a head's P = H + S weights:
+    hidden units, then shifts per element."""
     with torch.no_grad():
         hidden, _ = model.hidden(batch)
     shift = torch.nn.functional.one_hot(batch.centers, len(model.shift)).to(hidden.dtype)
-    return batch.sum(torch.cat([hidden, shift], dim=1).double()).numpy()
+    return torch.cat([hidden, shift], dim=1).double()
+
+
+def energy_features(model: Trainee, batch: TrainingBatch) -> Array:
+    """(B, P) derivatives of the energies of the structures with respect to a head's weights. Those
+    of the shifts are the numbers of atoms."""
+    return batch.sum(_atom_features(model, batch)).numpy()
 
 
 def trained_head(model: Trainee) -> Array:

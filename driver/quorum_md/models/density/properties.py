@@ -31,6 +31,7 @@ import numpy.typing as npt
 import torch
 from ase import Atoms
 from ase.data import chemical_symbols as symbols
+from ase.data import covalent_radii
 from metatensor.torch import Labels, TensorBlock, TensorMap
 from metatomic.torch import (
     AtomisticModel,
@@ -48,7 +49,7 @@ from ..compiled import parameters_of, sizes_of
 from ..load import find_model
 from ..metatomic import MetatomicPotential
 from ..systems import SystemBatch
-from . import DensityNet, DensityPotential, export
+from . import REPULSION_OUTER, DensityNet, DensityPotential, export
 
 # in the metadata: the numbers that a property runs over, and how many members it has
 AXIS_KEY, MEMBERS_KEY = "quorum:axis", "quorum:members"
@@ -200,10 +201,16 @@ def potential_of(path: str | Path) -> tuple[DensityPotential, list[int]]:
         for name, tensor in net.named_parameters():
             tensor.copy_(torch.as_tensor(p[f"net.{name}"]))
     heads = ("mean_weight", "mean_shift", "deviation_weight", "deviation_shift")
-    tensors = [torch.as_tensor(p[name]) for name in heads]
+    weight, shift, weights, shifts = (torch.as_tensor(p[name]) for name in heads)
     types = [int(z) for z in p["numbers"]]
     known = types, p["reference_eV"].tolist(), float(p["cutoff_A"])
-    return DensityPotential(net.requires_grad_(False), *known, *tensors).double(), types
+    ends_A = np.diag(p["pair_outer"].reshape(s, s))
+    reach = np.where(ends_A < known[2], ends_A / (2 * covalent_radii[types]), REPULSION_OUTER)
+    reach = reach.round(5).tolist()
+    module = DensityPotential(
+        net.requires_grad_(False), *known, weight, shift, weights, shifts, reach
+    )
+    return module.double(), types
 
 
 def single_member(path: str | Path, member: int) -> AtomisticModel:
@@ -218,8 +225,9 @@ def single_member(path: str | Path, member: int) -> AtomisticModel:
     with torch.no_grad():
         weight = model.mean_weight + model.deviation_weight[:, member]
         shift = model.mean_shift + model.deviation_shift[:, member]
-    alone = [weight, shift, torch.zeros(len(weight), 1), torch.zeros(len(shift), 1)]
-    potential = DensityPotential(model.net, types, model.reference_eV, model.cutoff_A, *alone)
+    alone = weight, shift, torch.zeros(len(weight), 1), torch.zeros(len(shift), 1)
+    known = types, model.reference_eV, model.cutoff_A
+    potential = DensityPotential(model.net, *known, *alone, reach=model.reach)
     return export(potential, types, ModelMetadata(name=f"member {member} of {Path(path).name}"))
 
 

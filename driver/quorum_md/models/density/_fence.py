@@ -1,0 +1,148 @@
+"""The fence: made-up structures that keep the built-in potential physical outside its data.
+
+Left alone, the network gives a free atom about the energy of an atom in the crystal, so that hot
+matter boils away, and it may give close atoms any energy, so that they fall into each other. Each
+step of the training therefore has some made-up structures (`_made_up`), with labels by a rough
+potential (`_rough`). They count as little as that potential is accurate. They never enter the
+members, the errors that a fit reports, or the range of its data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+import numpy as np
+import torch
+from ase import Atoms
+
+from ...arrays import Array
+from ...structures.labels import is_free_atom
+from ._made_up import Maker
+from ._rough import Edges, fit_rough, free_and_bound_eV, joined
+from .batches import TrainingBatch, TrainingStructure
+
+_SAMPLE_ATOMS = 1200  # of the data, to which the rough potential is fitted
+_N_COLLISIONS = 3  # structures with the closest atoms of each element, which are among them
+_PARENT_ATOMS_MAX = 72  # larger structures are too dear to distort
+_BATCH_ATOMS = 50  # least number in the batch of a step
+# Batches come round again: there are this many at least and at most, and each has about so many
+# turns in a long training. The network would learn fewer by heart, and keep holes between them.
+_N_BATCHES, _TURNS = (200, 4000), 20
+# relative errors of the rough potential far from the data, and its least one in cohesive energies
+_ENERGY_DOUBT, _FORCE_DOUBT, _LEAST_DOUBT = 0.1, 0.25, 0.005
+_ABOVE = 2.0  # factor on the doubt of an energy that is too high, which lures no run
+_SIMPLEST = 0.3  # factor on that of free atoms and dimers, whose cohesion is known better
+_GUARD = 0.3  # part of the height of the floor that a fine-tuned model must keep
+_Model = Callable[[TrainingBatch], tuple[torch.Tensor, ...]]  # gives energies, forces, virials
+
+
+class _Post(NamedTuple):
+    """A batch of made-up structures, with the errors that their labels may have."""
+
+    batch: TrainingBatch
+    doubt_eV: torch.Tensor  # (B,) of the energies
+    doubt_eV_A: torch.Tensor  # (N,) of the forces
+    lowest_eV: torch.Tensor  # (B,) energies below which a structure would lure a run
+
+
+class Fence:
+    """Made-up structures around training data. A batch is made when it is first needed, and
+    depends only on the seed and its number.
+
+    Args:
+        frames: the training data
+        structures: the same as the fit sees them
+        groups: the group of each; all groups count alike
+        closest: (n, S) least distance of each element from any atom, in each frame
+        atomic_types: atomic numbers of the elements
+        cutoff_A: cutoff of the potential
+        n_steps: length of the training
+        seed: of all random numbers
+    """
+
+    def __init__(
+        self,
+        frames: Sequence[Atoms],
+        structures: Sequence[TrainingStructure],
+        groups: Sequence[str],
+        closest: Array,
+        atomic_types: Sequence[int],
+        cutoff_A: float,
+        n_steps: int,
+        seed: int,
+    ):
+        self._seed, self._cutoff_A = seed, cutoff_A
+        self._n_batches = int(np.clip(n_steps // _TURNS, *_N_BATCHES))
+        self._n_species, self._is_guard = len(atomic_types), False
+        self._posts: dict[int, _Post] = {}
+        is_free = [is_free_atom(atoms) for atoms in frames]
+        _, group, sizes = np.unique(groups, return_inverse=True, return_counts=True)
+        chance = np.random.default_rng(seed).exponential(size=len(frames))
+        order = np.lexsort((chance * sizes[group], np.array(is_free)))[
+            : max(is_free.count(False), 1)
+        ]
+        n = np.searchsorted(np.cumsum([len(frames[k]) for k in order]), _SAMPLE_ATOMS) + 1
+        # the rare collisions of the data tell how atoms repel
+        collisions = closest[order].argsort(axis=0)[:_N_COLLISIONS]
+        sample = [structures[k] for k in np.union1d(order[:n], order[collisions])]
+        energies_eV = free_and_bound_eV(structures, is_free, atomic_types)
+        self.rough = fit_rough(sample, atomic_types, *energies_eV, cutoff_A)
+        small = [k for k in order if len(frames[k]) <= _PARENT_ATOMS_MAX][:_SAMPLE_ATOMS]
+        parents = [
+            Atoms(structures[k].species, atoms.positions, cell=atoms.cell, pbc=atoms.pbc)
+            for k, atoms in ((k, frames[k]) for k in small)
+        ]
+        self._maker = Maker(self.rough, sample, parents)
+
+    def batch(self, step: int) -> TrainingBatch:
+        """The made-up structures of a step of the training."""
+        return self._post(step).batch
+
+    def guard(self, model: _Model) -> bool:
+        """Let only energies far below the floor count, as the training begins with a fitted
+        model, which knows more than the rough potential. False if its free atoms are below that."""
+        self._is_guard = True
+        edges = np.zeros(0, int), np.zeros(0, int), np.zeros((0, 3))
+        free = [self.rough.labelled(Edges(np.array([k]), *edges)) for k in range(self._n_species)]
+        post = self._posted(free)
+        return bool((model(post.batch)[0] > post.lowest_eV).all())
+
+    def loss(self, model: _Model, step: int) -> torch.Tensor:
+        """Mean error of a step's structures over their doubt: squared if small, else itself."""
+        batch, doubt_eV, doubt_eV_A, lowest_eV = self._post(step)
+        energy, forces, _ = model(batch)
+        if self._is_guard:
+            return _robust(((lowest_eV - energy).relu() / doubt_eV).square())
+        off = (energy - batch.energy) / doubt_eV
+        of_forces = ((forces - batch.forces) / doubt_eV_A).square().mean(0)
+        return _robust(torch.where(off > 0, off / _ABOVE, off).square()) + _robust(of_forces)
+
+    def _post(self, step: int) -> _Post:
+        number = step % self._n_batches
+        if number not in self._posts:
+            rng = np.random.default_rng([self._seed, number])
+            made: list[TrainingStructure] = []
+            while sum(len(s.species) for s in made) < _BATCH_ATOMS:
+                made.append(self.rough.labelled(self._maker.make(rng)))
+            self._posts[number] = self._posted(made)
+        return self._posts[number]
+
+    def _posted(self, made: Sequence[TrainingStructure]) -> _Post:
+        rough = self.rough
+        batch = TrainingBatch(made, range(len(made)), np.ones(len(made)), self._cutoff_A)
+        bound_eV, floor_eV = (
+            batch.sum(torch.as_tensor(of_atoms, dtype=torch.float32))
+            for of_atoms in (rough.bound_eV[batch.centers.numpy()], rough.floor(joined(made)[0])[0])
+        )
+        least = _LEAST_DOUBT * float(rough.cohesion_eV.mean())
+        usual_eV = (least + rough.error_eV) * batch.n_atoms
+        doubt_eV = usual_eV + _ENERGY_DOUBT * (batch.energy - bound_eV).abs()
+        doubt_eV[batch.n_atoms <= 2] *= _SIMPLEST
+        doubt_eV_A = least + rough.error_eV_A + _FORCE_DOUBT * batch.forces.square().mean(0).sqrt()
+        return _Post(batch, doubt_eV, doubt_eV_A, bound_eV.lerp(floor_eV, _GUARD) - usual_eV)
+
+
+def _robust(squares: torch.Tensor) -> torch.Tensor:
+    """Mean of √(1 + x²) − 1, from the squares x²."""
+    return (1 + squares).sqrt().mean() - 1
