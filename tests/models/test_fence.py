@@ -107,14 +107,32 @@ def test_a_molecule_is_fitted_as_well_as_without(tmp_path):
 
 
 def test_fine_tuning_keeps_the_cohesion_that_a_model_has(tmp_path):
-    """A free atom of hea25 is far below the table, and a fence that forces it up costs accuracy."""
+    """A free atom of hea25 is far below the table; it may rise to that, but not sink."""
     crystal, model = bulk("Nb", a=3.32), load_potential("hea25")
     frames = crystals("Nb", 3.32, model.calculator(), 30, seed=0, shake_A=0.1)
     tuned = fitted(tmp_path / "tuned.pt", frames, epochs=8, fine_tune="hea25")
     before_eV, after_eV = (heights_eV(potential, crystal)[0] for potential in (model, tuned))
-    assert before_eV < 0.8 * 7.57 and after_eV == pytest.approx(before_eV, rel=0.1)
+    assert before_eV < 0.8 * 7.57 and 0.9 * before_eV < after_eV < 1.1 * 7.57
     with pytest.warns(QuorumWarning, match="nbmotaw has too little cohesion for these data"):
         fitted(tmp_path / "tuned.pt", frames, epochs=1, fine_tune="nbmotaw")
+
+
+def test_fine_tuning_does_not_undo_the_fence(fenced, tmp_path):
+    """At a high rate, a free atom that nothing holds drifts by several eV."""
+    training = Training(epochs=15, learning_rate=0.1)
+    how: dict = {"n_members": 8, "threads": 1, "training": training, "fine_tune": str(fenced.path)}
+    fit_potential(crystals("Cu", 3.6, EMT(), 60, seed=3), **how).save(tmp_path / "tuned.pt")
+    free_eV, dimer_eV = heights_eV(load_potential(tmp_path / "tuned.pt"), bulk("Cu", a=3.6))
+    assert free_eV == pytest.approx(COHESION_EV, rel=0.1) and dimer_eV > COHESION_EV / 2
+
+
+@pytest.mark.parametrize(
+    "element, lattice_A, measured_eV",
+    [("Nb", 3.32, 7.57), ("Mo", 3.17, 6.82), ("Ta", 3.32, 8.10), ("W", 3.19, 8.90)],
+)
+def test_the_shipped_committee_has_cohesion(element, lattice_A, measured_eV):
+    free_eV, dimer_eV = heights_eV(load_potential("nbmotaw2"), bulk(element, a=lattice_A))
+    assert free_eV == pytest.approx(measured_eV, rel=0.03) and dimer_eV > measured_eV / 2
 
 
 def test_the_repulsion_ends_short_of_the_data_in_all_files_made_of_the_fit(copper, tmp_path):

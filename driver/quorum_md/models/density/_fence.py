@@ -9,6 +9,7 @@ members, the errors that a fit reports, or the range of its data.
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
@@ -19,7 +20,7 @@ from ase import Atoms
 from ...arrays import Array
 from ...structures.labels import is_free_atom
 from ._made_up import Maker
-from ._rough import Edges, fit_rough, free_and_bound_eV, joined
+from ._rough import Edges, fit_rough, free_and_bound_eV
 from .batches import TrainingBatch, TrainingStructure
 
 _SAMPLE_ATOMS = 1200  # of the data, to which the rough potential is fitted
@@ -33,7 +34,7 @@ _N_BATCHES, _TURNS = (200, 4000), 20
 _ENERGY_DOUBT, _FORCE_DOUBT, _LEAST_DOUBT = 0.1, 0.25, 0.005
 _ABOVE = 2.0  # factor on the doubt of an energy that is too high, which lures no run
 _SIMPLEST = 0.3  # factor on that of free atoms and dimers, whose cohesion is known better
-_GUARD = 0.3  # part of the height of the floor that a fine-tuned model must keep
+_LEAST_COHESION = 0.3  # part of the cohesive energy without which a model boils
 _Model = Callable[[TrainingBatch], tuple[torch.Tensor, ...]]  # gives energies, forces, virials
 
 
@@ -43,7 +44,7 @@ class _Post(NamedTuple):
     batch: TrainingBatch
     doubt_eV: torch.Tensor  # (B,) of the energies
     doubt_eV_A: torch.Tensor  # (N,) of the forces
-    lowest_eV: torch.Tensor  # (B,) energies below which a structure would lure a run
+    before_eV: torch.Tensor | None  # (B,) energies by the model that a fine-tuning began with
 
 
 class Fence:
@@ -74,7 +75,8 @@ class Fence:
     ):
         self._seed, self._cutoff_A = seed, cutoff_A
         self._n_batches = int(np.clip(n_steps // _TURNS, *_N_BATCHES))
-        self._n_species, self._is_guard = len(atomic_types), False
+        self._n_species = len(atomic_types)
+        self._before: _Model | None = None  # the model that a fine-tuning began with
         self._posts: dict[int, _Post] = {}
         is_free = [is_free_atom(atoms) for atoms in frames]
         _, group, sizes = np.unique(groups, return_inverse=True, return_counts=True)
@@ -99,21 +101,24 @@ class Fence:
         """The made-up structures of a step of the training."""
         return self._post(step).batch
 
-    def guard(self, model: _Model) -> bool:
-        """Let only energies far below the floor count, as the training begins with a fitted
-        model, which knows more than the rough potential. False if its free atoms are below that."""
-        self._is_guard = True
+    def guard(self, model: torch.nn.Module) -> bool:
+        """Only keep energies from sinking below both their labels and the fitted model that the
+        training begins with, which may know better; and those of free atoms also from rising above
+        both. Returns whether that model has cohesion."""
+        self._before = copy.deepcopy(model).requires_grad_(False)
         edges = np.zeros(0, int), np.zeros(0, int), np.zeros((0, 3))
         free = [self.rough.labelled(Edges(np.array([k]), *edges)) for k in range(self._n_species)]
-        post = self._posted(free)
-        return bool((model(post.batch)[0] > post.lowest_eV).all())
+        above_eV = self._before(self._posted(free).batch)[0].detach().numpy() - self.rough.bound_eV
+        return bool((above_eV > _LEAST_COHESION * self.rough.cohesion_eV).all())
 
     def loss(self, model: _Model, step: int) -> torch.Tensor:
         """Mean error of a step's structures over their doubt: squared if small, else itself."""
-        batch, doubt_eV, doubt_eV_A, lowest_eV = self._post(step)
+        batch, doubt_eV, doubt_eV_A, before_eV = self._post(step)
         energy, forces, _ = model(batch)
-        if self._is_guard:
-            return _robust(((lowest_eV - energy).relu() / doubt_eV).square())
+        if before_eV is not None:
+            highest_eV = before_eV.maximum(batch.energy).where(batch.n_atoms == 1, torch.inf)
+            allowed = energy.clamp(before_eV.minimum(batch.energy), highest_eV)
+            return _robust((((energy - allowed) / doubt_eV).abs() - 1).relu().square())
         off = (energy - batch.energy) / doubt_eV
         of_forces = ((forces - batch.forces) / doubt_eV_A).square().mean(0)
         return _robust(torch.where(off > 0, off / _ABOVE, off).square()) + _robust(of_forces)
@@ -131,16 +136,14 @@ class Fence:
     def _posted(self, made: Sequence[TrainingStructure]) -> _Post:
         rough = self.rough
         batch = TrainingBatch(made, range(len(made)), np.ones(len(made)), self._cutoff_A)
-        bound_eV, floor_eV = (
-            batch.sum(torch.as_tensor(of_atoms, dtype=torch.float32))
-            for of_atoms in (rough.bound_eV[batch.centers.numpy()], rough.floor(joined(made)[0])[0])
-        )
+        bound_eV = batch.sum(torch.as_tensor(rough.bound_eV, dtype=torch.float32)[batch.centers])
         least = _LEAST_DOUBT * float(rough.cohesion_eV.mean())
-        usual_eV = (least + rough.error_eV) * batch.n_atoms
-        doubt_eV = usual_eV + _ENERGY_DOUBT * (batch.energy - bound_eV).abs()
+        doubt_eV = (least + rough.error_eV) * batch.n_atoms
+        doubt_eV += _ENERGY_DOUBT * (batch.energy - bound_eV).abs()
         doubt_eV[batch.n_atoms <= 2] *= _SIMPLEST
         doubt_eV_A = least + rough.error_eV_A + _FORCE_DOUBT * batch.forces.square().mean(0).sqrt()
-        return _Post(batch, doubt_eV, doubt_eV_A, bound_eV.lerp(floor_eV, _GUARD) - usual_eV)
+        before_eV = None if self._before is None else self._before(batch)[0].detach()
+        return _Post(batch, doubt_eV, doubt_eV_A, before_eV)
 
 
 def _robust(squares: torch.Tensor) -> torch.Tensor:
