@@ -166,7 +166,7 @@ def large_cells(ace_lmp: str | None) -> list[Row]:
     metals = alloy("fcc", 3.9, (8, 8, 8), [*load_potential("hea25").species])
     snap = " ".join(str(POTENTIALS / f"W_2940_2017_2.snap{x}") for x in ("coeff", "param"))
     cases = [
-        ("nbmotaw, 32 members", bcc, 5.0, "quorum nbmotaw", ""),
+        ("nbmotaw2, 32 members", bcc, 5.0, "quorum nbmotaw2", ""),
         ("hea25, 32 members, 5 elements", cantor, 5.0, "quorum hea25", ""),
         ("hea25, 32 members, 25 elements", metals, 5.0, "quorum hea25", ""),
         ("EAM, W_zhou", tungsten, 7.85, "eam/alloy", POTENTIALS / "W_zhou.eam.alloy"),
@@ -185,23 +185,23 @@ def beside_nep(path: Path, python: str) -> list[Row]:
     atoms = alloy("bcc", 3.22, (10, 10, 10), ["Mo", "Ta", "W"])
     cutoff = re.search(r"^cutoff +(\S+)", path.read_text(), re.M)
     assert cutoff, f"{path}: expected a potential file of NEP"
-    ours = "from quorum_md.models import load_potential", "load_potential('nbmotaw').calculator()"
+    ours = "from quorum_md.models import load_potential", "load_potential('nbmotaw2').calculator()"
     nep = "from nep_adapters.ase import NepAseCalculator", f"NepAseCalculator({str(path)!r})"
     return [
-        Row("nbmotaw, 32 members", atoms, 5.0, in_ase(sys.executable, atoms, *ours)),
+        Row("nbmotaw2, 32 members", atoms, 5.0, in_ase(sys.executable, atoms, *ours)),
         Row(f"NEP, {path.stem[:24]}", atoms, float(cutoff[1]), in_ase(python, atoms, *nep)),
     ]
 
 
 def small_cell() -> list[Row]:
-    """Dynamics of 64 atoms with nbmotaw in each engine."""
+    """Dynamics of 64 atoms with nbmotaw2 in each engine."""
     atoms = alloy("bcc", 3.24, (4, 4, 2), ["Nb", "Mo", "Ta", "W"])
     atoms.write("start.xyz")
     moving = atoms.copy()
-    moving.calc = load_potential("nbmotaw").calculator()
+    moving.calc = load_potential("nbmotaw2").calculator()
     options = {"steps": 10**8, "stride": 10, "flush": 100, "safe_stride": 1000}
     text = simulation(
-        force_field=direct(attributes="threaded='false'", model="nbmotaw"),
+        force_field=direct(attributes="threaded='false'", model="nbmotaw2"),
         systems=system(),
         **options,
     )
@@ -209,7 +209,7 @@ def small_cell() -> list[Row]:
         ipi = InteractiveSimulation(text)
     spare_threads(ipi)  # as `quorum i-pi` does
     timers = {
-        "LAMMPS": in_lammps(script(atoms, "quorum nbmotaw")),
+        "LAMMPS": in_lammps(script(atoms, "quorum nbmotaw2")),
         "ASE": by_steps(VelocityVerlet(moving, units.fs).run, 50),
         "i-PI": by_steps(ipi.run, 1000),  # each call ends with a checkpoint: as often as by default
     }
@@ -267,7 +267,7 @@ def main() -> None:
         report("in LAMMPS, 2000 atoms", large_cells(args.ace_lmp), args.turns)
         if args.nep:
             report("in ASE, 2000 atoms", beside_nep(args.nep, args.nep_python), args.turns)
-        report("nbmotaw, 64 atoms", small_cell(), args.turns)
+        report("nbmotaw2, 64 atoms", small_cell(), args.turns)
 
 
 if __name__ == "__main__":

@@ -134,7 +134,7 @@ def test_extras_of_i_pi(folder):
     assert read_members(folder / "simulation.committee_virial_0")[1].shape == (15, 9)
 
 
-REPLACEMENTS = {"model: nbmotaw": "model: model.pt", "<total_steps> 10000": "<total_steps> 20"}
+REPLACEMENTS = {"model: nbmotaw2": "model: model.pt", "<total_steps> 10000": "<total_steps> 20"}
 
 
 def prepared(folder, name, address=""):

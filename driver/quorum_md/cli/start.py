@@ -72,7 +72,7 @@ region box block 0 3 0 3 0 3
 create_box 1 box
 create_atoms 1 box
 mass 1 92.906
-pair_style quorum nbmotaw
+pair_style quorum nbmotaw2
 pair_coeff * * Nb
 velocity all create 600 1
 fix 1 all nve
@@ -137,11 +137,11 @@ def _torch() -> str:
     from ..models import load_potential
     from ..models.compiled import CompiledPotential
 
-    potential = load_potential("nbmotaw")
+    potential = load_potential("nbmotaw2")
     potential.evaluate(bulk("Nb", cubic=True))
     kind = "the compiled kernel" if isinstance(potential, CompiledPotential) else "torch"
     gpu = f"{torch.cuda.device_count() or 'no'} GPU"
-    return f"{gpu}; nbmotaw with {potential.n_members} members runs in {kind}"
+    return f"{gpu}; nbmotaw2 with {potential.n_members} members runs in {kind}"
 
 
 def _i_pi() -> str:
