@@ -135,3 +135,10 @@ def test_results_that_cannot_be_told_apart_do_not_stop_it(capsys):
     report = check(capsys, "hea25 a.extxyz --energy-key pbe_energy")
     off_meV = 1e3 * abs(report["energy_eV"] + 21.0) / 2
     assert report["errors"]["groups"][0]["energy_rmse_meV"] == pytest.approx(off_meV, rel=1e-5)
+
+
+def test_forces_are_tested_on_a_structure_that_has_some(capsys):
+    """Data for a fit often end with free atoms."""
+    crystal = bulk("Mo", cubic=True) * 2
+    ase.io.write("data.extxyz", [crystal, Atoms("Mo", cell=[12] * 3, pbc=True)])
+    assert check(capsys, "nbmotaw2 data.extxyz --seconds 0.2")["n_atoms"] == 16

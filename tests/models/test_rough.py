@@ -2,12 +2,14 @@
 
 from dataclasses import replace
 from itertools import combinations
+from pathlib import Path
 
 import numpy as np
 import pytest
 from ase import Atoms
 from ase.build import bulk, molecule
 from ase.calculators.singlepoint import SinglePointCalculator
+from ase.calculators.tersoff import Tersoff
 
 from quorum_md.models.density._rough import (
     Edges,
@@ -94,6 +96,27 @@ def test_the_fit_finds_a_potential_of_its_own_form():
     size_eV_A = np.concatenate([entry.forces_eV_A for entry in sample]).std()
     assert rough.error_eV_A < 0.03 * size_eV_A and rough.error_eV < 0.01
     np.testing.assert_allclose(rough.parameters[4], [0.4, 0.7], rtol=0.15)
+
+
+def test_elements_that_never_touch_themselves_keep_sensible_dimers():
+    """Bonds in ordered SiC tell only the means of the numbers of Si and C."""
+    import lammps
+
+    calculator = Tersoff.from_lammps(
+        Path(lammps.__file__).parent / "share/lammps/potentials/SiC.tersoff"
+    )
+    rng, sample = np.random.default_rng(0), []
+    for _ in range(12):
+        atoms = bulk("SiC", "wurtzite", 3.06 * rng.uniform(0.97, 1.04)) * (2, 1, 1)
+        atoms.rattle(0.08, rng=rng)
+        atoms.calc = calculator
+        atoms.get_stress()
+        sample.append(structure(atoms, [6, 14], np.array([-6.1, -6.1]), CUTOFF_A))
+    free_eV = np.full(2, 6.1)
+    rough = fit_rough(sample, [6, 14], free_eV, np.zeros(2), CUTOFF_A)
+    for symbols, bond_A in (("C2", 1.5), ("Si2", 2.3)):
+        dimer = converted(Atoms(symbols, [[0, 0, 0], [0, 0, bond_A]]), types=[6, 14])
+        assert 0 < rough.model(joined([dimer])[0])[0][0] < 6.1
 
 
 def test_the_floor_stays_below_molecules_among_solids():

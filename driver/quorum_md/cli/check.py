@@ -17,7 +17,7 @@ from ..models._sanity import NOT_SANE, SANE, examine
 from ..models.compiled import CompiledPotential
 from ..models.differences import check_model
 from ..models.load import load_quietly
-from ..structures.labels import _has_energy, take_results
+from ..structures.labels import _has_energy, is_free_atom, take_results
 from ..structures.read import read_frames
 from . import write_report
 from .structures import unsaid
@@ -32,6 +32,9 @@ def run_check(args: argparse.Namespace) -> int:
     kelvin = args.temperature
     expect(kelvin is None or 0 < kelvin < math.inf, "--temperature", kelvin, "kelvin above 0")
     frames = [] if args.structure is None else read_frames(args.structure, "-1", **unsaid(args))
+    if frames and is_free_atom(frames[0]):  # the last of a set of data, with no force to test
+        bound = [x for x in read_frames(args.structure, **unsaid(args)) if not is_free_atom(x)]
+        frames = bound[-1:] or frames
     potential = load_potential(args.model, args.device, args.dtype, args.extensions)
     report: dict[str, Any] = {"sha256": potential.digest, "n_members": potential.n_members}
 

@@ -108,7 +108,7 @@ def hot_run(
         distances_A, contact = nearest_A(atoms)
         if contact.min() < 0.5 * first_contact.min():
             return "atoms fell into each other"
-        if energy_eV < -10 * scale_eV:
+        if energy_eV < -3 * scale_eV:  # heat adds 1.5 kT; a start that is not relaxed may lose some
             return "it fell into a false state of low energy"
         if molecular and np.mean(distances_A > 2 * first_A) > 0.25:
             return "it fell apart into atoms"

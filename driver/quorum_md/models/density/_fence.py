@@ -81,9 +81,8 @@ class Fence:
         is_free = [is_free_atom(atoms) for atoms in frames]
         _, group, sizes = np.unique(groups, return_inverse=True, return_counts=True)
         chance = np.random.default_rng(seed).exponential(size=len(frames))
-        order = np.lexsort((chance * sizes[group], np.array(is_free)))[
-            : max(is_free.count(False), 1)
-        ]
+        order = np.lexsort((chance * sizes[group], np.array(is_free)))  # free atoms come last
+        order = order[: max(is_free.count(False), 1)]
         n = np.searchsorted(np.cumsum([len(frames[k]) for k in order]), _SAMPLE_ATOMS) + 1
         # the rare collisions of the data tell how atoms repel
         collisions = closest[order].argsort(axis=0)[:_N_COLLISIONS]

@@ -39,6 +39,7 @@ _ABOVE_DATA = 0.025  # part of the cohesive energy by which the floor may lie ab
 _ONE_BOND = 0.42  # largest part of the cohesive energy that an atom gets from one neighbour
 _ANGLE_REACH, _ANGLE_DECAY = 1.7, 1.13  # of g, in distances of contact: those of silicon
 _TERMS = {"bonds": slice(0, 4), "angles": slice(4, 6)}  # their rows among the parameters
+_TOUCHING, _TIE = 1.15, 0.2  # in distances of contact; weight of a tie over the size of the forces
 _FADING = 0.35  # part of the cutoff over which f falls to 0
 _ROUNDING = 0.1  # a root √x is √(x + this²) − this, which has a slope at 0
 
@@ -235,6 +236,15 @@ def fit_rough(
 
     given = np.concatenate([energies_eV / counts, traces_eV / counts / 3, forces_eV_A.ravel()])
 
+    # Where an element never touches itself, as in SiC, the data tell only the means over pairs. Its
+    # own numbers would run off, and with them its dimer; they are tied to those of the others.
+    centres = edges.species[edges.first]
+    touching = edges.distances_A < _TOUCHING * rough.contact_A(edges)
+    is_tied = ~np.isin(
+        range(len(ones)), centres[touching & (centres == edges.species[edges.second])]
+    )
+    tie_eV_A = _TIE * float(np.sqrt(np.mean(np.nan_to_num(forces_eV_A) ** 2)))
+
     @lru_cache(maxsize=4)  # most steps of the search change one term only
     def predicted(term: str, values: bytes) -> Array:
         parameters = np.zeros_like(start)
@@ -253,7 +263,9 @@ def fit_rough(
     def residuals(parameters: Array) -> Array:
         weighted = zip((_ENERGY_WEIGHT, 1, 1), errors(parameters), strict=True)
         prior = 0.003 * depth_eV.mean() * (parameters - start.ravel())
-        return np.concatenate([*(w * e / max(len(e), 1) ** 0.5 for w, e in weighted), prior])
+        moved = (parameters.reshape(start.shape) - start)[:4]
+        ties = tie_eV_A * (moved - moved.mean(axis=1, keepdims=True))[:, is_tied].ravel()
+        return np.concatenate([*(w * e / max(len(e), 1) ** 0.5 for w, e in weighted), prior, ties])
 
     bounds = low.ravel(), high.ravel()
     best = least_squares(residuals, start.ravel(), bounds=bounds, ftol=1e-2, max_nfev=15).x
