@@ -69,7 +69,7 @@ _MELTING_KINDS = [
 # Sizes of the fits for a melting point. With those of `quorum fit`, a network learns the energies
 # of a few melts by heart, and is twice as far off for other melts.
 _N_HIDDEN, _MELT_ENERGY_WEIGHT = 32, 20.0
-_CRYSTAL_ENERGY_WEIGHT = 2000.0  # with it that of the stress, which decides the volume of a crystal
+_CRYSTAL_ENERGY_WEIGHT = 200.0  # with it that of the stress, which decides the volume of a crystal
 _N_CHECKED = 3  # structures of the last check
 _MOST_PARTS = 5  # continuations of a run, each of which doubles its length
 _MOST_LEFT = 3  # rounds in a row whose runs leave the known region

@@ -110,6 +110,11 @@ class Fence:
         above_eV = self._before(self._posted(free).batch)[0].detach().numpy() - self.rough.bound_eV
         return bool((above_eV > _LEAST_COHESION * self.rough.cohesion_eV).all())
 
+    @property
+    def is_guard(self) -> bool:
+        """True after `guard`."""
+        return self._before is not None
+
     def loss(self, model: _Model, step: int) -> torch.Tensor:
         """Mean error of a step's structures over their doubt: squared if small, else itself."""
         batch, doubt_eV, doubt_eV_A, before_eV = self._post(step)

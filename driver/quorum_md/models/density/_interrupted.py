@@ -11,7 +11,7 @@ import json
 from collections.abc import Sequence
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Any
 
 import numpy as np
 from ase import Atoms
@@ -21,15 +21,13 @@ from ...errors import warn
 from .batches import TrainingStructure, structure
 from .training import _FORMAT, Kept, _saved_state
 
-if TYPE_CHECKING:
-    from .fit import FitOptions
-
 _FORMER_ENERGY_WEIGHT = 2000.0
+_Options = Any  # `fit.FitOptions`, whose module imports this one
 
 
 def kept_training(
     path: str | Path | None,
-    options: FitOptions,
+    options: _Options,
     structures: Sequence[TrainingStructure],
     weights: Array,
     is_former: bool,
@@ -50,12 +48,12 @@ def kept_training(
 
 def former_options(
     path: str | Path | None,
-    options: FitOptions,
+    options: _Options,
     frames: Sequence[Atoms],
     weights: Array,
     atomic_types: Sequence[int],
     reference_eV: Array,
-) -> FitOptions | None:
+) -> _Options | None:
     """The options with which the same command began a state of format 1; None if there is none."""
     state = {} if path is None else _saved_state(Path(path))
     if not state or state.get("format", 1) != 1:
