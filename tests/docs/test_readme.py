@@ -173,7 +173,7 @@ def test_the_lammps_example_in_small(tmp_path):
 
     command = ["bash", str(ROOT / "examples" / "02-lammps-committee" / "run.sh")]
     done = subprocess.run(
-        [*command, "--steps", "600", "--output", str(tmp_path)],
+        [*command, "--steps", "4000", "--output", str(tmp_path)],  # resolves the model error
         env=with_plugin() | {"PATH": environment()["PATH"]},
         capture_output=True,
         text=True,

@@ -12,8 +12,9 @@ from typing import Any, NoReturn
 from ipi.utils.depend import dstrip
 from ipi.utils.softexit import softexit
 
+from .._alarm_terms import EVERY, left_at
 from ..errors import QuorumError, warn
-from ..models._alarm import EVERY, History, left_at
+from ..models._alarm import History
 from ..runs._departures import line_of
 from . import patches
 from .model import OUTSIDE_KEY, STOP, IpiModel

@@ -24,6 +24,7 @@ from ase import Atoms
 from ase.data import chemical_symbols, covalent_radii
 from numpy.typing import NDArray
 
+from .._alarm_terms import EVERY, LOOKS, left_at
 from ..arrays import Array
 from ..checks import one_of
 from ..errors import QuorumError, warn
@@ -31,7 +32,7 @@ from ..neighbours import NeighborList, periodic_box
 from ._data_range import CONDENSED_NEIGHBOURS, DataRange, surroundings
 
 ACTIONS = ("warn", "stop", "ignore")  # values of the keyword `outside`
-EVERY, LOOKS, SHARE = 100, 10, 0.01
+SHARE = 0.01
 # factors by which limits are passed: of the spread, the least and the most density, the distance
 OUTSIDE, FAR = np.array([1.2, 1.2, 1.2, 1.1]), np.array([5.0, 4.0, 2.0, 1.4])
 _WORDS = (
@@ -40,7 +41,6 @@ _WORDS = (
     "has too many neighbours (density {:.3g}, expected at most {:.3g})",
     "has too close a neighbour ({:.3g} Å, expected at least {:.3g})",
 )
-ADVICE = "fit the model to such structures too, or run nearer to its data"
 # Limits without data, in sums of two covalent radii: the least distance, and the distance of a
 # single neighbour that gives the least density. That density is kept within LEAST_DENSITIES.
 CONTACT, STRETCH, LEAST_DENSITIES = 0.6, 1.2, (1e-6, 0.1)
@@ -137,11 +137,6 @@ class Alarm:
         if not self._has_warned:
             self._has_warned = True
             warn(sentence)
-
-
-def left_at(number: int, finding: str, clock: str = "step") -> str:
-    """The sentence that says when and how a run left the data, and what to do."""
-    return f"the run left the data of the model at {clock} {number}: {finding}; {ADVICE}"
 
 
 def alarm_of(name: str, data_range: DataRange | None, outside: str) -> Alarm | None:

@@ -14,8 +14,8 @@ from dataclasses import dataclass, replace
 import numpy as np
 from numpy.typing import NDArray
 
+from .._alarm_terms import EVERY, LOOKS, left_at
 from ..arrays import Integers
-from ..models._alarm import EVERY, LOOKS, left_at
 from ..tables import PathLike, text_blocks
 
 MARK = " the data of the model "  # in all lines of the engines
