@@ -142,3 +142,8 @@ def test_forces_are_tested_on_a_structure_that_has_some(capsys):
     crystal = bulk("Mo", cubic=True) * 2
     ase.io.write("data.extxyz", [crystal, Atoms("Mo", cell=[12] * 3, pbc=True)])
     assert check(capsys, "nbmotaw2 data.extxyz --seconds 0.2")["n_atoms"] == 16
+
+
+def test_options_may_stand_between_model_and_structure(capsys):
+    ase.io.write("a.extxyz", bulk("Mo", cubic=True) * 2)
+    assert check(capsys, "nbmotaw2 --dtype float64 --seconds 0.2 a.extxyz")["n_atoms"] == 16

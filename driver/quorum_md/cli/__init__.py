@@ -117,12 +117,27 @@ def _help() -> str:
     return f"usage: quorum COMMAND [options]\n\n{text}"
 
 
+class _Parser(argparse.ArgumentParser):
+    """Parser for which an argument that may be left out may also follow an option.
+
+    argparse takes STRUCTURE as left out in ``quorum check MODEL --json STRUCTURE``.
+    """
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        found, rest = super().parse_known_args(args, namespace)
+        for action in self._get_positional_actions():
+            is_missing = action.nargs == "?" and getattr(found, action.dest) is None
+            if is_missing and rest and not rest[0].startswith("-"):
+                setattr(found, action.dest, rest.pop(0))
+        return found, rest
+
+
 def parser_of(command: str, all_options: bool = False) -> argparse.ArgumentParser:
     """The parser of a subcommand. Its help shows the option groups only with `all_options`."""
     module = analysis_options if command in _GROUPS["analysis"] else options
     add = getattr(module, f"add_{command.replace('-', '_')}")
     texts = options.texts(COMMANDS[command], add)
-    parser = argparse.ArgumentParser(prog=f"quorum {command}", **texts)
+    parser = _Parser(prog=f"quorum {command}", **texts)
     parser.add_argument("--debug", action="store_true", help="show the traceback of an error")
     add(parser, parser.add_argument)
     take_clear_values(parser)
