@@ -1,4 +1,4 @@
-"""What the alarm adds to a step of LAMMPS, ASE, i-PI and a client, with and without a stored range.
+"""Cost of the alarm per step of LAMMPS, ASE, i-PI and a client, with and without a stored range.
 
     python tests/benchmarks/alarm.py [--quick]
 

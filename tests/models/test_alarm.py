@@ -30,7 +30,7 @@ def look_without_data(atoms, cutoff_A=5.0):
 
 
 def verdicts(counts, n_atoms):
-    """What the rule says after each look, which finds so many atoms a little outside."""
+    """The verdict of the rule after each look, which finds so many atoms a little outside."""
     history = History()
     looks = [Look(None, np.arange(n_atoms) < n, False, "atom" * bool(n)) for n in counts]
     return [history.is_outside(look) for look in looks]

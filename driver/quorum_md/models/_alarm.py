@@ -184,7 +184,7 @@ class Places:
         self._squares.append(float(np.vdot(positions, positions)))
 
     def are_new(self) -> bool:
-        """Whether the last positions differ from all others that are kept, not only in order."""
+        """True if the last positions differ from all others that are kept, not only in order."""
         *former, last = self._squares
         return all(abs(last - square) > 1e-14 * last for square in former)
 

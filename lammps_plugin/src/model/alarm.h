@@ -28,14 +28,14 @@ inline constexpr std::array<double, 119> RADII_A = {
     1.45, 1.46, 1.48, 1.4, 1.5, 1.5, 2.6, 2.21, 2.15, 2.06, 2, 1.96, 1.9, 1.87, 1.8, 1.69, 2, 2, 2,
     2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2};
 
-// What a neighbour at the distance d adds to the density, from d² / r_c².
+// Share in the density of a neighbour at the distance d, from d² / r_c².
 inline double closeness(double square)
 {
   const double x = std::max(1.0 - square, 0.0);
   return x * x * x;
 }
 
-// What is measured of one atom.
+// The quantities of one atom that are compared with the range of the data.
 struct Surroundings {
   int number = 0, n_neighbours = 0, nearest_number = 0;
   double spread_eV = 0.0, density = 0.0, nearest_A = HUGE_VAL;
