@@ -2,20 +2,20 @@
 version keep working.
 
 If you move or rename something, add its former name to `MODULES`, `NAMES`, `RENAMED` or
-`KEYWORDS`. The module itself needs no change.
+`KEYWORDS`. The module itself needs no change. A function or class that is kept only for such
+programs goes to `former_adapters`.
 """
 
 import functools
 import importlib
 import inspect
 import sys
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from operator import attrgetter
-from types import ModuleType, SimpleNamespace
-from typing import Any, NamedTuple, TypeVar
+from types import ModuleType
+from typing import Any, TypeVar
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -30,13 +30,19 @@ MODULES = {  # former name: current name, both within this package
     "models.served": "models.member_files",
     "observables.formats": "structures.formats",
     "observables.trajectory": "structures.trajectory",
+    "runs.lammps_driving": "runs.lammps.driving",
+    "runs.lammps_headings": "runs.lammps.headings",
+    "runs.lammps_log": "runs.lammps.log",
+    "runs.lammps_members": "runs.lammps.members",
+    "runs.lammps_script": "runs.lammps.script",
+    "runs.lammps_select": "runs.lammps.selection",
     "sampling": "swaps",
     "sampling.exchange": "exchange",
     "sampling.moves": "swaps",
 }
 NAMES = {  # former module: names that it had, and the modules that have them now
-    "averages": {"function_of_averages": "former"},
-    "averages.lammps_log": {"read_log": "former"},
+    "averages": {"function_of_averages": "former_adapters"},
+    "averages.lammps_log": {"read_log": "former_adapters"},
     "averages.timeseries": {
         "zero_frequency": "averages.currents",
         **dict.fromkeys(("transient", "frames_to_discard"), "averages.equilibration"),
@@ -56,8 +62,12 @@ NAMES = {  # former module: names that it had, and the modules that have them no
         "exchange.ladders",
     ),
     "exchange.layout": dict.fromkeys(("choose_gpu", "run_on_all", "same_files"), "mpi"),
-    "pinning.refusals": {"Limits": "former"},
-    "runs.lammps_log": dict.fromkeys(
+    "former": dict.fromkeys(
+        ("Columns", "Limits", "function_of_averages", "read_log", "read_with_ase"),
+        "former_adapters",
+    ),
+    "pinning.refusals": {"Limits": "former_adapters"},
+    "runs.lammps.log": dict.fromkeys(
         ("CONDUCTIVITY", "VISCOSITY", "coefficient", "runs_at_constant_energy"), "runs.transport"
     ),
     "runs.read": {
@@ -75,7 +85,7 @@ NAMES = {  # former module: names that it had, and the modules that have them no
         **dict.fromkeys(("draw_errors", "draw_named", "elements_of", "figure"), "figures.draw"),
         **dict.fromkeys(("draw_parity", "reliability_figure"), "figures.quality"),
     },
-    "structures.formats": {"Columns": "former"},
+    "structures.formats": {"Columns": "former_adapters"},
     "neighbours": {"Integers": "arrays"},
     "toml_input": dict.fromkeys(
         ("at_least", "expect", "one_of", "nearest", "duration_s"), "checks"
@@ -94,7 +104,7 @@ NAMES = {  # former module: names that it had, and the modules that have them no
     "models.density.fit": {"CALIBRATION_MIN": "models.density._judge"},
     "models.load": {
         "read_frames": "structures.read",
-        "read_with_ase": "former",
+        "read_with_ase": "former_adapters",
         **dict.fromkeys(
             ("take_results", "digest_of", "is_free_atom", "groups_of"), "structures.labels"
         ),
@@ -159,7 +169,7 @@ KEYWORDS = {  # current module: functions and dataclasses in it, with former and
     "models.member_files": {"results_of": {"wanted": "properties"}},
     "pinning.checks": {"check_one_phase": {"one": "bulk"}},
     "pinning.report": {"both_errors": {"found": "point"}},
-    "runs.lammps_members": {"with_members": {"wanted": "members"}},
+    "runs.lammps.members": {"with_members": {"wanted": "members"}},
     "runs.run": {"Run.__init__": {"words": "roles"}},
 }
 _PACKAGE = __name__.rpartition(".")[0]
@@ -276,37 +286,6 @@ def override(cls: type, name: str, n: int, convert: Callable[..., tuple[Any, ...
         setattr(cls, name, lambda self, *arguments: method(self, *convert(*arguments)))
 
 
-def read_log(path: Any) -> SimpleNamespace:
-    """Read a LAMMPS log into an object with the attribute `tables`, instead of a list."""
-    return SimpleNamespace(
-        tables=importlib.import_module("quorum_md.runs.lammps_log").read_log(path)
-    )
-
-
-def read_with_ase(path: Any, index: str) -> Any:
-    """Read the structures that `index` selects: one for "0" or "-1", a list for ":" or "::10"."""
-    from ase.io.formats import string2index
-
-    foreign = importlib.import_module(f"{_PACKAGE}.structures.foreign")
-    return foreign.read_with_ase(path)[string2index(index)]
-
-
-@dataclass(frozen=True)
-class Columns:
-    """Columns in the lines of atoms, by their numbers; `ColumnLayout` has them by their names."""
-
-    count: int
-    position: tuple[int, int, int]
-    scaled: bool = False
-    unwrapped: bool = False
-    image: tuple[int, ...] = ()
-    symbol: int | None = None
-    kind: int | None = None
-    identity: int | None = None
-    tracked: bool = True
-    centroid: bool = False
-
-
 def frame(atoms: Any, step: int) -> Any:
     """Add to `ase.Atoms` the attributes that functions of a frame may use."""
     from ase.neighborlist import neighbor_list
@@ -316,30 +295,4 @@ def frame(atoms: Any, step: int) -> Any:
     return atoms
 
 
-class Limits(NamedTuple):
-    """Limits beyond which a pinned run is refused; now an argument of `pinning.analyse`."""
-
-    lateral_GPa: float | None = None
-
-
-def function_of_averages(
-    function: Callable[..., float],
-    series: Sequence[Any],
-    member_energies_eV: Any,
-    *,
-    averaged: Callable[..., Sequence[Any]] | None = None,
-    **options: Any,
-) -> Any:
-    """f(⟨x_1⟩, ⟨x_2⟩, …): `function_of_average` of one observable with these components."""
-    import numpy as np
-
-    averages = importlib.import_module(f"{_PACKAGE}.averages")
-    columns, committee = [np.asarray(values, dtype=float) for values in series], None
-    if any(values.ndim == 2 for values in columns):
-        committee, n = "paired", np.shape(member_energies_eV)[1]
-        columns = [x if x.ndim == 2 else np.tile(x[:, None], n) for x in columns]
-    observable = np.stack(averaged(*columns) if averaged else columns, axis=-1)
-    options = {"committee": committee, "method": "cumulant", **options}
-    return averages.function_of_average(
-        lambda x: function(*x), observable, member_energies_eV, **options
-    )[0]
+__getattr__ = _names_of(__name__)

@@ -61,7 +61,7 @@ def true_averages(work, name, quantities):
     """Mean and sampling error of each quantity."""
     from quorum_md.averages.equilibration import transient
     from quorum_md.averages.timeseries import variance_of_mean
-    from quorum_md.runs.lammps_log import read_log
+    from quorum_md.runs.lammps.log import read_log
 
     table = read_log(work / f"log.{name}")[-1]
     found = {}

@@ -12,8 +12,8 @@ from quorum_md.averages.expansion import spread
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.outputs import ReportFile
-from quorum_md.runs.lammps_log import ThermoTable
-from quorum_md.runs.lammps_script import Script
+from quorum_md.runs.lammps.log import ThermoTable
+from quorum_md.runs.lammps.script import Script
 from quorum_md.runs.transport import CONDUCTIVITY, VISCOSITY, measure
 from quorum_md.units import BOLTZMANN_EV_K
 

@@ -127,7 +127,7 @@ def test_dynamics_conserves_energy_and_minimises(model_files, start):
         "thermo_modify norm no format float %.17g\nrun 500"
     )
     # columns of the log itself: no member columns, so not for averages
-    from quorum_md.runs.lammps_log import read_log
+    from quorum_md.runs.lammps.log import read_log
 
     lmp.command("log none")
     energy = read_log("log.lammps")[0].column("TotEng") / len(atoms)

@@ -14,7 +14,7 @@ from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.files import sha256_of
 from quorum_md.runs.lammps import load_run, load_runs
-from quorum_md.runs.lammps_log import read_log
+from quorum_md.runs.lammps.log import read_log
 from quorum_md.units import BOLTZMANN_EV_K, KCAL_MOL_EV
 from toy_models import LJ_SCALES, LennardJones, export
 from toy_oscillators import Oscillators

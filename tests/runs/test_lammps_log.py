@@ -14,7 +14,7 @@ from lammps_like import write
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.runs.lammps import load_run
-from quorum_md.runs.lammps_log import read_log
+from quorum_md.runs.lammps.log import read_log
 from quorum_md.runs.pool import pooled
 
 N = 2000

@@ -13,8 +13,8 @@ from ipi_like import harmonic_run
 from lammps_like import write
 from quorum_md.errors import QuorumError
 from quorum_md.runs.lammps import load_run
-from quorum_md.runs.lammps_headings import Headings
-from quorum_md.runs.lammps_log import read_log
+from quorum_md.runs.lammps.headings import Headings
+from quorum_md.runs.lammps.log import read_log
 
 N = 2000
 RUN = harmonic_run(N)

@@ -25,7 +25,7 @@ from ..observables import RECIPES, Trajectory, load_function
 from ..outputs import FigureFile, TableFile
 from ..runs.colvar import own_timestep_fs, read_bias
 from ..runs.find import find_run
-from ..runs.lammps_select import LeftOutRuns
+from ..runs.lammps.selection import LeftOutRuns
 from ..runs.pool import TrajectoryObservables, pooled, without_bias
 from ..runs.potentials import PotentialSource, potential_sources
 from ..runs.read import Request, kind_of, read_pool

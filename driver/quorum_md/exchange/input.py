@@ -17,8 +17,8 @@ from ..files import read_json, sha256_of
 from ..lammps import scripts
 from ..order_parameters import PlumedInput
 from ..order_parameters.pinned import PlumedVariable
-from ..runs.lammps_script import NOISE, POTENTIALS, after
-from ..runs.lammps_script import Script as Settings
+from ..runs.lammps.script import NOISE, POTENTIALS, after
+from ..runs.lammps.script import Script as Settings
 from ..toml_input import InputFile, read_file
 from ..values import Element, FilePath, either, path
 from .ladders import SCHEMES, geometric

@@ -16,7 +16,7 @@ from ..arrays import Array
 from ..errors import QuorumError
 from ..files import read_json
 from ..observables import Axis
-from ..runs.lammps_script import ALIASES
+from ..runs.lammps.script import ALIASES
 from ..runs.run import check_atoms
 from . import plain, symbol
 from .quantities import quantity

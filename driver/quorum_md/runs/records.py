@@ -41,7 +41,7 @@ from ..files import add_seal, check_seal, write_atomically
 from ..outputs import RECORD_FORMAT, RecordFile
 from ..tables import Column, PathLike, Table
 from ._departures import Departure
-from .lammps_script import ALIASES
+from .lammps.script import ALIASES
 from .run import Bias, ColumnRoles, Run, assemble
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ from ..averages.timeseries import block_means
 from ..errors import QuorumError, warn
 from ..tables import PathLike, number
 from ..units import BOLTZMANN_EV_K, EV_A3_BAR, EV_A3_GPA, LAMMPS_UNITS
-from .lammps_log import ThermoTable, read_log, with_scripts
-from .lammps_script import NOT_CANONICAL, Script
+from .lammps.log import ThermoTable, read_log, with_scripts
+from .lammps.script import NOT_CANONICAL, Script
 
 CONDUCTIVITY, VISCOSITY = "thermal conductivity", "viscosity (of a liquid)"
 _FEWEST_ROWS = 100

@@ -10,12 +10,12 @@ from itertools import pairwise
 
 import numpy as np
 
-from ..errors import QuorumError, few
-from ..tables import current_branch
-from ._departures import Departure, up_to
-from .lammps_log import ThermoTable
-from .lammps_members import how_to_print
-from .run import most_common_stride
+from ...errors import QuorumError, few
+from ...tables import current_branch
+from .._departures import Departure, up_to
+from ..run import most_common_stride
+from .log import ThermoTable
+from .members import how_to_print
 
 
 class LeftOutRuns(str):

@@ -11,9 +11,9 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Any
 
-from ..tables import number
-from ..units import LAMMPS_UNITS, LammpsUnits
-from .run import REPLICA, ColumnRoles
+from ...tables import number
+from ...units import LAMMPS_UNITS, LammpsUnits
+from ..run import REPLICA, ColumnRoles
 
 Words = tuple[str, ...]  # an echoed command, without its comment, with variables filled in
 MODEL = "SHA-256"  # first word of the line in which pair_style quorum names its model file

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from itertools import product
 
-from .lammps_script import ALIASES, Words
+from .script import ALIASES, Words
 
 _STYLES = {  # keywords of each thermo_style; LAMMPS adds vol if the volume changes
     "one": "step temp epair emol etotal press",

@@ -7,13 +7,14 @@ from typing import Any
 
 import numpy as np
 
-from ..arrays import Array
-from ..averages.canonical import barostat_doubt
-from ..errors import QuorumError, few, warn
-from ..tables import Column, PathLike, Table, check_finite, match_steps
-from ..units import LAMMPS_UNITS, thermal_energy_eV
-from .lammps_driving import with_driving_potential
-from .lammps_log import (
+from ...arrays import Array
+from ...averages.canonical import barostat_doubt
+from ...errors import QuorumError, few, warn
+from ...tables import Column, PathLike, Table, check_finite, match_steps
+from ...units import LAMMPS_UNITS, thermal_energy_eV
+from ..run import ALLOWED_KT, Bias, Run, assemble, positive_temperature
+from .driving import with_driving_potential
+from .log import (
     ThermoTable,
     at_one_temperature,
     exchanged_K,
@@ -21,7 +22,7 @@ from .lammps_log import (
     read_logs,
     with_scripts,
 )
-from .lammps_members import (
+from .members import (
     fixes_in_energy,
     last_digit_eV,
     member_energies_eV,
@@ -29,9 +30,8 @@ from .lammps_members import (
     potential_energy,
     with_members,
 )
-from .lammps_script import ALIASES, DAMPING, DRIVING, Script, unit_of, vocabulary
-from .lammps_select import select, table_groups
-from .run import ALLOWED_KT, Bias, Run, assemble, positive_temperature
+from .script import ALIASES, DAMPING, DRIVING, Script, unit_of, vocabulary
+from .selection import select, table_groups
 
 
 def load_run(

@@ -15,15 +15,15 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from ..arrays import Array, Integers
-from ..errors import QuorumError, warn
-from ..files import read_digests
-from ..tables import NumberRows, PathLike, number, taken, text_blocks, text_lines, whole_numbers
-from . import _departures
-from ._departures import Departure
-from .lammps_headings import Headings
-from .lammps_script import MODEL, Script, Words, after, another_process
-from .run import REPLICA, most_common_stride, positive_temperature
+from ...arrays import Array, Integers
+from ...errors import QuorumError, warn
+from ...files import read_digests
+from ...tables import NumberRows, PathLike, number, taken, text_blocks, text_lines, whole_numbers
+from .. import _departures
+from .._departures import Departure
+from ..run import REPLICA, most_common_stride, positive_temperature
+from .headings import Headings
+from .script import MODEL, Script, Words, after, another_process
 
 # commands whose echo is kept
 _COMMANDS = frozenset(

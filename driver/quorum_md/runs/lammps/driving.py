@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import numpy as np
 
-from ..arrays import Array
-from ..averages.ensemble import reference_energies
-from ..errors import QuorumError
-from .lammps_log import ThermoTable
-from .lammps_members import fixes_in_energy, is_ours, last_digit_eV, shares
-from .lammps_script import DRIVING
-from .run import ALLOWED_KT, Run, rms
+from ...arrays import Array
+from ...averages.ensemble import reference_energies
+from ...errors import QuorumError
+from ..run import ALLOWED_KT, Run, rms
+from .log import ThermoTable
+from .members import fixes_in_energy, is_ours, last_digit_eV, shares
+from .script import DRIVING
 
 
 def with_driving_potential(

@@ -11,10 +11,10 @@ from itertools import pairwise, takewhile
 
 import numpy as np
 
-from ..arrays import Array
-from ..errors import QuorumError, few
-from .lammps_log import ThermoTable
-from .lammps_script import ACCELERATOR, Fix, Script, Words, number_of
+from ...arrays import Array
+from ...errors import QuorumError, few
+from .log import ThermoTable
+from .script import ACCELERATOR, Fix, Script, Words, number_of
 
 _ELEMENT = re.compile(r"([cfv]_\w+)\[[1-9][0-9]*\]")
 _ROWS = 1000  # rows that are used to test whether columns are members

@@ -1,0 +1,68 @@
+"""Functions and classes of released versions that the package itself no longer uses.
+
+`former.NAMES` leads their former names here. No module of the package imports this one.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from types import SimpleNamespace
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from .averages import function_of_average
+from .runs.lammps import log
+
+
+def read_log(path: Any) -> SimpleNamespace:
+    """Read a LAMMPS log into an object with the attribute `tables`, instead of a list."""
+    return SimpleNamespace(tables=log.read_log(path))
+
+
+def read_with_ase(path: Any, index: str) -> Any:
+    """Read the structures that `index` selects: one for "0" or "-1", a list for ":" or "::10"."""
+    from ase.io.formats import string2index
+
+    from .structures import foreign
+
+    return foreign.read_with_ase(path)[string2index(index)]
+
+
+@dataclass(frozen=True)
+class Columns:
+    """Columns in the lines of atoms, by their numbers; `ColumnLayout` has them by their names."""
+
+    count: int
+    position: tuple[int, int, int]
+    scaled: bool = False
+    unwrapped: bool = False
+    image: tuple[int, ...] = ()
+    symbol: int | None = None
+    kind: int | None = None
+    identity: int | None = None
+    tracked: bool = True
+    centroid: bool = False
+
+
+class Limits(NamedTuple):
+    """Limits beyond which a pinned run is refused; now an argument of `pinning.analyse`."""
+
+    lateral_GPa: float | None = None
+
+
+def function_of_averages(
+    function: Callable[..., float],
+    series: Sequence[Any],
+    member_energies_eV: Any,
+    *,
+    averaged: Callable[..., Sequence[Any]] | None = None,
+    **options: Any,
+) -> Any:
+    """f(⟨x_1⟩, ⟨x_2⟩, …): `function_of_average` of one observable with these components."""
+    columns, committee = [np.asarray(values, dtype=float) for values in series], None
+    if any(values.ndim == 2 for values in columns):
+        committee, n = "paired", np.shape(member_energies_eV)[1]
+        columns = [x if x.ndim == 2 else np.tile(x[:, None], n) for x in columns]
+    observable = np.stack(averaged(*columns) if averaged else columns, axis=-1)
+    options = {"committee": committee, "method": "cumulant", **options}
+    return function_of_average(lambda x: function(*x), observable, member_energies_eV, **options)[0]
