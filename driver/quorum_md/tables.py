@@ -9,7 +9,6 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import reduce
-from io import BytesIO
 
 import numpy as np
 from numpy.typing import NDArray
@@ -288,34 +287,11 @@ class NumberRows:
         return np.frombuffer(self._values).reshape(-1, self._width)
 
 
-# a marker that is appended to every line, so that rows of another length are noticed
-_END = 987654321987654
-
-
 def _numbers(text: str, width: int) -> Array:
     """Parse one row a line into shape (n, width). Bad text raises ValueError or gives no rows."""
-    n_rows = text.count("\n")
-    words = text.encode().replace(b"\n", b" %d\n" % _END).replace(b" ", b"\n")
-    # for a short text the import takes longer
-    if len(text) > _CHUNK_CHARACTERS // 2 and _are_plain(words):
-        from scipy.io import mmread  # takes half the time of numpy
-
-        head = f"%%MatrixMarket matrix array real general\n{n_rows * (width + 1)} 1\n".encode()
-        block = mmread(BytesIO(head + words)).reshape(n_rows, width + 1)
-        return block[:, :-1] if (block[:, -1] == _END).all() else block[:0]
-    block = np.loadtxt(text[:-1].split("\n"), comments=None, ndmin=2)
-    return block if block.shape == (n_rows, width) else block[:0]
-
-
-def _are_plain(words: bytes) -> bool:
-    """Return whether all words, one a line, are plain numbers such as -1.5.
-
-    `mmread` would silently read 1.5 from "1.5-2.5", "1.5.2" and "1.5x".
-    """
-    rest = words.translate(None, b"0123456789")
-    letters = np.frombuffer(words, np.uint8)
-    signs_within = (letters[1:] == ord("-")) & (letters[:-1] != ord("\n"))
-    return not (rest.translate(None, b"\n.-") or b".." in rest or signs_within.any())
+    lines = text[:-1].split("\n")
+    block = np.loadtxt(lines, comments=None, ndmin=2)
+    return block if block.shape == (len(lines), width) else block[:0]
 
 
 def read_rows(path: PathLike, writer: str) -> tuple[list[str], Array]:
