@@ -16,10 +16,9 @@ from numpy.typing import NDArray
 from .arrays import Array, Integers
 from .errors import QuorumError, few
 from .text import PathLike, open_text
-from .units import ENERGY_EV, ipi_unit
+from .units import energy_unit_eV
 
 _ROUNDED = 12  # up to this many distinct values count as one number, rounded to six digits
-_PREFIXES = {"milli": 1e-3, "kilo": 1e3, "m": 1e-3, "k": 1e3}
 
 
 @dataclass(frozen=True)
@@ -107,17 +106,6 @@ def fluctuates(column: Column) -> bool:
         energy = column.unit not in ("atomic_unit", "kelvin") and energy_unit_eV(column.unit)
         return bool(energy) or len(np.unique(column.values)) > _ROUNDED * column.values[0].size
     return not spread <= 1e-12 * largest
-
-
-def energy_unit_eV(unit: str) -> float | None:
-    """eV per `unit`, spelt as by i-PI or "kj/mol", "mHartree"; None if it is not an energy."""
-    name = unit.strip().lower()
-    if not name or name in ENERGY_EV:
-        return ENERGY_EV.get(name)
-    for prefix, factor in _PREFIXES.items():
-        if name.startswith(prefix) and name[len(prefix) :] in ENERGY_EV:
-            return factor * ENERGY_EV[name[len(prefix) :]]
-    return ipi_unit("energy", name)
 
 
 def current_branch(clock: NDArray[np.generic], path: PathLike = "") -> NDArray[np.bool_]:

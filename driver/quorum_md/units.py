@@ -109,6 +109,20 @@ def ipi_unit(kind: str, unit: str) -> float | None:
     return None if base is None else factor * base
 
 
+_ENERGY_PREFIXES = {"milli": 1e-3, "kilo": 1e3, "m": 1e-3, "k": 1e3}
+
+
+def energy_unit_eV(unit: str) -> float | None:
+    """eV per `unit`, spelt as by i-PI or "kj/mol", "mHartree"; None if it is not an energy."""
+    name = unit.strip().lower()
+    if not name or name in ENERGY_EV:
+        return ENERGY_EV.get(name)
+    for prefix, factor in _ENERGY_PREFIXES.items():
+        if name.startswith(prefix) and name[len(prefix) :] in ENERGY_EV:
+            return factor * ENERGY_EV[name[len(prefix) :]]
+    return ipi_unit("energy", name)
+
+
 def thermal_energy_eV(temperature_K: float) -> float:
     """kT in eV."""
     return BOLTZMANN_EV_K * temperature_K
@@ -116,3 +130,26 @@ def thermal_energy_eV(temperature_K: float) -> float:
 
 # kJ/mol per eV in PLUMED 2.10, from older constants than those above
 PLUMED_EV_KJ_MOL = 96.48530749925792
+# PLUMED's units of time, as i-PI spells them
+_PLUMED_TIMES = {"fs": "femtosecond", "ps": "picosecond", "ns": "nanosecond"}
+
+# units that training data state for their labels, in lower case
+_LABEL_ENERGIES_EV = ENERGY_EV | {"ha": HARTREE_EV, "ry": HARTREE_EV / 2}
+_LABEL_STRESSES_GPA = {"gpa": 1.0, "mpa": 1e-3, "kbar": 0.1, "kb": 0.1, "bar": 1e-4, "pa": 1e-9}
+_LABEL_LENGTHS_A = {**dict.fromkeys(("å", "a", "ang", "angstrom"), 1.0), "bohr": BOHR_A}
+
+_BAR_GPA = EV_A3_GPA / EV_A3_BAR
+_TIMES_FS = {"fs": 1.0, "ps": 1e3, "ns": 1e6, "s": 1e15, "femtosecond": 1.0, "picosecond": 1e3}
+# For each unit that may end a name ("cutoff_A"): the units that people may type, and their sizes.
+_TYPED_UNITS: dict[str, dict[str, float]] = {
+    "K": {"K": 1.0, "kelvin": 1.0},
+    "A": {"Å": 1.0, "A": 1.0, "angstrom": 1.0, "nm": 10.0, "pm": 0.01, "bohr": BOHR_A},
+    "GPa": {
+        **{"GPa": 1.0, "MPa": 1e-3, "Pa": 1e-9, "kbar": 1e3 * _BAR_GPA, "bar": _BAR_GPA},
+        **{"atm": ATMOSPHERE_BAR * _BAR_GPA, "gigapascal": 1.0, "megapascal": 1e-3},
+    },
+    "eV": {"eV": 1.0, "meV": 1e-3, "electronvolt": 1.0},
+    "THz": {"THz": 1.0, "GHz": 1e-3, "terahertz": 1.0},
+    "steps": {"steps": 1.0, "step": 1.0},
+    **{unit: {k: x / _TIMES_FS[unit] for k, x in _TIMES_FS.items()} for unit in ("fs", "ps", "s")},
+}

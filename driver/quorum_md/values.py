@@ -18,7 +18,7 @@ from typing import Annotated, Any, Literal
 
 from .elements import symbol
 from .errors import QuorumError
-from .units import ATMOSPHERE_BAR, BOHR_A, EV_A3_BAR, EV_A3_GPA
+from .units import _TYPED_UNITS
 
 # --- Types ----------------------------------------------------------------------------------------
 
@@ -209,21 +209,6 @@ def _parts(hint: Any, value: Any) -> Sequence[Any]:
 
 # --- Numbers --------------------------------------------------------------------------------------
 
-_BAR_GPA = EV_A3_GPA / EV_A3_BAR
-_TIMES_FS = {"fs": 1.0, "ps": 1e3, "ns": 1e6, "s": 1e15, "femtosecond": 1.0, "picosecond": 1e3}
-# For each unit that may end a name ("cutoff_A"): the units that people may write, and their sizes.
-_UNITS: dict[str, dict[str, float]] = {
-    "K": {"K": 1.0, "kelvin": 1.0},
-    "A": {"Å": 1.0, "A": 1.0, "angstrom": 1.0, "nm": 10.0, "pm": 0.01, "bohr": BOHR_A},
-    "GPa": {
-        **{"GPa": 1.0, "MPa": 1e-3, "Pa": 1e-9, "kbar": 1e3 * _BAR_GPA, "bar": _BAR_GPA},
-        **{"atm": ATMOSPHERE_BAR * _BAR_GPA, "gigapascal": 1.0, "megapascal": 1e-3},
-    },
-    "eV": {"eV": 1.0, "meV": 1e-3, "electronvolt": 1.0},
-    "THz": {"THz": 1.0, "GHz": 1e-3, "terahertz": 1.0},
-    "steps": {"steps": 1.0, "step": 1.0},
-    **{unit: {k: x / _TIMES_FS[unit] for k, x in _TIMES_FS.items()} for unit in ("fs", "ps", "s")},
-}
 _SHOWN = {"A": "Å"}
 # signs and blanks of word processors
 _PLAIN = str.maketrans({"−": "-", "’": "'", "\u00a0": " ", "\u2009": " ", "\u202f": " "})
@@ -236,7 +221,7 @@ _NUMBER = re.compile(
 def unit_of(name: str) -> str:
     """The unit at the end of a name, as in "cutoff_A"; "" if there is none."""
     end = name.rpartition("_")[2]
-    return end if end != name and end in _UNITS else ""
+    return end if end != name and end in _TYPED_UNITS else ""
 
 
 def _read_number(text: str, unit: str) -> float:
@@ -254,7 +239,7 @@ def _read_number(text: str, unit: str) -> float:
 
 def _size(written: str, unit: str) -> float:
     """The size of the unit behind a number; raises TypeError if it measures something else."""
-    known = _UNITS.get(unit, {})
+    known = _TYPED_UNITS.get(unit, {})
     if not written or written in known:
         return known.get(written, 1.0)
     # "gpa" and "Kelvin" are clear; "MeV" is not meV, and "3k" may be 3000

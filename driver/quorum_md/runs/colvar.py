@@ -11,7 +11,7 @@ from .. import tables
 from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..tables import Column, PathLike, Table
-from ..units import ipi_unit
+from ..units import _PLUMED_TIMES, ipi_unit
 from .ipi import BIAS
 from .run import Run
 
@@ -40,11 +40,11 @@ def at_steps(
     `time_unit` is that of the file: fs, ps, ns, or as i-PI spells it. Raises `QuorumError` for a
     missing time, an unknown unit, times between steps, or too few common steps.
     """
-    short = {"fs": "femtosecond", "ps": "picosecond", "ns": "nanosecond"}
     unit = time_unit.lower()
-    unit_fs = ipi_unit("time", short.get(unit, unit))
+    unit_fs = ipi_unit("time", _PLUMED_TIMES.get(unit, unit))
     if unit_fs is None:
-        raise QuorumError(f"time unit: got {time_unit!r}, expected one of {', '.join(short)}")
+        known = ", ".join(_PLUMED_TIMES)
+        raise QuorumError(f"time unit: got {time_unit!r}, expected one of {known}")
     ratio = table.column("time").values * unit_fs / timestep_fs
     clock = tables.whole_numbers(table.path, "time", np.rint(ratio))
     if np.abs(ratio - clock).max() > 0.05:

@@ -27,8 +27,8 @@ from ..averages.timeseries import variance_of_mean
 from ..averages.verdict import worst
 from ..checks import expect
 from ..errors import QuorumError, warn
-from ..tables import Column, Table, check_finite, energy_unit_eV, fluctuates
-from ..units import BOHR_A, ENERGY_EV, EV_A3_BAR, ipi_unit, thermal_energy_eV
+from ..tables import Column, Table, check_finite, fluctuates
+from ..units import ENERGY_EV, EV_A3_BAR, IPI_UNITS, energy_unit_eV, ipi_unit, thermal_energy_eV
 from ._departures import Departure
 
 if TYPE_CHECKING:
@@ -445,7 +445,7 @@ def exchanges_of_runs(runs: Sequence[Run]) -> tuple[ExchangeFrames, ...]:
 def volumes_A3(run: Run) -> Array:
     """(n,) volumes of the frames; raises `QuorumError` without them, or for an unknown unit."""
     column = run.table.column(run.roles.volume)
-    factor = {"angstrom3": 1.0, "atomic_unit": BOHR_A**3}.get(column.unit)
+    factor = IPI_UNITS["volume"].get(column.unit)
     if factor is None:
         raise QuorumError(f"{run.table.path}: has volumes in {column.unit}, expected angstrom3")
     return column.values * factor

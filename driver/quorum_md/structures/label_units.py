@@ -5,13 +5,10 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from ..errors import QuorumError
-from ..units import BOHR_A, ENERGY_EV, EV_A3_GPA, HARTREE_EV
+from ..units import _LABEL_ENERGIES_EV, _LABEL_LENGTHS_A, _LABEL_STRESSES_GPA, EV_A3_GPA
 
 # keys of ``info`` that state a unit
 STATEMENT = re.compile(r"(?:energy|forces?|stress|virials?)[-_ ]?units?$", re.IGNORECASE)
-_ENERGIES_EV = ENERGY_EV | {"ha": HARTREE_EV, "ry": HARTREE_EV / 2}
-_STRESSES_EV_A3 = {"gpa": 1.0, "mpa": 1e-3, "kbar": 0.1, "kb": 0.1, "bar": 1e-4, "pa": 1e-9}
-_LENGTHS_A = {**dict.fromkeys(("å", "a", "ang", "angstrom"), 1.0), "bohr": BOHR_A}
 _ATOMIC = {"energy": "ha", "virial": "ha", "forces": "ha/bohr", "stress": "ha/bohr3"}
 _LENGTHS = {"energy": (0,), "virial": (0,), "forces": (1,), "stress": (3, 0)}
 _EXAMPLES = {"energy": "eV", "virial": "eV", "forces": "eV/Å", "stress": "GPa"}
@@ -45,15 +42,15 @@ def unit_of(text: str, quantity: str) -> Unit:
     sign, name = (-1.0, name[1:]) if name[:1] in ("-", "−") else (1.0, name)
     name, per_atom = name.removesuffix("/atom"), name.endswith("/atom")
     name = _ATOMIC[quantity] if name in ("au", "a.u.", "atomic_unit") else name
-    if quantity == "stress" and name in _STRESSES_EV_A3:
-        return Unit(sign * _STRESSES_EV_A3[name] / EV_A3_GPA)
-    energy, _, length = name.rpartition("/") if name not in _ENERGIES_EV else (name, "", "")
+    if quantity == "stress" and name in _LABEL_STRESSES_GPA:
+        return Unit(sign * _LABEL_STRESSES_GPA[name] / EV_A3_GPA)
+    energy, _, length = name.rpartition("/") if name not in _LABEL_ENERGIES_EV else (name, "", "")
     length, power = re.fullmatch(r"(.*?)(?:\^|\*\*)?([3³]?)", length).groups()  # type: ignore[union-attr]
     n_lengths = 0 if not length else 3 if power else 1
-    known = energy in _ENERGIES_EV and (not length or length in _LENGTHS_A)
+    known = energy in _LABEL_ENERGIES_EV and (not length or length in _LABEL_LENGTHS_A)
     if not known or n_lengths not in _LENGTHS[quantity]:
         raise QuorumError(
             f"unit of {quantity}: got {text!r}, expected one as {_EXAMPLES[quantity]}"
         )
-    size = sign * _ENERGIES_EV[energy] / _LENGTHS_A.get(length, 1.0) ** n_lengths
+    size = sign * _LABEL_ENERGIES_EV[energy] / _LABEL_LENGTHS_A.get(length, 1.0) ** n_lengths
     return Unit(size, per_atom, quantity != "stress" or n_lengths == 3)
