@@ -1,6 +1,9 @@
 """Find the potential that drove a LAMMPS run, by comparing PotEng with the member energies."""
 
+from __future__ import annotations
+
 from dataclasses import replace
+from functools import cached_property
 
 import numpy as np
 
@@ -21,96 +24,191 @@ def with_driving_potential(
     PotEng is the sum over all styles and some fixes. The members' style adds their mean or, with a
     weighted baseline, another energy. The others add the same to every member. `stated` is the
     `reference` of `load_run`. `rerun` says that the member energies are from other logs.
+
+    The first case that fits decides. The *candidate* is the stated member, or else the mean.
+
+    ==  ===================================================  ================================
+    1   no column is stated, and PotEng is the candidate     the candidate
+    2   the members are whole potentials, and PotEng is      PotEng if it is stated, or with
+        not a mean of them                                   hybrid/scaled; refused if
+                                                             nothing is stated
+    3   hybrid/scaled multiplies PotEng but not the members  refused
+    4   a column other than PotEng is stated                 that column
+    5   the log has no PotEng, and a candidate is stated     the candidate, unchecked
+    6   the log has no energy to compare with                refused
+    ==  ===================================================  ================================
+
+    Otherwise the energy of other styles and fixes is added to the members, and then:
+
+    ==  ===================================================  ================================
+    7   PotEng or the energy of the members' style is        PotEng
+        stated
+    8   PotEng is the candidate                              the candidate
+    9   a candidate is stated                                refused
+    10  a rerun is not correlated with PotEng                refused
+    11  all else: a weighted mean, a baseline, or another    PotEng, with a note
+        potential
+    ==  ===================================================  ================================
     """
-    table, script, members = run.table, log.script, log.script.members
-    columns = script.member_columns
-    # own_eV is the energy of the members' styles alone
-    potential_eV, own_eV = (
-        table.energy_eV(x) if table.has(x) else None for x in (DRIVING, members)
-    )
-    column = table.column(stated).name if isinstance(stated, str) and stated != "mean" else None
-    chosen = "mean" if stated is None or column else stated
-    run = replace(run, reference=chosen, reference_name=str(chosen))
-    driving = reference_energies(run.energies_eV, chosen)
-    digits = [last_digit_eV(log, name) for name in {DRIVING, *columns[:1]} & {*log.names}]
-
-    def same(energy_eV: Array, known_eV: Array) -> bool:
-        allowed = ALLOWED_KT * run.kT_eV + 2 * sum(digits) + 1e-9 * np.abs(known_eV).max()
-        return rms(known_eV - energy_eV) <= allowed
-
-    if not column and potential_eV is not None and same(driving, potential_eV):
+    energies = _Energies(run, stated, log, rerun)
+    run = replace(run, reference=energies.candidate, reference_name=str(energies.candidate))
+    if not energies.column and energies.is_candidate(run, energies.potential_eV):
         return replace(run, checked=True)
-    # members other than those of `pair_style quorum` and `fix external` are whole potentials
-    whole = bool(columns) and not is_ours(log, members)
-    weights = shares(log, columns) if whole else None
-    if weights is not None:
-        own_eV = run.energies_eV @ weights
+    return (
+        _without_mean(run, energies)
+        or _as_stated(run, energies)
+        or _compared(_with_other_energies(run, energies), energies)
+    )
+
+
+class _Energies:
+    """The energies that a log has besides those of the members, and what the user stated."""
+
+    def __init__(self, run: Run, stated: str | int | None, log: ThermoTable, rerun: bool) -> None:
+        self._run, self.stated, self.log, self.rerun = run, stated, log, rerun
+        is_column = isinstance(stated, str) and stated != "mean"
+        self.potential_eV = self._column_eV(DRIVING)
+        self.column = run.table.column(str(stated)).name if is_column else None
+        self.candidate = "mean" if stated is None or is_column else stated
+        columns = log.script.member_columns
+        # members other than those of `pair_style quorum` and `fix external` are whole potentials
+        self.whole = bool(columns) and not is_ours(log, log.script.members)
+        printed = {DRIVING, *columns[:1]} & {*log.names}
+        self._digits_eV = sum(last_digit_eV(log, name) for name in printed)
+
+    def _column_eV(self, name: str) -> Array | None:
+        return self._run.table.energy_eV(name) if self._run.table.has(name) else None
+
+    @cached_property
+    def weights(self) -> Array | None:
+        """(K,) weights of whole potentials in PotEng; None unless it is a mean of them."""
+        return shares(self.log, self.log.script.member_columns) if self.whole else None
+
+    @cached_property
+    def own_eV(self) -> Array | None:
+        """(n,) energy of the members' styles alone; None if the log does not give it."""
+        if self.weights is not None:
+            return self._run.energies_eV @ self.weights
+        return self._column_eV(self.log.script.members)
+
+    @property
+    def total_eV(self) -> Array:
+        """(n,) PotEng, or else `own_eV`; raises `QuorumError` without both (case 6)."""
+        total_eV = self.own_eV if self.potential_eV is None else self.potential_eV
+        if total_eV is None:
+            raise QuorumError(
+                f"{self.log.path}: has no PotEng, so it is not known what drove the run; add pe to "
+                "thermo_style, or give --driven-by mean if the model has no baseline"
+            )
+        return total_eV
+
+    @property
+    def trusts_candidate(self) -> bool:
+        """True if the stated candidate is taken on trust, as other styles may explain any rest."""
+        is_stated = self.stated is not None and self.column is None
+        return is_stated and not self.rerun and self.weights is None
+
+    def same(self, energy_eV: Array, known_eV: Array) -> bool:
+        """True if two energies differ by no more than rounding and a small part of kT."""
+        rounding_eV = 2 * self._digits_eV + 1e-9 * np.abs(known_eV).max()
+        return bool(rms(known_eV - energy_eV) <= ALLOWED_KT * self._run.kT_eV + rounding_eV)
+
+    def is_candidate(self, run: Run, known_eV: Array | None) -> bool:
+        """True if an energy is that of the candidate among the members of a run."""
+        candidate_eV = reference_energies(run.energies_eV, self.candidate)
+        return known_eV is not None and self.same(candidate_eV, known_eV)
+
+
+def _without_mean(run: Run, energies: _Energies) -> Run | None:
+    """Cases 2 and 3: PotEng is not a mean of the members. None if neither fits."""
+    log, script, stated = energies.log, energies.log.script, energies.stated
+    if energies.weights is not None:
+        return None
     scaled = "".join(script.pair_style[:1]).startswith("hybrid/scaled")
-    if whole and weights is None and potential_eV is not None:
-        if column == DRIVING or (scaled and stated is None):
-            return _driven_by_another(run, potential_eV, log)
+    if energies.whole and energies.potential_eV is not None:
+        if energies.column == DRIVING or (scaled and stated is None):
+            return _driven_by_another(run, energies.potential_eV, log)
         if stated is None:
             raise QuorumError(
-                f"{log.path}: PotEng is not a mean of {', '.join(columns)}; name all members, or "
-                "give --driven-by PotEng if each of these is the whole energy of another potential"
+                f"{log.path}: PotEng is not a mean of {', '.join(script.member_columns)}; name all "
+                "members, or give --driven-by PotEng if each of these is the whole energy of "
+                "another potential"
             )
-    elif scaled and weights is None and not (rerun or script.is_external(members)):
+    elif scaled and not (energies.rerun or script.is_external(script.members)):
         raise QuorumError(
             f"{log.path}: pair_style hybrid/scaled multiplies PotEng by a factor, but not the "
             "energies of the members; run with `fix adapt 0 pair quorum scale * * v_lambda`"
         )
-    if column and (column not in (DRIVING, members) or not (columns or rerun)):
-        return replace(run, reference=table.energy_eV(column), reference_name=column)
-    if potential_eV is None and not column and stated is not None:
+    return None
+
+
+def _as_stated(run: Run, energies: _Energies) -> Run | None:
+    """Cases 4 and 5: the stated potential cannot be compared with PotEng. None if neither fits."""
+    column, script = energies.column, energies.log.script
+    has_members = bool(script.member_columns) or energies.rerun
+    if column and (column not in (DRIVING, script.members) or not has_members):
+        return replace(run, reference=run.table.energy_eV(column), reference_name=column)
+    if energies.potential_eV is None and not column and energies.stated is not None:
         return run
-    potential_eV = own_eV if potential_eV is None else potential_eV
-    if potential_eV is None:
-        raise QuorumError(
-            f"{log.path}: has no PotEng, so it is not known what drove the run; add pe to "
-            "thermo_style, or give --driven-by mean if the model has no baseline"
-        )
-    styles = script.others if whole else script.other_styles()
+    return None
+
+
+def _with_other_energies(run: Run, energies: _Energies) -> Run:
+    """Add the energy of other styles and of fixes to every member."""
+    log, total_eV, own_eV = energies.log, energies.total_eV, energies.own_eV
+    styles = log.script.others if energies.whole else log.script.other_styles()
     others = ", ".join([*styles, *(fix.name for fix in fixes_in_energy(log))])
-    compared = stated is None or rerun or column is not None or weights is not None
     other_eV = np.zeros(1)
-    if compared:
-        other_eV = _energy_of_fixes(log, rerun) if own_eV is None else potential_eV - own_eV
-    elif others:  # they account for all that the driving energy does not explain
-        other_eV = potential_eV - driving
-    if not same(other_eV, np.zeros(1)):
+    if not energies.trusts_candidate:
+        other_eV = _energy_of_fixes(log, energies.rerun) if own_eV is None else total_eV - own_eV
+    elif others:  # they account for all that the candidate does not explain
+        other_eV = total_eV - reference_energies(run.energies_eV, energies.candidate)
+    if not energies.same(other_eV, np.zeros(1)):
         run = run.with_note(
             f"PotEng holds {other_eV.mean():.6g} eV besides the energy of the members' style "
             f"({others or 'another contribution'}); it cancels in the weights"
         )
-    run = replace(run, energies_eV=run.energies_eV + other_eV[:, None])
-    if column:
-        return replace(run, reference=potential_eV, reference_name=column)
-    driving = reference_energies(run.energies_eV, chosen)
-    if same(driving, potential_eV):
-        return replace(run, checked=compared)
-    rms_eV = rms(potential_eV - driving)
-    if stated is not None:
+    return replace(run, energies_eV=run.energies_eV + other_eV[:, None])
+
+
+def _compared(run: Run, energies: _Energies) -> Run:
+    """Cases 7 to 11: compare PotEng with members that hold the energy of all other styles."""
+    log, total_eV, weights = energies.log, energies.total_eV, energies.weights
+    if energies.column:
+        return replace(run, reference=total_eV, reference_name=energies.column)
+    if energies.is_candidate(run, total_eV):
+        return replace(run, checked=not energies.trusts_candidate)
+    candidate_eV = reference_energies(run.energies_eV, energies.candidate)
+    rms_eV = rms(total_eV - candidate_eV)
+    if energies.stated is not None:
         raise QuorumError(
-            f"{log.path}: the energy of --driven-by {stated} differs from PotEng by {rms_eV:.3g} "
-            "eV (rms), and nothing else adds to it; leave it out, or name the column that drove"
+            f"{log.path}: the energy of --driven-by {energies.stated} differs from PotEng by "
+            f"{rms_eV:.3g} eV (rms), and nothing else adds to it; leave it out, or name the column "
+            "that drove"
         )
-    # frames of another run have uncorrelated energies
-    varies = np.ptp(driving) > 0 and np.ptp(potential_eV) > 0
-    correlation = float(np.corrcoef(driving, potential_eV)[0, 1]) if varies else 0.0
-    if rerun and len(driving) > 10 and correlation < 0.5:
-        raise QuorumError(
-            f"{log.path}: PotEng and the mean of the rerun have a correlation of "
-            f"{correlation:.2f}, expected over 0.5; rerun its own dump"
-        )
-    name = DRIVING if own_eV is None or weights is not None else members
-    run = replace(run, reference=potential_eV, reference_name=name, checked=True)
+    if energies.rerun:
+        _check_rerun(log, candidate_eV, total_eV)
+    name = DRIVING if energies.own_eV is None or weights is not None else log.script.members
+    run = replace(run, reference=total_eV, reference_name=name, checked=True)
     if weights is not None:
-        terms = (f"{weight:.3g} {x}" for weight, x in zip(weights, columns, strict=True) if weight)
+        parts = zip(weights, log.script.member_columns, strict=True)
+        terms = (f"{weight:.3g} {column}" for weight, column in parts if weight)
         return run.with_note(f"{DRIVING} drove the run: {' + '.join(terms)}")
     return run.with_note(
         f"the mean of the members differs from what drove the run by {rms_eV:.3g} eV (rms): a "
         f"weighted baseline or another potential did, or members are missing; reference: {name}"
     )
+
+
+def _check_rerun(log: ThermoTable, mean_eV: Array, potential_eV: Array) -> None:
+    """Raise `QuorumError` for a rerun of another run's frames, whose energies are uncorrelated."""
+    varies = np.ptp(mean_eV) > 0 and np.ptp(potential_eV) > 0
+    correlation = float(np.corrcoef(mean_eV, potential_eV)[0, 1]) if varies else 0.0
+    if len(mean_eV) > 10 and correlation < 0.5:
+        raise QuorumError(
+            f"{log.path}: PotEng and the mean of the rerun have a correlation of "
+            f"{correlation:.2f}, expected over 0.5; rerun its own dump"
+        )
 
 
 def _driven_by_another(run: Run, potential_eV: Array, log: ThermoTable) -> Run:
