@@ -331,7 +331,7 @@ def members_of(members: str, lines: list[list[str]]) -> str:
 
 def _written(line: scripts.Line) -> Iterator[tuple[str, str]]:
     """Names of the files that a command writes, each with the word before it."""
-    words = re.findall(r"\"[^\"]*\"|'[^']*'|\S+", line.text)
+    words = line.words
     kind = f"fix {words[3]}" if words[0] == "fix" and len(words) > 3 else words[0]
     place = _WRITTEN.get("fix ave" if kind.startswith("fix ave/") else kind, ())
     if kind == "fix colvars" and "output" not in words:

@@ -7,9 +7,11 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import dropwhile
 from pathlib import Path
 from typing import Any
 
+from .._lammps_words import commands_of, single_spaced, unquoted, words_of
 from ..elements import symbol
 from ..errors import QuorumError
 from ..files import reading, sha256_of
@@ -26,8 +28,6 @@ _REPORTS = (
 BEFORE_BOX = ("newton", "processors", "atom_modify", "dimension", "package")
 # file names that certainly belong to a potential
 _FILE = re.compile(r"[\w./+-]*\.(eam|alloy|fs|adp|meam|sw|tersoff|pt|pth|pb|yace)")
-# a word of a command; $(a + f(b)) is one word despite its blanks
-_WORD = re.compile(r"(?:\$\((?:[^()]|\([^()]*\))*\)|\S)+")
 Place = Callable[[str], Path]  # resolves a file name of a script to its path
 
 
@@ -41,7 +41,7 @@ class Line:
 
     @property
     def words(self) -> list[str]:
-        return _WORD.findall(self.text)
+        return words_of(self.text, keep_quotes=True)
 
 
 def read_script(place: Place, name: str, where: str, above: tuple[str, ...] = ()) -> list[Line]:
@@ -51,23 +51,16 @@ def read_script(place: Place, name: str, where: str, above: tuple[str, ...] = ()
     `where` names the script's key for errors, and `above` lists the scripts that include this one.
     """
     commands: list[Line] = []
-    start, joined = 1, ""
-    for number, line in enumerate(read_text(place, name, where).splitlines(), 1):
-        start = start if joined else number
-        if line.rstrip().endswith("&"):
-            joined += line.rstrip()[:-1] + " "
-            continue
-        command, joined = _without_comment(joined + line), ""
-        words = command.split()
-        if not words:
-            continue
+    for start, command in commands_of(read_text(place, name, where)):
+        words = words_of(command)
         commands.append(Line(name, start, command))
         if words[0] == "if":
-            for quoted in re.findall(r"\"([^\"]+)\"|'([^']+)'", command.partition(" then ")[2]):
-                if "".join(quoted).strip():
-                    commands.append(Line(name, start, "".join(quoted)))
+            branches = dropwhile(lambda word: word != "then", words_of(command, keep_quotes=True))
+            for branch in branches:
+                if unquoted(branch) != branch and words_of(unquoted(branch)):
+                    commands.append(Line(name, start, unquoted(branch)))
         if words[0] == "include" and len(words) > 1:
-            included = words[1].strip("\"'")
+            included = words[1]
             if included not in (name, *above) and "$" not in included and place(included).is_file():
                 commands += read_script(place, included, where, (name, *above))
     return commands
@@ -102,7 +95,7 @@ def before_box(text: str) -> tuple[list[str], str]:
     """Commands of a script that must come before the box, and the script without them."""
     early, rest, joined = [], [], False
     for line in text.splitlines():
-        words = _without_comment(line).split()
+        words = words_of(line, keep_quotes=True)
         goes_on = line.rstrip().endswith("&")
         if words and words[0] in BEFORE_BOX and not (joined or goes_on):
             early.append(" ".join(words))
@@ -140,8 +133,7 @@ def check_folder(file: InputFile[Any]) -> None:
 
 def name_problem(line: Line, place: Place) -> str:
     """A message if a command names a missing potential or a file beyond ASCII; else ""."""
-    for word in re.findall(r"\"[^\"]*\"|'[^']*'|\S+", line.text):
-        name = word.strip("\"'")
+    for name in words_of(line.text):
         if not name.isascii() and place(name).exists():
             return f"{name}: LAMMPS takes letters beyond ASCII out of its commands; rename it"
         is_potential = line.words[0] in ("pair_style", "pair_coeff") and _FILE.fullmatch(name)
@@ -164,19 +156,14 @@ def _find(place: Place, word: str) -> Path | None:
 
 def law_of(lines: Iterable[Line]) -> str:
     """The commands that affect the dynamics, one a line, with single spaces between words."""
-    return "\n".join(" ".join(line.words) for line in lines if line.words[0] not in _REPORTS)
+    return "\n".join(single_spaced(line.text) for line in lines if line.words[0] not in _REPORTS)
 
 
 def named_files(place: Place, lines: Iterable[Line]) -> dict[str, str]:
     """SHA-256 of the files that commands name, found as LAMMPS does, and of shipped models."""
     digests = {}
     kept = (line for line in lines if line.words[0] not in _REPORTS)
-    for word in sorted({word.strip("\"'") for line in kept for word in line.words[1:]}):
+    for word in sorted({word for line in kept for word in words_of(line.text)[1:]}):
         if word and "$" not in word and (file := _find(place, word)):
             digests[file.name if file.parent == DATA else word] = sha256_of(file)
     return digests
-
-
-def _without_comment(line: str) -> str:
-    """The line up to its first # outside quotes."""
-    return re.findall(r"""^(?:[^#"']|"[^"]*"?|'[^']*'?)*""", line)[0]

@@ -5,7 +5,6 @@ usually in the same folder.
 """
 
 import re
-from collections.abc import Iterator
 from contextlib import suppress
 from fnmatch import fnmatch
 from functools import lru_cache
@@ -13,6 +12,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
+from .._lammps_words import commands_of, words_of
 from ..elements import atomic_number, element_of_mass
 from ..errors import QuorumError
 from ..text import open_text
@@ -49,9 +49,10 @@ def _facts_beside(dump: str, _: int) -> DumpFacts:
         if file.is_file() and file != path:
             try:
                 with open_text(file, "a log or script of LAMMPS") as text:
-                    commands = list(_commands(text.read(_HEAD_CHARACTERS)))
+                    head = text.read(_HEAD_CHARACTERS)
             except QuorumError:  # another kind of file
                 continue
+            commands = [words_of(command) for _, command in commands_of(head)]
             if dumps := [words for words in commands if _writes(words, path.name)]:
                 groups = {words[2 if words[0] == "dump" else 1] for words in dumps}
                 units = dict(words[:2] for words in commands if len(words) > 1).get("units")
@@ -67,17 +68,10 @@ def _facts_beside(dump: str, _: int) -> DumpFacts:
     )
 
 
-def _commands(text: str) -> Iterator[list[str]]:
-    """Words of each command, without comments."""
-    for line in re.sub(r"&[ \t]*\n", " ", text).split("\n"):
-        if words := line.partition("#")[0].split():
-            yield words
-
-
 def _writes(words: list[str], name: str) -> bool:
     """Return whether a command writes the dump of this name."""
     place = {"dump": 5, "write_dump": 3}.get(words[0], len(words))
-    file = Path("".join(words[place : place + 1]).strip("\"'")).name
+    file = Path("".join(words[place : place + 1])).name
     pattern = re.sub(r"\$\{.*?\}|\$\(.*?\)|\$\w", "*", file)
     plain = re.sub(r"\.(gz|xz|bz2)$", "", name)
     return bool(file) and (fnmatch(name, pattern) or fnmatch(plain, pattern))

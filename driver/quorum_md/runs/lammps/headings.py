@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from itertools import product
 
+from ..._lammps_words import words_of
 from .script import ALIASES, Words
 
 _STYLES = {  # keywords of each thermo_style; LAMMPS adds vol if the volume changes
@@ -16,7 +17,6 @@ _STYLES = {  # keywords of each thermo_style; LAMMPS adds vol if the volume chan
     "yaml": "step temp ke pe ebond eangle edihed eimp evdwl ecoul elong press",
 }
 _NAME = re.compile(r"[A-Za-z][\w/.:\[\]{}*+-]*$")
-_ARGUMENT = re.compile(r'"""(.*?)"""|"(.*?)"|\'(.*?)\'|(\S+)')
 _WILDCARD = re.compile(r"(\w+\[)(\d*)\*(\d*)(\].*)")  # c_members[*], c_x[2*5]
 _KEYWORDS = re.compile(r"keywords:\s*\[(.*)\]")  # over rows of thermo_modify line yaml
 _BLANK = "\x01"  # stands for a blank within a name
@@ -31,7 +31,7 @@ class Headings:
 
     def after(self, line: str) -> Headings:
         """The headings after a command `thermo_style`, `thermo_modify` or `clear`."""
-        command, *words = (match[match.lastindex or 0] for match in _ARGUMENT.finditer(line))
+        command, *words = words_of(line)
         if command != "thermo_modify":
             return Headings(tuple(words) or ("one",))
         renamed = self.renamed

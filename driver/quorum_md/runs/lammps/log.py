@@ -15,6 +15,7 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
+from ..._lammps_words import words_of
 from ...arrays import Array, Integers
 from ...errors import QuorumError, warn
 from ...files import read_digests
@@ -152,7 +153,7 @@ def _next_file(path: Path) -> str:
     try:
         with open(path, "rb") as file:
             file.seek(max(0, path.stat().st_size - 1000))
-            words = file.read().splitlines()[-1].decode(errors="replace").split()
+            words = words_of(file.read().splitlines()[-1].decode(errors="replace"))
     except (OSError, IndexError):
         return ""
     return Path(words[1]).name if words[:1] == ["log"] and len(words) > 1 else ""
@@ -216,7 +217,7 @@ class _Reader:
         elif match := _ATOMS.match(line):
             self.n_atoms = int(match[1]) + (self.n_atoms or 0) * (line[0] == "C")
         elif words[0] in _COMMANDS or words[0] in _RUNS:
-            command = tuple(line.split("#")[0].split())
+            command = tuple(words_of(line))
             # in a message the name of a command is followed by a colon
             if "$" not in "".join(command) and not "".join(command[1:2]).endswith(":"):
                 self.commands.append(command)
