@@ -1,10 +1,68 @@
 """Thermodynamic averages from machine-learning potentials, with their errors.
 
-Heavy parts (torch, i-PI, LAMMPS) are imported by the subpackages that need them, never here.
+    import quorum_md
+    energy = quorum_md.average("log.lammps", "pe")
+    print(energy)  # mean ± sampling error ± model error, and a verdict
+
+Each name here is imported when it is first used, so that commands start at once.
 """
 
-from . import former
+import importlib
+from typing import TYPE_CHECKING, Any
 
-__version__ = "0.1.0"
+from . import former
+from ._version import __version__ as __version__
+
+if TYPE_CHECKING:
+    from .analysis import average, averages_of, combine, load_runs
+    from .analysis.score import score
+    from .analysis.select import select_frames
+    from .analysis.transport import transport_of
+    from .averages import Result, reweight
+    from .errors import QuorumError
+    from .learning import learn
+    from .models import load_potential
+    from .models.calibrate import calibrate
+    from .models.density.fit import fit_potential
+
+_MODULES = {
+    **dict.fromkeys(("average", "averages_of", "combine", "load_runs"), "analysis"),
+    **dict.fromkeys(("Result", "reweight"), "averages"),
+    "QuorumError": "errors",
+    "calibrate": "models.calibrate",
+    "fit_potential": "models.density.fit",
+    "learn": "learning",
+    "load_potential": "models",
+    "score": "analysis.score",
+    "select_frames": "analysis.select",
+    "transport_of": "analysis.transport",
+}
+__all__ = [
+    "QuorumError",
+    "Result",
+    "average",
+    "averages_of",
+    "calibrate",
+    "combine",
+    "fit_potential",
+    "learn",
+    "load_potential",
+    "load_runs",
+    "reweight",
+    "score",
+    "select_frames",
+    "transport_of",
+]
+
+
+def __getattr__(name: str) -> Any:
+    if name not in _MODULES:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(importlib.import_module(f".{_MODULES[name]}", __name__), name)
+
+
+def __dir__() -> list[str]:
+    return sorted({*globals(), *_MODULES})
+
 
 former.install()

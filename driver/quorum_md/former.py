@@ -36,6 +36,9 @@ MODULES = {  # former name: current name, both within this package
     "runs.lammps_members": "runs.lammps.members",
     "runs.lammps_script": "runs.lammps.script",
     "runs.lammps_select": "runs.lammps.selection",
+    "runs.potentials": "analysis._potentials",
+    "runs.same_run": "analysis._same_run",
+    "runs.transport": "analysis.transport",
     "sampling": "swaps",
     "sampling.exchange": "exchange",
     "sampling.moves": "swaps",
@@ -48,8 +51,17 @@ NAMES = {  # former module: names that it had, and the modules that have them no
         **dict.fromkeys(("transient", "frames_to_discard"), "averages.equilibration"),
     },
     "averages.verdict": dict.fromkeys(("explain", "rounded", "second_order"), "averages.explain"),
-    "cli.reweight": {"Results": "cli.table"},
+    "cli": {"as_json": "analysis._reports"},
+    "cli.reweight": {
+        "Results": "analysis._sections",
+        **dict.fromkeys(("along_trajectories", "observables_of", "open_trajectory"), "_former_cli"),
+    },
+    "cli.select": {"Candidates": "analysis.select"},
+    "cli.table": {"Results": "analysis._sections"},
+    "figures": {"symbol": "_unit_symbols"},
+    "runs.pool": dict.fromkeys(("Along", "TrajectoryObservables"), "analysis._trajectories"),
     "cli.structures": {
+        "unlike_neighbours": "figures._page",
         "run_select": "cli.select",
         **dict.fromkeys(("run_check", "FORCE_ERROR_MAX_EV_A"), "cli.check"),
     },
@@ -68,7 +80,8 @@ NAMES = {  # former module: names that it had, and the modules that have them no
     ),
     "pinning.refusals": {"Limits": "former_adapters"},
     "runs.lammps.log": dict.fromkeys(
-        ("CONDUCTIVITY", "VISCOSITY", "coefficient", "runs_at_constant_energy"), "runs.transport"
+        ("CONDUCTIVITY", "VISCOSITY", "coefficient", "runs_at_constant_energy"),
+        "analysis.transport",
     ),
     "runs.read": {
         **dict.fromkeys(("at_steps", "read_colvar"), "runs.colvar"),
@@ -111,6 +124,8 @@ NAMES = {  # former module: names that it had, and the modules that have them no
     },
 }
 RENAMED = {  # current module: former names in it, and their current names
+    "analysis._trajectories": {"Along": "TrajectoryObservables"},
+    "analysis.select": {"Candidates": "_Candidates"},
     "averages.ensemble": {
         "Ensemble": "CommitteeRun",
         "Exchange": "ExchangeFrames",
@@ -148,7 +163,6 @@ RENAMED = {  # current module: former names in it, and their current names
         "Output": "PinOutput",
     },
     "pinning.melting": {"Run": "JudgedRun"},
-    "runs.pool": {"Along": "TrajectoryObservables"},
     "runs.run": {"Vocabulary": "ColumnRoles"},
     "swaps": {"Bias": "BiasChange"},
     "tables": {"Steps": "Integers"},

@@ -84,8 +84,9 @@ class ReportFile(OutputFile):
     """All numbers of a command in JSON."""
 
     holds = "results of quorum in JSON"
-    # every report has a number of members or a model error; states of runs have checksums
-    pattern = rb'(?s)\s*{(?!.*"has_checksum").*"(n_members|model_error\w*)":'
+    # A report has a number of members or a model error, or is the list of `quorum cv`. States of
+    # runs have checksums.
+    pattern = rb'(?s)\s*({(?!.*"has_checksum").*"(n_members|model_error\w*)":|\[\s*{\s*"values":)'
 
 
 class TableFile(OutputFile):

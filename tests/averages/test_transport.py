@@ -7,6 +7,7 @@ import pytest
 from scipy.signal import lfilter
 
 from lammps_tools import run_lammps
+from quorum_md.analysis.transport import CONDUCTIVITY, VISCOSITY, measure
 from quorum_md.averages.currents import zero_frequency
 from quorum_md.averages.expansion import spread
 from quorum_md.cli import main
@@ -14,7 +15,6 @@ from quorum_md.errors import QuorumError
 from quorum_md.outputs import ReportFile
 from quorum_md.runs.lammps.log import ThermoTable
 from quorum_md.runs.lammps.script import Script
-from quorum_md.runs.transport import CONDUCTIVITY, VISCOSITY, measure
 from quorum_md.units import BOLTZMANN_EV_K
 
 

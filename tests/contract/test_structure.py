@@ -15,6 +15,7 @@ ORDER = [
     "models",
     "order_parameters",
     "runs",
+    "analysis",
     "swaps",
     "lammps",
     "figures",

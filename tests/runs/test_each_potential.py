@@ -7,9 +7,9 @@ import numpy as np
 import pytest
 
 import lammps_like as like
+from quorum_md.analysis._potentials import potential_sources
 from quorum_md.cli import main
 from quorum_md.runs.lammps import load_runs
-from quorum_md.runs.potentials import potential_sources
 
 KT = 8.617333262145179e-05 * 300
 STEPS = range(0, 20000, 10)

@@ -1,5 +1,6 @@
 """Averages with sampling and model errors. Needs numpy, scipy and pymbar only."""
 
+from ._result import Result
 from .convergence import RunningAverage
 from .ensemble import (
     FrameWeights,
@@ -22,6 +23,7 @@ __all__ = [
     "FrameWeights",
     "FreeEnergies",
     "MeltingPoint",
+    "Result",
     "Reweighted",
     "RunningAverage",
     "bias_weights",

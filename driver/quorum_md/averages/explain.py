@@ -1,4 +1,4 @@
-"""An average in words: its numbers rounded to their errors, and an explanation of the errors."""
+"""An average in words: an explanation of its errors."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from functools import partial
 
 import numpy as np
 
+from ._rounding import rounded
 from .ensemble import FrameWeights
 from .reweighting import Reweighted
 from .verdict import EFFECTIVE_DOUBTFUL, SECOND_TO_FIRST_DOUBTFUL
@@ -21,28 +22,6 @@ _MEANING = {
 }
 # a number as text, with three digits and without an exponent
 _number = partial(np.format_float_positional, precision=3, unique=False, fractional=False, trim="-")
-
-
-def rounded(mean: float, sampling: float, model: float, noise: float) -> tuple[str, str, str]:
-    """Mean, sampling error and model error as text, with two digits of the smaller error.
-
-    A model error of NaN, which is unknown, is "–". One of 0 is "< noise" if `noise`, its upper
-    bound, is not 0.
-    """
-    resolved = not model <= 0 < noise
-    model = model if resolved else noise
-    known = sampling if math.isnan(model) else model
-    scale = max(min(sampling, known), max(sampling, known) / 100)
-    decimals = 1 - math.floor(math.log10(scale)) if scale > 0 else 6
-    decimals = min(max(decimals, 0), 12)
-
-    def text(value: float) -> str:
-        if math.isnan(value):
-            return "–"  # unknown, which is not 0
-        digits = f"{value:.{decimals}f}"
-        return digits if value == 0 or float(digits) != 0 else f"{value:.1g}"
-
-    return f"{mean:.{decimals}f}", text(sampling), ("" if resolved else "< ") + text(model)
 
 
 def explain(

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Any
 
 import numpy as np
@@ -14,14 +15,16 @@ from .. import former
 from ..arrays import Array
 from ..checks import expect
 from ..errors import QuorumError
+from ._origin import Origin, check_same_committee, joined_origin
+from ._result import Result
 from .ensemble import METHODS, CommitteeRun, FrameWeights, check_method, ensemble, finite
-from .expansion import condense, overlap, spread, squared_errors, upper_bound
+from .expansion import condense, overlap, spread, squared_errors
 from .moments import Sums
 from .verdict import Evidence, Order, judge_free_energy, worst
 
 
 @dataclass(frozen=True)
-class FreeEnergies:
+class FreeEnergies(Result):
     """Free energies F_i − F_ref of the members, or their difference between two runs, in eV.
 
     Attributes:
@@ -46,6 +49,17 @@ class FreeEnergies:
     sigma_h: Array
     verdict: str
     reasons: list[str]
+    origin: Origin = field(default=Origin("free energy", "eV"), repr=False, compare=False)
+
+    mean = property(attrgetter("mean_eV"))
+    members = property(attrgetter("members_eV"))
+    model_error = property(attrgetter("model_error_eV"))
+    model_error_noise = property(attrgetter("noise_eV"))
+
+    @property
+    def sampling_error(self) -> float:
+        """Sampling error of `mean_eV`: 0 if that potential drove the run, else that of a member."""
+        return float(np.sqrt(np.mean(self.statistical_errors_eV**2))) if self.mean_eV else 0.0
 
     def per(self, n: int) -> FreeEnergies:
         """Free energies divided by a number of atoms n."""
@@ -59,16 +73,13 @@ class FreeEnergies:
 
 
 def for_json(result: FreeEnergies | MeltingPoint) -> dict[str, Any]:
-    """All numbers of a result by name, and an upper bound of a model error that noise hides."""
-    numbers = asdict(result)
-    unit = "K" if isinstance(result, MeltingPoint) else "eV"
-    names = ("model_error", "model_error_uncorrected", "noise", "members")
-    error, uncorrected, noise, members = (numbers[f"{name}_{unit}"] for name in names)
-    bound = upper_bound(uncorrected, noise, len(members))
-    numbers[f"model_error_bound_{unit}"] = bound if len(members) and not error > 0 else None
-    if not len(members):
+    """All numbers of a result by name: those of every result, and its own with their unit."""
+    common, unit = result.numbers(), "K" if isinstance(result, MeltingPoint) else "eV"
+    numbers = {name: value for name, value in vars(result).items() if name != "origin"}
+    numbers[f"model_error_bound_{unit}"] = common["model_error_bound"]
+    if not len(result.members):
         numbers |= {f"model_error_{unit}": None, f"model_error_uncorrected_{unit}": None}
-    return numbers
+    return numbers | common
 
 
 def with_spread(members_eV: Array, centred_errors_eV: Array, **others: Any) -> FreeEnergies:
@@ -89,6 +100,8 @@ def combined(parts: Sequence[tuple[FreeEnergies, float]]) -> FreeEnergies:
     sizes = [len(part.members_eV) for part, _ in parts]
     if len(set(sizes)) > 1:
         raise QuorumError(f"free energies: got {' and '.join(map(str, sizes))} members")
+    origins = [part.origin for part, _ in parts]
+    check_same_committee(origins[0], origins[-1], (sizes[0], sizes[-1]))
 
     def hypot(errors: str) -> Array:
         squares = [(factor * getattr(part, errors)) ** 2 for part, factor in parts]
@@ -103,6 +116,7 @@ def combined(parts: Sequence[tuple[FreeEnergies, float]]) -> FreeEnergies:
         sigma_h=np.max([part.sigma_h for part, _ in parts], axis=0),
         verdict=worst(*(part.verdict for part, _ in parts)),
         reasons=[reason for part, _ in parts for reason in part.reasons],
+        origin=joined_origin(origins, origins[0].name, origins[0].unit),
     )
 
 
@@ -308,9 +322,11 @@ class Curve:
 
 # --- Melting points -------------------------------------------------------------------------------
 
+_MELTING_POINT = "melting point", "K"  # name and unit
+
 
 @dataclass(frozen=True)
-class MeltingPoint:
+class MeltingPoint(Result):
     """A melting point with both errors, in K.
 
     Attributes:
@@ -335,6 +351,17 @@ class MeltingPoint:
     verdict: str
     reasons: list[str]
     noise_K: float
+    origin: Origin = field(default=Origin(*_MELTING_POINT), repr=False, compare=False)
+
+    mean = property(attrgetter("temperature_K"))
+    members = property(attrgetter("members_K"))
+    sampling_error = property(attrgetter("statistical_error_K"))
+    model_error_noise = property(attrgetter("noise_K"))
+
+    @property
+    def model_error(self) -> float:
+        """`model_error_K`; NaN without a committee."""
+        return self.model_error_K if len(self.members_K) else math.nan
 
 
 def shifted_melting_point(
@@ -363,7 +390,7 @@ def shifted_melting_point(
     slope = enthalpy_of_fusion_eV / temperature_K
     members, moved = temperature_K - shift.members_eV / slope, shift.mean_eV / slope
     # noise that all members share moves the melting point; the other noise is in their spread
-    common = float(np.mean(shift.statistical_errors_eV**2)) if shift.mean_eV else 0.0
+    common = shift.sampling_error**2
     by_enthalpy = moved * enthalpy_error_eV / enthalpy_of_fusion_eV
     largest, doubts = float(np.abs(members - temperature_K).max()), []
     if largest > SHIFT_DOUBTFUL * temperature_K:
@@ -384,6 +411,7 @@ def shifted_melting_point(
         verdict=worst(shift.verdict, "doubtful" if doubts else "ok"),
         reasons=shift.reasons + doubts,
         noise_K=shift.noise_eV / slope,
+        origin=joined_origin([shift.origin], *_MELTING_POINT),
     )
 
 
@@ -444,8 +472,7 @@ def melting_point(
     expect(len(shifts) in (0, len(T)), "shifts", len(shifts), f"{len(T)}, one per temperature")
     own = np.array([shift.members_eV for shift in shifts]).reshape(len(T), -1)  # (n_T, K)
     mean_shift = np.array([shift.mean_eV for shift in shifts] or np.zeros(len(T)))
-    shared = np.array([np.mean(s.statistical_errors_eV**2) if s.mean_eV else 0.0 for s in shifts]
-                      or np.zeros(len(T)))  # fmt: skip
+    shared = np.array([shift.sampling_error**2 for shift in shifts] or np.zeros(len(T)))
     curve = Curve(T, mu, error**2 + shared, degree, fusion)
     coefficients = curve.coefficients + curve.of_shifts @ mean_shift
     melting = curve.root(coefficients)
@@ -484,6 +511,7 @@ def melting_point(
         verdict=verdict,
         reasons=reasons + doubts,
         noise_K=noise,
+        origin=joined_origin([shift.origin for shift in shifts], *_MELTING_POINT),
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import numpy as np
@@ -13,6 +13,8 @@ from ..arrays import Array
 from ..checks import expect
 from ..errors import QuorumError
 from ..units import EV_A3_BAR, thermal_energy_eV
+from ._origin import Origin
+from ._result import Result
 from .ensemble import CommitteeRun, FrameWeights, check_method, ensemble, finite
 from .expansion import (
     MemberAverages,
@@ -31,7 +33,7 @@ from .verdict import Evidence, Heaviest, Order, judge, severity
 
 
 @dataclass(frozen=True)
-class Reweighted:
+class Reweighted(Result):
     """An average with its two errors; "…" is the shape of the observable in one frame.
 
     Attributes:
@@ -56,6 +58,7 @@ class Reweighted:
         notes: further remarks, e.g. that the model error is too small for this run.
         n_frames, n_members, kT_eV, method, order: size of the input, and the options used.
         independent_frames: number of independent frames, from all components together.
+        origin: name, unit, committee and runs, as far as they are known.
     """
 
     mean: Any
@@ -79,6 +82,12 @@ class Reweighted:
     method: str
     order: int
     independent_frames: float = np.nan
+    origin: Origin = field(default=Origin(), repr=False, compare=False)
+
+    @property
+    def sampling_error(self) -> Any:
+        """(…) `statistical_error`, under the name that every result has."""
+        return self.statistical_error
 
     @property
     def model_error_bound(self) -> Any:
@@ -86,11 +95,6 @@ class Reweighted:
         sizes = self.members.shape[: self.members.ndim - np.ndim(self.mean)]
         n_members = min((n for n in sizes if n > 1), default=1)
         return upper_bound(self.model_error_uncorrected, self.model_error_noise, n_members)
-
-    @property
-    def every_member(self) -> Array:
-        """(n, …) `members`; for an independent committee, all pairs of the two committees."""
-        return self.members.reshape(-1, *np.shape(self.mean))
 
 
 def reweight(

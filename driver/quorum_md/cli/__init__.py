@@ -13,16 +13,16 @@ import sys
 import warnings
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
-from operator import methodcaller
 from typing import Any
 
-from .. import __version__
+from .._version import __version__
 from ..checks import nearest
 from ..errors import QuorumError, QuorumWarning, as_sentence
 from ..figures import check_figure_path, style
 from ..outputs import ReportFile, check_outputs
 from ..text import PLAIN
 from . import analysis_options, options
+from ._report_option import take_report
 from .values import BadValue, take_clear_values
 
 _GROUPS = {
@@ -45,6 +45,7 @@ _GROUPS = {
     },
     "analysis": {
         "reweight": "compute averages of a run with sampling error and model error",
+        "combine": "compute a formula over the results of several runs, member by member",
         "score": "compute the energies of a committee for the frames of a finished run",
         "plot": "draw averages against temperature, or how well replicas exchange",
         "free-energy": "compute free energies and melting points of all members",
@@ -78,18 +79,14 @@ def _show_warning(message, category, filename, lineno, file=None, line=None) -> 
 _python_showwarning = warnings.showwarning
 
 
-def as_json(report: Any) -> Any:
-    """A report in the types of JSON: arrays become lists, NaN and infinity None."""
-    text = json.dumps(report, default=methodcaller("tolist"))
-    return json.loads(text, parse_constant=lambda _: None)
-
-
 def write_report(path: str | None, report: Any) -> bool:
     """Write a report as JSON to a file, or print it for "-". Returns whether it was printed."""
-    if path is None:
+    if not path:
         return False
+    from ..analysis._reports import as_json  # imports numpy, which --help does not wait for
+
     text = json.dumps(as_json(report), indent=1, ensure_ascii=False)
-    if path == "-":
+    if path in ("-", True):  # True: from a program that was written for the flag
         print(text)
         return True
     ReportFile(path).write(text + "\n")
@@ -118,13 +115,17 @@ def _help() -> str:
 
 
 class _Parser(argparse.ArgumentParser):
-    """Parser for which an argument that may be left out may also follow an option.
+    """Parser for which the FILE of --json may be left out, and for which an argument that may be
+    left out may also follow an option.
 
     argparse takes STRUCTURE as left out in ``quorum check MODEL --json STRUCTURE``.
     """
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
-        found, rest = super().parse_known_args(args, namespace)
+        words, report = take_report(self, sys.argv[1:] if args is None else args)
+        found, rest = super().parse_known_args(words, namespace)
+        if report is not None:
+            found.json = report
         for action in self._get_positional_actions():
             is_missing = action.nargs == "?" and getattr(found, action.dest) is None
             if is_missing and rest and not rest[0].startswith("-"):

@@ -11,7 +11,17 @@ from ..outputs import (
     SelectionFile,
     TableFile,
 )
-from .options import MODEL, Add, Elements, Parser, add_figure, add_renamed, add_shared, add_unsaid
+from .options import (
+    MODEL,
+    Add,
+    Elements,
+    Parser,
+    _add_report_before_inputs,
+    add_figure,
+    add_renamed,
+    add_shared,
+    add_unsaid,
+)
 from .values import Once
 
 
@@ -89,6 +99,25 @@ def add_reweight(parser: Parser, add: Add) -> None:
     frames = "write the frames as HDF5, for later averages"
     add("--record", type=RecordFile, metavar="FILE", help=frames)
     add_shared(add, "--json", "--style")
+
+
+def add_combine(parser: Parser, add: Add) -> None:
+    """Member k of one result is paired with member k of the others; all must be of one committee.
+    A formula has + - * / ^, sqrt, exp, log, abs, and bare, which drops a unit. For a name,
+      bulk.pe  or  bulk['rdf:Nb-Mo']   is an observable, with ['Mo-Ta, shell 1'] one of its numbers
+      bulk.n_atoms  bulk.kT_eV  bulk.temperature_K   are numbers
+    Examples:
+      quorum combine 'vacancy - 127/128 * bulk' log.vacancy log.bulk --observable pe
+      quorum combine 'latent heat = (l - s) / s.n_atoms' l=melt/h.json s=crystal/h.json
+      quorum combine 'mixing = alloy - (cu + ni) / 2' alloy.json cu.json ni.json --json x50.json
+    """
+    parser.usage = "quorum combine FORMULA [NAME=]FILE [[NAME=]FILE ...] [options]"
+    add("formula", metavar="FORMULA", help="arithmetic on the names, in quotes; TITLE = may lead")
+    files = "the JSON of a command, or a run; bulk.json and log.bulk are named bulk by themselves"
+    add("files", nargs="+", metavar="[NAME=]FILE", help=files)
+    add("--observable", action=Once, metavar="NAME", help="observable of a name that stands alone")
+    add("--unit", metavar="LABEL", help="unit of the value, if factors in the formula convert it")
+    add_shared(add, "--json")
 
 
 def add_score(parser: Parser, add: Add) -> None:
@@ -235,7 +264,7 @@ def add_cv(parser: Parser, add: Add) -> None:
     add("input", metavar="PLUMED_DAT", help="a PLUMED input file")
     add("structure", metavar="STRUCTURE", help="one or more structures, in any format")
     add("--backend", choices=("native", "plumed"), help="[native if possible, else plumed]")
-    add("--json", action="store_true", help="print a list with an object for each frame")
+    _add_report_before_inputs(add)
     forces = "write forces and virial of the bias to an npz file"
     add("--forces", type=BiasForcesFile, metavar="FILE", help=forces)
     add_unsaid(parser)

@@ -39,7 +39,7 @@ def run_check(args: argparse.Namespace) -> int:
     report: dict[str, Any] = {"sha256": potential.digest, "n_members": potential.n_members}
 
     def show(text: str) -> None:
-        if not args.json:
+        if args.json != "-":
             print(text, flush=True)
 
     if frames:
@@ -63,8 +63,7 @@ def run_check(args: argparse.Namespace) -> int:
     if args.plot is not None:
         draw_sanity(sanity, args.plot)
         show(f"{args.plot}: figure")
-    if args.json:
-        write_report("-", report | {"sanity": sanity.numbers()})
+    write_report(args.json, report | {"sanity": sanity.numbers()})
     if args.strict:
         return int(sanity.verdict != SANE)
     return int(sanity.verdict == NOT_SANE and not frames)

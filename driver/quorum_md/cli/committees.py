@@ -1,7 +1,6 @@
 """``quorum fit``, ``import``, ``calibrate``, ``baseline``, ``electrons``: files of committees."""
 
 import argparse
-import json
 import math
 import os
 import sys
@@ -19,27 +18,26 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_numbers
 
-from ..arrays import Array
 from ..averages import reliability
 from ..checks import at_least, expect
-from ..errors import QuorumError, progress, warn
+from ..errors import QuorumError, warn
 from ..figures import save as save_figure
 from ..figures.quality import draw_parity, reliability_figure
 from ..models._data_range import as_metadata
 from ..models._sanity import examine
 from ..models.calculators import elemental_crystal
+from ..models.calibrate import calibrate
 from ..models.committee import assemble, converted, save
-from ..models.compiled import compiled, open_file
-from ..models.density.fit import FIT_KEY, FitOptions, fit_potential
+from ..models.compiled import open_file
+from ..models.density.fit import FitOptions, fit_potential
 from ..models.density.properties import fit_property, single_member
 from ..models.density.training import Training
 from ..models.electrons import with_hot_electrons
 from ..models.load import find_model
-from ..models.metatomic import SEEN_KEY, MetatomicPotential
+from ..models.metatomic import MetatomicPotential
 from ..models.potential import WeightedBaseline, composition_offsets, parse_offsets
 from ..outputs import TrainingFile
-from ..structures.consistency import better_unit
-from ..structures.labels import digest_of, groups_of, is_free_atom, take_results
+from ..structures.labels import is_free_atom, take_results
 from ..structures.read import read_frames
 from . import write_report
 
@@ -164,103 +162,16 @@ def _compare_zeros(parts: list[MetatomicPotential], species: tuple[str, ...]) ->
 
 def run_calibrate(args: argparse.Namespace) -> None:
     """Scale the spread to the errors on held-out structures; write the committee, and draw."""
-    path, out = find_model(args.model), Path(args.output)
-    potential = MetatomicPotential(path, args.device, extensions=args.extensions)
-    if potential.n_members <= 3:
-        raise QuorumError(f"{path} has {potential.n_members} member(s); expected 4 or more")
-    if potential.weighting is not None:
-        raise QuorumError(f"{path} has a weighted baseline already; calibrate the committee first")
-    frames = read_frames(args.heldout)
-    take_results(frames, args.heldout, args.energy_key, forces_key="")
-    if 0 < (n_free := sum(map(is_free_atom, frames))) < len(frames):
-        warn(f"{args.heldout}: {n_free} isolated atoms are left out")
-        frames = [atoms for atoms in frames if not is_free_atom(atoms)]
-    energies = np.array([atoms.get_potential_energy() for atoms in frames])
-    seen = json.loads(potential.metadata.extra.get(SEEN_KEY, "[]"))
-    n_seen = len({digest_of(atoms) for atoms in frames} & set(seen))
-    if n_seen:
-        warn(
-            f"{args.heldout}: {path} was fitted to {n_seen} or more of the {len(frames)} "
-            "structures, where errors are smaller than elsewhere; calibrate with others"
-        )
-    potential.check(frames)
-    fast_potential, rows = compiled(potential), []
-    with progress(len(frames), "held-out structures", "structures") as bar:
-        for atoms in frames:
-            rows.append(fast_potential.evaluate([atoms], forces=False)[0].member_energies_eV)
-            bar.update(1)
-    members = np.array(rows)
-    fitted = FIT_KEY in potential.metadata.extra
-    numbers = energies, members, fitted
-    frames, energies, members = _with_zeros_of(path, args.heldout, frames, *numbers)
-    counts = np.array([len(a) for a in frames])
-    groups = groups_of(frames)
-    formulas = [a.get_chemical_formula() for a in frames]
-    squared = reliability.alpha_squared(energies, members, formulas, fitted=fitted)
-    if squared < 0:
-        warn(
-            f"calibration: α² = {squared:.3g} is negative and is set to 0: the spread is far "
-            "larger than the errors; refit the members on different subsets of the data"
-        )
-    alpha = math.sqrt(max(squared, 0.0))
-    before = reliability.scores(energies, members, counts, groups)
-    after = reliability.scores(energies, reliability.rescaled(members, alpha), counts, groups)
-    error = reliability.alpha_error(alpha, members, fitted=fitted)
-    description = f"{path.name} with its spread scaled by {alpha:.4g} ± {error:.2g}"
-    extra = {
-        "quorum:calibration_structures": str(len(frames)),
-        "quorum:calibration_file": Path(args.heldout).name,
-    }
-    options: dict[str, Any] = {"alpha": alpha, "alpha_error": error, "extra": extra}
-    assemble([potential], out, description=description, **options)
-    print(reliability.report(before, after, alpha, error))
-    print(f"{out}: {potential.n_members} members, calibrated on {len(frames)} structures")
+    options = {name: getattr(args, name) for name in ("energy_key", "device", "extensions")}
+    calibration = calibrate(args.model, args.heldout, args.output, **options)
+    n_structures, n_members = calibration.members_eV.shape
+    print(*calibration.notes, calibration.table, sep="\n")
+    print(f"{args.output}: {n_members} members, calibrated on {n_structures} structures")
     if args.plot is None:
         return
-    per_atom = members / counts[:, None]
-    reference, spread = 1e3 * (energies / counts), 1e3 * per_atom.std(axis=1, ddof=1)
-    mean, n_members = 1e3 * per_atom.mean(axis=1), potential.n_members
-    options = {"groups": groups, "fitted": fitted}
-    results = [
-        (name, reliability.reliability(reference, mean, x * spread, n_members, alpha=x, **options))
-        for name, x in (("as given", 1.0), (f"calibrated, α = {alpha:.3g} ± {error:.1g}", alpha))
-        if x  # a spread of 0 predicts nothing; the user was warned above
-    ]
+    results = calibration.reliabilities()
     save_figure(reliability_figure(results, unit="meV per atom"), args.plot)
     print(f"\n{reliability.group_table(results[-1][1])}\n{args.plot}: figure")
-
-
-def _with_zeros_of(
-    model: Path, data: str, frames: list[Atoms], energies: Array, members: Array, fitted: bool
-) -> tuple[list[Atoms], Array, Array]:
-    """Return structures, energies (n,) and member energies (n, K) with the same zeros of energy.
-
-    Data of another code may have other energies of the free atoms, which are removed. Raises
-    `QuorumError` for energies in another unit or by another method.
-    """
-    elements = np.unique(np.concatenate([a.numbers for a in frames]))
-    composition = np.array([(a.numbers[:, None] == elements).sum(axis=0) for a in frames])
-    if unit := better_unit(energies, members.mean(axis=1), composition):
-        raise QuorumError(
-            f"{data}: energies agree with those of {model} if they are in {unit}; state "
-            f"energy_unit={unit} in the file"
-        )
-    offsets = reliability.element_offsets(composition, energies, members, fitted=fitted)
-    if offsets is not None and offsets.differ:
-        table = ", ".join(
-            f"{symbol} {offset:+.3f}"
-            for symbol, offset in zip(Atoms(elements).symbols, offsets.offsets_eV, strict=True)
-        )
-        print(f"{data}: the free atoms have other energies, which are not errors: {table} eV")
-        frames = [atoms for atoms, kept in zip(frames, offsets.kept, strict=True) if kept]
-        return frames, offsets.reference_eV, offsets.member_energies_eV
-    offset_eV = float(np.median((energies - members.mean(axis=1)) / composition.sum(axis=1)))
-    if abs(offset_eV) > 1:
-        raise QuorumError(
-            f"{data}: energies are {offset_eV:.3g} eV per atom from those of {model}, expected "
-            "about 0; give energies by the method that it was fitted to"
-        )
-    return frames, energies, members
 
 
 def run_baseline(args: argparse.Namespace) -> None:

@@ -24,7 +24,7 @@ _IF_UNKNOWN = "of the run, if its files do not say it"
 _AT_START = "frames to drop at the start [auto]"
 _LOST_CELL = "cell of a file without one: A B C in Å, then α β γ; none: atoms in vacuum"
 _MODEL_FILE = {"type": DerivedModelFile, "metavar": "OUT.pt", "help": "file to write"}
-_REPORT = "write all numbers to FILE, or - for the terminal"
+_REPORT = "write all numbers as JSON to FILE, or without FILE to the terminal"
 # options that mean the same in several commands; those that name an output have its type
 _SHARED: dict[str, dict[str, Any]] = {
     "--cell": {"nargs": "+", "metavar": "A", "help": _LOST_CELL},
@@ -62,6 +62,12 @@ def add_shared(add: Add, *names: str) -> None:
     """Add options that several commands have."""
     for name in names:
         add(name, **_SHARED[name])
+
+
+def _add_report_before_inputs(add: Add) -> None:
+    """Add a --json that an input may follow; see `_report_option`."""
+    text = "write all numbers as JSON to a FILE.json that follows, or else to the terminal"
+    add("--json", action="store_const", const="-", help=text)
 
 
 def add_figure(add: Add, what: str) -> None:
@@ -145,7 +151,7 @@ def add_check(parser: Parser, add: Add) -> None:
     add("--seconds", type=float, default=30.0, metavar="S", help="most time for each test [30]")
     add("--strict", action="store_true", help="exit code 1 unless the verdict is sane")
     add_figure(add, "draw the curves and the run: .png, .pdf or .svg")
-    add("--json", action="store_true", help="print the numbers as JSON")
+    _add_report_before_inputs(add)
     add = parser.add_argument_group("the model and the results in the file").add_argument
     add_shared(add, "--device", "--dtype", "--extensions", "--energy-key")
     add("--forces-key", metavar="KEY", help="name of the forces")
@@ -403,8 +409,7 @@ def _add_pin_analyse(parser: Parser, add: Add) -> None:
       quorum pin analyse pin.toml
       quorum pin analyse pin --plot melting.pdf --json melting.json
     """
-    numbers = "write all numbers to FILE, or without FILE to the terminal"
-    add("--json", type=ReportFile, metavar="FILE", nargs="?", const="-", help=numbers)
+    add("--json", **_SHARED["--json"], nargs="?", const="-")
     add_figure(add, "draw Δμ(T) or the liquidus: .png, .pdf or .svg")
     add("--discard", default="auto", metavar="auto|N|FRACTION", help="rows to drop at the start")
     stress = "largest lateral stress [enough to shift T_m by 1/400]"

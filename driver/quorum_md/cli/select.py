@@ -2,139 +2,31 @@
 
 import argparse
 import io
-from collections.abc import Callable, Sequence
-from typing import NamedTuple
 
 import ase.io
-import numpy as np
-from ase import Atoms
-from numpy.typing import NDArray
 
-from ..arrays import Array
-from ..averages.reliability import frames_to_label
-from ..averages.timeseries import variance_of_mean
+from ..analysis.select import select_frames
 from ..checks import expect
-from ..errors import QuorumError
-from ..observables import Trajectory
 from ..outputs import SelectionFile
-from ..runs.extxyz import MEMBERS
-from ..runs.pool import pooled
-from ..runs.run import Run
-from ..structures.read import read_frames
-from .reweight import along_trajectories, observables_of, open_trajectory, runs_of
-
-
-class Candidates(NamedTuple):
-    """Frames of one run or file from which to select."""
-
-    energies_eV: Array  # (n, K) member energies
-    structures: Callable[[Sequence[int]], list[Atoms]]  # reads the frames with these indices
+from .reweight import _reading, runs_of
 
 
 def run_select(args: argparse.Namespace) -> None:
     """Write the frames whose labels would most reduce the model error of some averages."""
-    runs = runs_of(args)
     target, *more = args.at_temperature or [None]
     expect(not more, "--at-temperature", args.at_temperature, "one")
-    if runs[0].energies_eV.shape[1] < 2:
-        raise QuorumError(f"{runs[0].table.path}: has one potential, expected a committee")
-    along = along_trajectories(runs, args)
-    averages, names = [], []
-    for part, observable in observables_of(pooled(runs, target), along, target, args):
-        # the expansion keeps the members' averages smooth, even if the members differ much
-        result = part.average(observable, method="cumulant")
-        members = result.members.reshape(part.energies_eV.shape[1], -1)
-        size = float(np.sqrt(members.var(axis=0).sum()))
-        if size > 0:
-            averages.append(members / size)
-            names.append(observable.name)
-    if not averages:
-        raise QuorumError("the members agree on these averages: there is no model error to reduce")
-    if args.candidates:
-        sources = [_of_file(path, runs[0].energies_eV.shape[1]) for path in args.candidates]
-    else:
-        sources = _of_runs(runs, args)
-    blocks = [_correlated(source.energies_eV) for source in sources]
-    first = np.cumsum([0, *(block[-1] + 1 for block in blocks)])
-    labels = np.concatenate([block + n for block, n in zip(blocks, first, strict=False)])
-    energies_eV = np.concatenate([source.energies_eV for source in sources])
-    rows, remaining = frames_to_label(np.hstack(averages), energies_eV, args.n, alike=labels)
-
-    starts = np.cumsum([0, *(len(source.energies_eV) for source in sources)])
-    chosen: dict[int, Atoms] = {}
-    for source, start, end in zip(sources, starts, starts[1:], strict=False):
-        inside = [int(row) for row in rows if start <= row < end]
-        frames = source.structures([row - int(start) for row in inside])
-        chosen |= dict(zip(inside, frames, strict=True))
+    frames, n_candidates, names, remaining = select_frames(
+        runs_of(args),
+        args.n,
+        args.observable or (),
+        at_K=target,
+        trajectories=args.trajectory or (),
+        candidates=args.candidates or (),
+        timestep_fs=args.timestep,
+        reading=_reading(args),
+    )
     text = io.StringIO()
-    for row, share in zip(rows, remaining[:-1] ** 2 - remaining[1:] ** 2, strict=True):
-        atoms = chosen[int(row)]
-        atoms.info |= {"config_type": "selected", "part_of_squared_error": round(float(share), 4)}
-        ase.io.write(text, atoms, format="extxyz")
+    ase.io.write(text, frames, format="extxyz")
     SelectionFile(args.output).write(text.getvalue())
-    print(f"{args.output}: {len(rows)} of {len(energies_eV)} frames, for {', '.join(names)}")
-    print(f"with their DFT results the model error should be {remaining[-1]:.0%} of today's")
-
-
-def _correlated(energies_eV: Array) -> NDArray[np.intp]:
-    """(n,) block of each frame. A block lasts one correlation time of the members' differences."""
-    n_frames, deviations = len(energies_eV), energies_eV - energies_eV.mean(axis=1, keepdims=True)
-    variance = float(deviations.var(axis=0).sum())
-    if n_frames < 2 or variance == 0:
-        return np.zeros(n_frames, dtype=np.intp)
-    length = n_frames * float(np.sum(variance_of_mean(deviations))) / variance
-    return np.arange(n_frames) // max(1, round(length))
-
-
-def _of_file(path: str, n_members: int) -> Candidates:
-    """Candidates from a file that `quorum score` has written."""
-    frames = read_frames(path)
-    energies_eV = [np.ravel(atoms.info.get(MEMBERS, ())) for atoms in frames]
-    if wrong := [len(energies) for energies in energies_eV if len(energies) != n_members]:
-        raise QuorumError(
-            f"{path}: got {wrong[0]} member energies in a frame, expected {n_members}; first run "
-            "`quorum score` on it with the models of the run"
-        )
-
-    def structures(rows: Sequence[int]) -> list[Atoms]:
-        chosen = [frames[row] for row in rows]
-        for atoms in chosen:
-            del atoms.info[MEMBERS]
-            atoms.calc = None
-        return chosen
-
-    return Candidates(np.array(energies_eV), structures)
-
-
-def _of_runs(runs: Sequence[Run], args: argparse.Namespace) -> list[Candidates]:
-    """Candidates from runs: the frames whose positions are known."""
-    # a path integral gives the positions of its first bead
-    files = [files[0] for files in args.trajectory or [run.trajectories for run in runs] if files]
-    if len(files) != len(runs):
-        raise QuorumError("the run does not say where its positions are; give --trajectory")
-    candidates = []
-    for run, path in zip(runs, files, strict=True):
-        trajectory = open_trajectory(path, args)
-        stored = np.concatenate([frames.steps for frames in trajectory.chunks()])
-        common = np.isin(run.steps, stored)
-        if common.any():
-            steps = run.steps[common]
-            candidates.append(Candidates(run.energies_eV[common], _at(trajectory, steps)))
-    if not candidates:
-        raise QuorumError("--trajectory: has no step in common with the energies; see --stride")
-    return candidates
-
-
-def _at(trajectory: Trajectory, steps: NDArray[np.int64]) -> Callable[[Sequence[int]], list[Atoms]]:
-    """A function that reads frames of a trajectory, by their indices in `steps`."""
-
-    def structures(rows: Sequence[int]) -> list[Atoms]:
-        chosen_steps = [int(steps[row]) for row in rows]
-        by_step = {}
-        for frames in trajectory.chunks() if chosen_steps else ():
-            for row in np.flatnonzero(np.isin(frames.steps, chosen_steps)):
-                # a step that a restart repeats: the last one counts
-                by_step[int(frames.steps[row])] = frames.atoms(int(row))
-        return [by_step[step] for step in chosen_steps]
-
-    return structures
+    print(f"{args.output}: {len(frames)} of {n_candidates} frames, for {', '.join(names)}")
+    print(f"with their DFT results the model error should be {remaining:.0%} of today's")

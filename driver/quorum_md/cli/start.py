@@ -12,7 +12,7 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from .. import __version__
+from .._version import __version__
 from ..errors import QuorumError
 from ..files import write_atomically, writing
 from ..lammps import plugin

@@ -3,35 +3,22 @@
 import math
 import textwrap
 from collections.abc import Sequence
-from typing import NamedTuple
 
 import numpy as np
 
+from ..analysis._sections import Section, notes_on
 from ..arrays import Array
-from ..averages.explain import rounded, second_order
+from ..averages._result import is_bound
+from ..averages._rounding import rounded
+from ..averages.explain import second_order
 from ..averages.reweighting import Reweighted
 from ..figures.average import label
 from ..files import with_digests
-from ..runs.run import HEAT_CAPACITY, Observable, Run
+from ..runs.run import HEAT_CAPACITY, Observable
 
-Results = list[tuple[Observable, Reweighted]]
 # most numbers that the table shows for one observable, without and with names
 _MANY, _MANY_NAMED = 12, 120
 _WIDTH = 98
-
-
-class Section(NamedTuple):
-    """Averages at one temperature, or of one potential."""
-
-    frames: Run
-    parts: list[Run]  # the frames that each observable is known in
-    results: Results
-    potential: str = ""  # name of the potential, with --each potential
-
-    @property
-    def name(self) -> str:
-        """The potential or the temperature, whichever differs between sections."""
-        return self.potential or f"{self.frames.temperature_K:g} K"
 
 
 def table(sections: Sequence[Section]) -> list[str]:
@@ -135,7 +122,7 @@ def columns(sections: Sequence[Section]) -> str:
         curve = len(axes) == 1 and not names
         for k, (mean, sampling, model, bound) in enumerate(_rows_of(result)):
             place = float(axes[0].values[k]) if curve else k
-            errors = (model, math.nan) if model > 0 else (math.nan, bound)
+            errors = (math.nan, bound) if is_bound(model) else (model, math.nan)
             cells = [f"{x:.10g}" for x in (T, place, mean, sampling, *errors)]
             lines.append(" ".join([str(number), *cells]) + (f"  # {names[k]}" if names else ""))
     return "\n".join([*head, *lines]) + "\n"
@@ -184,12 +171,3 @@ def _facts(section: Section, default: bool) -> list[str]:
             "positions and cell alone; --observable takes them)"
         )
     return lines
-
-
-def notes_on(frames: Run) -> list[str]:
-    """Notes on a run, and on the biases that its averages include."""
-    return [*frames.notes] + [
-        f"{bias.name} acted: averages are those with it"
-        + f"; --bias {bias.column} takes it off" * bool(bias.column)
-        for bias in frames.biases
-    ]

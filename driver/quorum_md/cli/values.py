@@ -88,7 +88,7 @@ def _seconds(text: str) -> float:
 _UNITS: dict[Any, str] = {"K": "K", "FS": "fs", "Å": "A", "GPA": "GPa", "EV": "eV"}
 _UNITS["LOW", "HIGH"] = "K"
 _KINDS: dict[Any, Callable[[str], Any]] = {"auto|N|FRACTION": _discarded, "S": _seconds}
-_KINDS |= {"Nb=E,…": _by_element, "Nb=11,…": _by_element, "LABEL": str}
+_KINDS |= {"Nb=E,…": _by_element, "Nb=11,…": _by_element, "LABEL": str, "FORMULA": str}
 
 
 def take_clear_values(parser: argparse.ArgumentParser) -> None:

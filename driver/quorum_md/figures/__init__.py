@@ -53,30 +53,6 @@ _STYLE: dict[str, Any] = {
 }
 # the settings of the user's styles while `style` is active; None outside it
 _USER_STYLE: ContextVar[dict[str, Any] | None] = ContextVar("own", default=None)
-# units whose name in a file is not their symbol
-_SYMBOLS = {
-    "electronvolt": "eV",
-    "ev": "eV",
-    "mev": "meV",
-    "millielectronvolt": "meV",
-    "kelvin": "K",
-    "angstrom": "Å",
-    "angstrom3": "Å³",
-    "hartree": "Ha",
-    "g/cm3": "g/cm³",
-    "megapascal": "MPa",
-    "gigapascal": "GPa",
-    "kj/mol": "kJ/mol",
-    "atmosphere": "atm",
-    "1": "",
-}
-
-
-def symbol(unit: str, *, paired: bool) -> str:
-    """The symbol of a unit, such as "Å³". With `paired` (member energies), atomic units are Ha."""
-    if unit == "atomic_unit":
-        return "Ha" if paired else "a.u."
-    return _SYMBOLS.get(unit.lower(), unit)
 
 
 def check_figure_path(path: str | Path) -> None:

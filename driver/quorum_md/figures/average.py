@@ -9,10 +9,12 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from .._unit_symbols import symbol
 from ..arrays import Array, Integers
+from ..averages._result import is_bound
+from ..averages._rounding import rounded
 from ..averages.ensemble import ensemble
 from ..averages.expansion import frame_influence
-from ..averages.explain import rounded
 from ..averages.reweighting import Reweighted, with_mean
 from ..averages.verdict import EFFECTIVE_DOUBTFUL
 from ..errors import QuorumError
@@ -30,7 +32,6 @@ from . import (
     new_figure,
     panels_in,
     style,
-    symbol,
 )
 from .draw import draw_curves, draw_named, names_height
 from .quantities import quantity, typeset, unit_in
@@ -125,13 +126,13 @@ def _averages(run: Run, pair: tuple[Observable, Reweighted]) -> Averages:
         axes_of(observable.axes, np.shape(result.mean)),
         observable.names,
         verdicts=(result.verdict,),
-        bounds=np.equal(result.model_error, 0)[None],
+        bounds=is_bound(result.model_error)[None],
     )
 
 
 def _numbers(result: Reweighted) -> tuple[Array, ...]:
     """Mean, sampling error, model error (its bound where the run does not resolve it), members."""
-    model = np.where(np.equal(result.model_error, 0), result.model_error_bound, result.model_error)
+    model = np.asarray(result.model_error_or_bound)
     return np.asarray(result.mean), np.asarray(result.statistical_error), model, result.every_member
 
 

@@ -2,8 +2,9 @@
 
 import re
 
+from .._unit_symbols import symbol
 from ..values import unit_of
-from . import plain, symbol
+from . import plain
 
 # Symbols by the lower-case name of a column or observable. {} takes the elements or the number
 # after the name, as in steinhardt:6.

@@ -12,18 +12,21 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from .._unit_symbols import symbol
+from ..analysis._reports import SOURCE, sections_in
+from ..analysis._sections import name_among
 from ..arrays import Array
+from ..averages._result import error_or_bound, is_bound
 from ..errors import QuorumError
 from ..files import read_json
 from ..observables import Axis
 from ..runs.lammps.script import ALIASES
 from ..runs.run import check_atoms
-from . import plain, symbol
+from . import plain
 from .quantities import quantity
 
 _PER_ATOM = ("eV", "meV", "Ha", "kJ/mol", "kcal/mol", "Å³", "k_B")  # extensive quantities
 _MOMENTA_KB = 1.5  # heat capacity of an atom's momenta
-_SOURCE = "give what `quorum reweight --json` wrote"
 _LONGEST = 30  # most characters of a file name in a legend
 _SITES = re.compile(",sites=[^,]*")  # an option of short-range order
 _LISTED = 20  # most names in a message
@@ -96,6 +99,9 @@ def read_series(
     if labels and len(labels) != len(paths):
         raise QuorumError(f"--label: got {len(labels)} for {len(paths)} files, one for each")
     places = np.array(at or [run["temperature_K"] for run in inputs], dtype=float)
+    if np.isnan(places).any():
+        path = paths[owners[int(np.isnan(places).argmax())]]
+        raise QuorumError(f"{path}: its result is not at one temperature; give its x with --at")
     tags = [labels[k] for k in owners] if labels else _told_apart(places, owners, paths, inputs)
     order = np.argsort(places, kind="stable")
     places, sorted_tags = places[order], tuple(tags[k] for k in order)
@@ -173,12 +179,8 @@ def _read(
     reports: list[dict[str, Any]] = []
     owners: list[int] = []
     for number, path in enumerate(paths):
-        content = _averages_in(computed.get(path) or read_json(path, _SOURCE))
-        parts = (content.get(name) for name in ("temperatures", "potentials"))
-        reports += next(filter(None, parts), [content])
+        reports += sections_in(computed.get(path) or read_json(path, SOURCE), path)
         owners += [number] * (len(reports) - len(owners))
-        if not all("observables" in report for report in reports):
-            raise QuorumError(f"{path}: holds no averages; {_SOURCE}")
     return reports, owners
 
 
@@ -201,16 +203,14 @@ def _chosen(names: Sequence[str], tables: Sequence[dict[str, Any]], with_named: 
     With `with_named`, single and named numbers count as one kind.
     """
     common = {n: x for n, x in tables[0].items() if all(n in table for table in tables)}
-    # the options of an observable may be left out, if that leaves no doubt
-    bases = [name.partition(":")[0] for name in common]
-    short = {base: name for base, name in zip(bases, common, strict=True) if bases.count(base) == 1}
-    chosen = [x if x in common else short.get(x) or ALIASES.get(x, x) for x in names]
-    for asked, name in zip(names, chosen, strict=True):
-        if name not in common:
+    chosen = [name for asked in names if (name := name_among(asked, [*common]))]
+    for asked in names:
+        if name_among(asked, [*common]) is None:
             raise QuorumError(f"{asked}: not in all files; there are {', '.join(common)}")
     if not common:
         raise QuorumError("the files have no observable in common; choose one with --observable")
     numbers = [name for name, entry in common.items() if np.ndim(entry["mean"]) == 0]
+    numbers = [name for name in numbers if " along " not in name]  # of `quorum transport`
     named = [name for name, entry in common.items() if entry.get("names")]
     return chosen or numbers + named * with_named or named or [*common]
 
@@ -228,22 +228,6 @@ def _divided(data: Averages, counts: Array) -> Averages:
         model=divide(data.model),
         members=divide(data.members),
     )
-
-
-def _averages_in(report: dict[str, Any]) -> dict[str, Any]:
-    """Convert a report of `quorum transport` to the form of `quorum reweight`; keep others."""
-    values = {k: x for k, x in report.items() if isinstance(x, dict) and "sampling_error" in x}
-    if not values:
-        return report
-    return {
-        "inputs": {"temperature_K": next(iter(values.values())).get("temperature_K")},
-        "observables": [
-            {"name": name, "paired": False, "mean": entry["value"], **entry}
-            | {"members": entry["members"] or None}
-            for name, entry in values.items()
-            if " along " not in name
-        ],
-    }
 
 
 def _told_apart(
@@ -284,8 +268,8 @@ def _averages(
         model = column("model_error")
         known = "model_error_bound" in entries[0]
         bound = column("model_error_bound" if known else "model_error_noise")
-        bounds = np.isfinite(bound) & ~(model > 0)
-        model = np.where(bounds, bound, model)
+        model = np.where(np.isnan(model) & np.isfinite(bound), 0.0, model)  # null beside a bound
+        bounds, model = is_bound(model), error_or_bound(model, bound)
     counts = [len(entry["members"] or ()) for entry in entries]
     sizes = {pair for pair in zip(labels, counts, strict=True) if pair[1]}  # others are gaps
     if len(sizes) > len({label for label, _ in sizes}):

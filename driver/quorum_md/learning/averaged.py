@@ -21,13 +21,12 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_masses, atomic_numbers
 
+from ..analysis import average
+from ..analysis._trajectories import needs_positions
 from ..errors import QuorumError
-from ..figures import symbol
 from ..files import CONTINUE, write_atomically, writing
 from ..lammps.scripts import path_word
-from ..observables import RECIPES, Trajectory
 from ..runs import ipi, lammps
-from ..runs.pool import TrajectoryObservables, pooled
 from ..runs.run import Run
 from ..units import EV_A3_BAR, EV_A3_GPA
 from .input import Dynamics
@@ -131,25 +130,20 @@ class AveragedRun(ABC):
         if any(run.departures for run in runs):  # the alarm of the model; running on would not help
             write_atomically(self.folder / _LEFT, f"{_LEFT_REASON}\n")
             return Value(kelvin, reasons=[_LEFT_REASON])
-        if runs[0].table.has(name) or name.partition(":")[0] not in RECIPES:
-            frames = pooled(runs)
-            observable = frames.observable(name)
-        else:
-            trajectories = [[Trajectory(path)] for path in self._trajectories()]
-            frames, observable = TrajectoryObservables(runs, [name], trajectories).pooled(name)
-        result = frames.average(observable)
+        positions = needs_positions(name) and not runs[0].table.has(name)
+        result = average(runs, name, trajectories=self._trajectories() if positions else ())
         if np.size(result.mean) != 1:
-            names = ", ".join(observable.names[:3])
+            names = ", ".join(result.origin.parts[:3])
             raise QuorumError(f"[average] observable: {name} has several numbers ({names}, …); "
                               "choose an observable of one")  # fmt: skip
         return Value(
             kelvin,
             float(result.mean),
             float(result.statistical_error),
-            float(result.model_error) or float(result.model_error_bound),
+            float(result.model_error_or_bound),
             result.verdict,
             list(result.reasons),
-            symbol(observable.unit, paired=observable.committee == "paired"),
+            result.unit,
             np.ravel(result.members).tolist(),
         )
 

@@ -11,8 +11,10 @@ from numpy.typing import NDArray
 from scipy.optimize import brentq
 
 from ..arrays import Array, Integers
+from ..averages._origin import Origin
 from ..errors import QuorumError, progress
 from ..exchange import plan
+from ._verdict import judge
 from .couplings import Couplings
 from .estimates import Estimate, Pooled, with_errors
 from .order import highest_K, refuse_disorder, repeats_for
@@ -93,11 +95,14 @@ def curie_temperature(
     curie = with_errors(runs.curie_K, n)
     first, second = runs.crossings_K(Pooled(runs.small), Pooled(runs.large))
     size_error = _SIZE_ERROR[runs.d] * abs(second - first)
+    verdict, reasons = judge(runs.large, float(curie.value), size_error)
+    judged: dict[str, Any] = {"verdict": verdict, "reasons": reasons}
+    error_K, origin = np.hypot(curie.sampling_error, size_error), Origin("Curie temperature", "K")
     return Magnet(
-        replace(curie, sampling_error=np.hypot(curie.sampling_error, size_error)),
+        replace(curie, sampling_error=error_K, origin=origin, **judged),
         small.mean_field_K,
         runs.grid_K,
-        with_errors(lambda kept: runs.curves(kept, curie), n),
+        replace(with_errors(lambda kept: runs.curves(kept, curie), n), **judged),
         tuple(runs.alone),
         (runs.small.n_spins, runs.large.n_spins),
         size_error,

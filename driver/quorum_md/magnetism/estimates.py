@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import numpy as np
 from numpy.typing import NDArray
 
 from ..arrays import Array
+from ..averages._origin import Origin
+from ..averages._result import Result
 from ..averages.ensemble import solve_mbar
 from ..averages.expansion import spread
 from ..errors import progress
@@ -19,19 +21,30 @@ _BLOCKS = 16  # number of jackknife blocks
 
 
 @dataclass(frozen=True)
-class Estimate:
+class Estimate(Result):
     """A result with both errors; "…" is its shape.
 
     Attributes:
         value: (…) the result for the mean of the members.
         sampling_error, model_error: (…) standard errors; the model error is NaN for one member.
         members: (K, …) the result for each member.
+        model_error_noise: (…) the members' standard deviation that sampling alone would give.
+        verdict, reasons, origin: as in `Result`.
     """
 
     value: Array
     sampling_error: Array
     model_error: Array
     members: Array
+    model_error_noise: Array | float = 0.0
+    verdict: str = "ok"
+    reasons: list[str] = field(default_factory=list)
+    origin: Origin = field(default=Origin(), repr=False, compare=False)
+
+    @property
+    def mean(self) -> Array:
+        """(…) `value`, under the name that every result has."""
+        return self.value
 
 
 def with_errors(estimate: Callable[[NDArray[np.bool_]], Array], n: int) -> Estimate:
@@ -46,8 +59,8 @@ def with_errors(estimate: Callable[[NDArray[np.bool_]], Array], n: int) -> Estim
     parts = np.array(left_out)
     off = (parts - parts.mean(axis=0)) * np.sqrt(1 - 1 / _BLOCKS)
     members, centred = whole[:-1], off[:, :-1] - off[:, :-1].mean(axis=1, keepdims=True)
-    model, *_ = spread(members, (centred**2).sum(axis=0))
-    return Estimate(whole[-1], np.sqrt((off[:, -1] ** 2).sum(axis=0)), model, members)
+    model, _, noise = spread(members, (centred**2).sum(axis=0))
+    return Estimate(whole[-1], np.sqrt((off[:, -1] ** 2).sum(axis=0)), model, members, noise)
 
 
 class Pooled:

@@ -138,9 +138,17 @@ class Job:
     columns: dict[str, Array] = field(default_factory=dict)  # (n,) each, in the units of the names
     members_eV: Array = field(default_factory=lambda: np.empty((0, 0)))  # (n, K); K may be 0
     start: int = 0  # number of rows discarded as equilibration
+    potential_files: dict[str, str] = field(default_factory=dict)  # digests, by file name
 
     def __getitem__(self, column: str) -> Array:
         return self.columns[column]
+
+    @property
+    def _models(self) -> dict[str, str]:
+        """The model files among those of the potential, by the start of their SHA-256."""
+        name, _, digest = self.potential.rpartition(" ")
+        every = self.potential_files | {name: digest}
+        return {digest: name for name, digest in every.items() if name.endswith(".pt")}
 
     @property
     def name(self) -> str:

@@ -6,15 +6,14 @@ import math
 import re
 import textwrap
 from collections import defaultdict
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
 from .. import former
-from ..averages.expansion import upper_bound
-from ..averages.explain import rounded
+from ..averages._rounding import rounded
 from ..averages.free_energy import MeltingPoint, for_json
 from ..checks import expect
 from ..errors import QuorumError
@@ -143,6 +142,7 @@ def analyse(
         melting.branch([p for (x, _), p in usual.items() if x == melt])
         for melt in dict.fromkeys(x for x, _ in usual)
     ]
+    branches = [_with_models(branch, pinned[0]._models) for branch in branches]
     x_s = first_fraction(next((job for job in jobs if job.kind == "solid"), pinned[0]))
     # Δh of the crystal in its own melt, at temperatures without a pinned run in that melt
     known = {p.temperature_K for b in branches if _of_crystal(b, x_s) for p in b.points}
@@ -163,6 +163,14 @@ def analyse(
         liquidus=melting.liquidus(branches, x_s, fusions),
         controls=[(p, melting.compare(p, usual.get(k[:2]))) for k, p in points.items() if k[2]],
     )
+
+
+def _with_models(branch: Branch, models: dict[str, str]) -> Branch:
+    """A branch whose melting point names its committee."""
+    if branch.melting is None:
+        return branch
+    origin = replace(branch.melting.origin, models=models)
+    return replace(branch, melting=replace(branch.melting, origin=origin))
 
 
 # --- Text -----------------------------------------------------------------------------------------
@@ -285,10 +293,7 @@ def both_errors(point: MeltingPoint) -> str:
     if not len(point.members_K):
         value = _with_error(point.temperature_K, point.statistical_error_K)
         return f"{value} (sampling) K, no committee: no model error"
-    bound = upper_bound(point.model_error_uncorrected_K, point.noise_K, len(point.members_K))
-    numbers = point.temperature_K, point.statistical_error_K, point.model_error_K, float(bound)
-    value, error, model = rounded(*numbers)
-    return f"{value} ± {error} (sampling) ± {model} (model) K"
+    return point._with_errors()
 
 
 def _liquidus_lines(report: Report, fit: Liquidus) -> list[str]:
@@ -389,21 +394,13 @@ def _draw_branch(ax: Axes, report: Report, branch: Branch) -> None:
             ax.plot(t, 1e3 * slope * (t - member), color=GREY, lw=0.5, alpha=0.6, zorder=1)
         ax.plot([], [], color=GREY, lw=0.5, label="members" if len(members) else None)
         ax.plot(t, 1e3 * slope * (t - T_m), color=BLUE)
-        both = [fit.statistical_error_K], [_model_error(fit)]
+        both = [fit.statistical_error_K], [fit.model_error_or_bound]
         name = r"$T_\mathrm{m}$ ± sampling"
         bound = not fit.model_error_K > 0
         draw_across(ax, [T_m], [0.0], *both, label=name, verdicts=[fit.verdict], at_most=bound)
     if branch.liquid_fraction is not None:
         ax.set_title(f"melt with {branch.melt_fraction:.3g} {report.elements[0]}")
     ax.set(xlabel="$T$ / K", ylabel=r"$\mu_\mathrm{s}-\mu_\mathrm{l}$ / meV per atom")
-
-
-def _model_error(fit: MeltingPoint) -> float:
-    """Model error in K, or its upper bound if it is not resolved; NaN without a committee."""
-    n = len(fit.members_K)
-    if fit.model_error_K > 0 or not n:
-        return fit.model_error_K if n else math.nan
-    return float(upper_bound(fit.model_error_uncorrected_K, fit.noise_K, n))
 
 
 def _draw_liquidus(ax: Axes, report: Report) -> None:
@@ -417,7 +414,7 @@ def _draw_liquidus(ax: Axes, report: Report) -> None:
         if root := branch.melting:
             at = [branch.melt_fraction], [root.temperature_K], [root.statistical_error_K]
             look: dict[str, Any] = {"color": DARK, "label": "one melt ± sampling"}
-            model_K = None if fit else [_model_error(root)]  # otherwise the curve shows it
+            model_K = None if fit else [root.model_error_or_bound]  # otherwise the curve shows it
             draw_errors(ax, *at, model_K, verdicts=[root.verdict], **look)
     ax.axvline(report.solid_fraction, color=GREY, ls=":", label="crystal")
     ax.set(xlabel=f"fraction of {report.elements[0]} in the melt", ylabel="$T$ / K")

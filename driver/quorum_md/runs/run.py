@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -17,8 +18,10 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
+from .._unit_symbols import symbol
 from ..arrays import Array, Integers
 from ..averages import ensemble
+from ..averages._origin import Origin
 from ..averages.canonical import barostat_doubt, covariance_ratio, thermostat_doubt
 from ..averages.ensemble import ExchangeFrames, FrameWeights
 from ..averages.equilibration import frames_to_discard, transient
@@ -123,6 +126,7 @@ class Run:
     potentials: tuple[str, ...] = ()  # names of the members, if these have any
     doubts: tuple[str, ...] = ()  # signs that it did not sample the ensemble that it states
     departures: tuple[Departure, ...] = ()  # stretches outside the data of its model
+    digests: tuple[str, ...] = ()  # marks of the runs that the frames are from; see `assemble`
 
     @property
     def rows(self) -> NDArray[np.intp]:
@@ -176,7 +180,7 @@ class Run:
     ) -> Reweighted:
         """Average an observable; see `averages.reweight` and `averages.heat_capacity`."""
         if observable.name != HEAT_CAPACITY:
-            return self._doubted(self._averaged(reweight, observable, method, order))
+            return self._finished(self._averaged(reweight, observable, method, order), observable)
         result = heat_capacity(
             self.energies_eV,
             temperature_K=self.temperature_K,
@@ -186,7 +190,7 @@ class Run:
             order=order,
             **self._work(),
         )
-        return self._doubted(result)
+        return self._finished(result, observable)
 
     def function(
         self,
@@ -204,10 +208,18 @@ class Run:
         name = f"{getattr(function, '__name__', 'function')}({observable.name})"
         unit = str(getattr(function, "unit", ""))
         observable = replace(observable, name=name, unit=unit, values=values, axes=())
-        return observable, self._doubted(result)
+        return observable, self._finished(result, observable)
 
-    def _doubted(self, result: Reweighted) -> Reweighted:
-        """Add what is wrong with the whole run to the verdict of an average."""
+    def _origin(self, name: str, unit: str) -> Origin:
+        """The origin of a result from these frames."""
+        return Origin(name, unit, self.table.models, self.potentials, self.digests)
+
+    def _finished(self, result: Reweighted, observable: Observable) -> Reweighted:
+        """Give an average its origin, and add what is wrong with the whole run to its verdict."""
+        unit = symbol(observable.unit, paired=observable.committee == "paired")
+        axes = tuple(vars(axis) for axis in observable.axes)
+        origin = replace(self._origin(observable.name, unit), parts=observable.names, axes=axes)
+        result = replace(result, origin=origin)
         if self.departures:  # all other reasons would advise to run longer
             return replace(result, verdict="invalid", reasons=[self.departures[0].sentence])
         if not self.doubts:
@@ -469,8 +481,19 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
     if not run.exchange and run.table.has(REPLICA):
         run = replace(run, exchange=str(Path(run.table.files[0]).parent))
     run = replace(run.part(np.flatnonzero(keep)), n_discarded=int((~keep).sum()))
-    run = _without_early_departures(run)
+    run = _without_early_departures(replace(run, digests=_digests(run)))
     return _checked(run) if len(run.steps) >= 20 else run
+
+
+def _digests(run: Run) -> tuple[str, ...]:
+    """Marks that two results share if they are from the same run, or the same replica exchange.
+
+    A run is known by its last energies, which neither a copy nor a longer equilibration changes.
+    """
+    marks = [run.energies_eV[-1:].tobytes()]
+    if run.exchange:
+        marks.append(bytes(Path(run.exchange).resolve()))
+    return tuple(hashlib.sha256(mark).hexdigest()[:16] for mark in marks)
 
 
 def _without_early_departures(run: Run) -> Run:

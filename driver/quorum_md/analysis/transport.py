@@ -1,20 +1,24 @@
 """Thermal conductivity and viscosity from LAMMPS logs, by the relations of Green and Kubo."""
 
+import hashlib
 import math
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 import numpy as np
 
 from ..arrays import Array
+from ..averages._origin import Origin
+from ..averages._result import PlainResult, from_members
 from ..averages.currents import zero_frequency
 from ..averages.timeseries import block_means
 from ..errors import QuorumError, warn
+from ..runs.lammps.log import ThermoTable, read_log, with_scripts
+from ..runs.lammps.script import NOT_CANONICAL, Script
 from ..tables import PathLike, number
 from ..units import BOLTZMANN_EV_K, EV_A3_BAR, EV_A3_GPA, LAMMPS_UNITS
-from .lammps.log import ThermoTable, read_log, with_scripts
-from .lammps.script import NOT_CANONICAL, Script
 
 CONDUCTIVITY, VISCOSITY = "thermal conductivity", "viscosity (of a liquid)"
 _FEWEST_ROWS = 100
@@ -35,6 +39,89 @@ class Coefficient:
     values: list[tuple[float, float]]
     notes: list[str]  # sentences for the user
     temperature_K: float = math.nan
+    doubts: Sequence[str] = ()  # those of the notes that speak against the values
+
+
+@dataclass(frozen=True, eq=False)
+class Transport(PlainResult):
+    """A transport coefficient with both errors, at the mean temperature of its runs."""
+
+    temperature_K: float
+
+    def numbers(self) -> dict[str, Any]:
+        """The keys of every result in JSON, and those that `quorum transport` always had."""
+        own = {"value": self.mean, "temperature_K": self.temperature_K, "members": self.members}
+        return super().numbers() | own | {"model_error_bound": self.model_error_bound}
+
+
+def transport_of(
+    logs: Sequence[PathLike],
+    members: Sequence[Sequence[PathLike]] = (),
+    *,
+    flux: str | None = None,
+    timestep_fs: float | None = None,
+) -> dict[str, Transport]:
+    """Thermal conductivity, also along each axis, and viscosity, as far as the logs have them.
+
+    Args:
+        logs: runs at constant energy with one potential. Without any, the mean of the members.
+        members: for each member of a committee, the logs of runs that it drove.
+        flux, timestep_fs: as in `measure`.
+
+    Raises:
+        QuorumError: as `measure`; no coefficient in the logs.
+    """
+    if not (logs or members):
+        raise QuorumError("transport: got no log; expected one of LAMMPS, or several")
+    driving, *others = (runs_at_constant_energy(files) for files in (logs, *members))
+    results: dict[str, Transport] = {}
+    notes: list[str] = []
+    for name, unit in {CONDUCTIVITY: "W/(m K)", VISCOSITY: "mPa s"}.items():
+        mean, *by_member = (
+            measure(runs, name, flux, timestep_fs) if runs else Coefficient([], [])
+            for runs in (driving, *others)
+        )
+        notes += [note for coefficient in (mean, *by_member) for note in coefficient.notes]
+        known = [coefficient for coefficient in by_member if coefficient.values]
+        if not (mean.values or known):
+            continue
+        if len(known) < len(by_member):
+            notes.append(f"{name}: some members do not print what it needs; no model error")
+            known = [] if mean.values else known
+        labels = name, *(f"{name} along {axis}" for axis in "xyz")
+        digests = _digests([run for runs in (driving, *others) for run in runs])
+        for k, label in enumerate(labels[: len(mean.values or known[0].values)]):
+            results[label] = _with_members(mean, known, k, Origin(label, unit, runs=digests))
+    if not results:
+        needed = "prints neither a heat flux nor Pxy, Pxz, Pyz beside Temp and Volume; add them"
+        raise QuorumError(notes[0] if notes else f"{(driving or others[0])[0].path}: {needed}")
+    for note in dict.fromkeys(notes):
+        warn(note)
+    return results
+
+
+def _digests(runs: Sequence[ThermoTable]) -> tuple[str, ...]:
+    """A mark of each run, from its last row."""
+    return tuple(hashlib.sha256(run.values[-1].tobytes()).hexdigest()[:16] for run in runs)
+
+
+def _with_members(
+    mean: Coefficient, members: Sequence[Coefficient], k: int, origin: Origin
+) -> Transport:
+    """Value `k` of a coefficient, with the model error from runs of the members."""
+    values, errors = np.reshape([member.values[k] for member in members], (-1, 2)).T
+    if mean.values:
+        value, error = mean.values[k]
+    else:
+        value, error = float(values.mean()), float(np.sqrt((errors**2).sum()) / len(errors))
+    measured = [x for x in (mean, *members) if x.values]
+    doubts = list(dict.fromkeys(doubt for x in measured for doubt in x.doubts))
+    noise = np.sqrt((errors**2).mean()) if len(errors) else np.nan  # the runs are independent
+    verdict = "doubtful" if doubts else "ok"
+    result = from_members(
+        value, error, values, noise, verdict=verdict, reasons=doubts, origin=origin
+    )
+    return Transport(**vars(result), temperature_K=measured[0].temperature_K)
 
 
 def runs_at_constant_energy(logs: Sequence[PathLike]) -> list[ThermoTable]:
@@ -100,6 +187,7 @@ def measure(
         for run in runs
         if run.where not in used
     ]
+    n_remarks = len(notes)  # all later notes are doubts
     notes += [note for sample in samples if (note := _drift(sample))][:1]
     first, currents = samples[0], [sample.current for sample in samples]
     liquid = _is_liquid([sample.temperature_K for sample in samples])
@@ -137,7 +225,7 @@ def measure(
     unit = BOLTZMANN_EV_K / kT_eV**2 * 1e4 if heat else 1e-3 / kT_eV
     factor = unit * EV_A3_GPA * first.step_fs / 2
     values = [(factor * level, factor * error) for level, error in levels]
-    return Coefficient(values, notes, kT_eV / BOLTZMANN_EV_K)
+    return Coefficient(values, notes, kT_eV / BOLTZMANN_EV_K, notes[n_remarks:])
 
 
 def _along_axes(currents: Sequence[Array]) -> tuple[list[tuple[float, float]], float]:

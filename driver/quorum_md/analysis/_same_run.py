@@ -15,10 +15,10 @@ from ..arrays import Array, Integers
 from ..errors import QuorumError
 from ..files import sha256_of
 from ..observables import Series, Trajectory
+from ..runs.run import ALLOWED_KT, Run, volumes_A3
 from ..structures.frames import Frames, join
 from ..structures.scan import frame_format, scan
 from ..tables import in_order, match_steps, number
-from .run import ALLOWED_KT, Run, volumes_A3
 
 _KEYS = ("energy", "potential_energy")  # energy in extended XYZ, in any letter case
 _MOST_FRAMES = 50  # frames whose energies are read

@@ -9,7 +9,7 @@ import numpy as np
 from ..averages.ensemble import reference_energies
 from ..averages.reweighting import Reweighted
 from ..errors import QuorumError
-from .run import ALLOWED_KT, Observable, Run
+from ..runs.run import ALLOWED_KT, Observable, Run
 
 
 class PotentialSource(NamedTuple):

@@ -1,0 +1,12 @@
+"""Results from the files of runs: the work of the commands that analyse, for use in Python.
+
+This module has that of `quorum reweight` and `quorum combine`. The modules `score`, `select`,
+`transport` and `free_energy` have that of the commands with these names.
+"""
+
+from ._combine import combine
+from ._loading import load_runs
+from ._reports import report_of
+from ._sections import Section, average, averages_of
+
+__all__ = ["Section", "average", "averages_of", "combine", "load_runs", "report_of"]

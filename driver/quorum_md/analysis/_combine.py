@@ -1,0 +1,220 @@
+"""Combine results of several runs by a formula, member by member."""
+
+import os
+import unicodedata
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from ..averages import Result
+from ..averages._result import notes_of, renamed
+from ..checks import nearest
+from ..errors import QuorumError
+from ..files import read_json
+from ..tables import PathLike
+from ._formula import Formula, Reference
+from ._reports import SOURCE, as_json, joined, report_of, result_in, sections_in
+from ._sections import averages_of, name_among
+
+_FACTS = ("n_atoms", "temperature_K", "kT_eV")  # plain numbers that a formula may ask a run for
+_Section = dict[str, Any]  # "inputs" and "observables", as in JSON
+
+
+class Combination(NamedTuple):
+    """The value of a formula at one temperature, or for one potential."""
+
+    result: Result
+    temperature_K: float | None  # None if its terms are at several, or at none
+    potential: str | None
+    notes: list[str]
+
+
+def combine(
+    formula: str,
+    terms: Mapping[str, Result | PathLike],
+    *,
+    observable: str | None = None,
+    unit: str | None = None,
+) -> Result:
+    """Compute a formula over results, with both errors; see `Result` for how they combine.
+
+    Args:
+        formula: numbers, names, ``+ - * / ^``, and sqrt, exp, log, abs and bare, which drops a
+            unit. Of a file, ``bulk.pe`` or ``bulk["rdf:Nb-Mo"]`` is an observable, and
+            ``bulk.n_atoms``, ``bulk.temperature_K`` and ``bulk.kT_eV`` are numbers. A further
+            ``["Mo-Ta, shell 1"]`` picks one of several numbers. It may begin with "TITLE =".
+        terms: for each name a result, the JSON of a command, or a run as `average` takes it.
+        observable: the observable of a file that the formula names alone.
+        unit: the unit of the value, if factors in the formula have converted it.
+
+    Raises:
+        QuorumError: a formula that cannot be read, results of different committees, a sum of
+            different units, or files with several temperatures.
+    """
+    first, *more = combinations(formula, terms, observable=observable, unit=unit)
+    if more:
+        raise QuorumError(
+            f"formula: its files have {len(more) + 1} temperatures or potentials, expected one; "
+            "call `quorum combine`, or give the results of one"
+        )
+    return first.result
+
+
+def combinations(
+    text: str,
+    terms: Mapping[str, Result | PathLike],
+    *,
+    observable: str | None = None,
+    unit: str | None = None,
+) -> list[Combination]:
+    """A formula at every temperature, or for every potential, that its files have; see `combine`.
+
+    A file with a single section serves for all.
+    """
+    formula = Formula(text)
+    # Python's parser has normalised the names in the formula in the same way
+    terms = {unicodedata.normalize("NFKC", name): term for name, term in terms.items()}
+    used = dict.fromkeys(reference.name for reference in formula.references)
+    for name in used:
+        if name not in terms:
+            raise QuorumError(f"formula: no result is named {name}; {nearest(name, terms)}")
+    for name in terms:
+        if name not in used:
+            raise QuorumError(f"{name}: is not in the formula; use it, or leave it out")
+    files = {name: term for name, term in terms.items() if not isinstance(term, Result)}
+    sections = {
+        name: _read(name, file, _asked(formula, name, observable)) for name, file in files.items()
+    }
+    found = []
+    for chosen, place in _rows(sections):
+        results: list[Result] = []
+
+        def value_of(reference: Reference, chosen: Any = chosen, results: Any = results) -> Any:
+            value = _value(reference, chosen.get(reference.name, terms[reference.name]), observable)
+            results += [value] if isinstance(value, Result) else []
+            return value
+
+        result = formula.compute(value_of)
+        result = renamed(result, formula.title or "result", result.unit if unit is None else unit)
+        kelvins = {name: x["inputs"].get("temperature_K") for name, x in chosen.items()}
+        common = {*kelvins.values()} if place is None else {place.get("temperature_K")}
+        notes = [*notes_of(result), *_notes(chosen, kelvins, results)]
+        kelvin = common.pop() if len(common) == 1 else None
+        found.append(Combination(result, kelvin, (place or {}).get("potential"), notes))
+    return found
+
+
+def combined_report(
+    formula: str, files: Mapping[str, PathLike], rows: Sequence[Combination]
+) -> dict[str, Any]:
+    """The content of `quorum combine --json`, which has the form of `quorum reweight`."""
+    reports = []
+    for result, kelvin, potential, notes in rows:
+        inputs = {"formula": formula, "files": {name: str(file) for name, file in files.items()}}
+        own = {"paired": False, "axes": result.origin.axes, "names": result.origin.parts}
+        reports.append(
+            {
+                "inputs": inputs | {"temperature_K": kelvin, "potential": potential},
+                "observables": [result.numbers() | own | {"notes": notes}],
+            }
+        )
+    return dict(as_json(joined(reports, "potential" if rows[0].potential else None)))
+
+
+def _asked(formula: Formula, name: str, observable: str | None) -> list[str | None]:
+    """The observables that a formula needs of one run; None where it names none."""
+    keys = [x.keys[0] if x.keys else observable for x in formula.references if x.name == name]
+    return [key if isinstance(key, str) else observable for key in keys if key not in _FACTS]
+
+
+def _read(name: str, file: PathLike, observables: Sequence[str | None]) -> list[_Section]:
+    """The sections of a JSON file, or of a run that is averaged now."""
+    if not isinstance(file, str | os.PathLike):
+        raise QuorumError(f"{name}: got {type(file).__name__}, expected a result or a file")
+    if Path(file).suffix.lower() == ".json":
+        return sections_in(read_json(file, SOURCE), file)
+    if None in observables:
+        raise QuorumError(f"{name}: which average of {file}? Write {name}.pe, or give --observable")
+    return sections_in(report_of(averages_of(file, [x for x in observables if x])), file)
+
+
+def _rows(
+    sections: Mapping[str, Sequence[_Section]],
+) -> list[tuple[dict[str, _Section], dict[str, Any] | None]]:
+    """The sections that go together, by name; and the inputs that say where, if there are several.
+
+    Raises `QuorumError` unless all files with several sections have the same ones.
+    """
+
+    def place(section: _Section) -> str:
+        inputs = section["inputs"]
+        return str(inputs.get("potential") or f"{inputs['temperature_K']:g} K")
+
+    single = {name: own[0] for name, own in sections.items() if len(own) == 1}
+    several = {name: {place(x): x for x in own} for name, own in sections.items() if len(own) > 1}
+    if not several:
+        return [(single, None)]
+    first, places = next(iter(several.items()))
+    for name, own in several.items():
+        if own.keys() != places.keys():
+            raise QuorumError(
+                f"{name} has {', '.join(own)}, but {first} has {', '.join(places)}; average both "
+                "at the same ones (--at-temperature of `quorum reweight`)"
+            )
+    return [
+        (single | {name: own[key] for name, own in several.items()}, section["inputs"])
+        for key, section in places.items()
+    ]
+
+
+def _value(reference: Reference, term: _Section | Result, observable: str | None) -> Any:
+    """The result or the number that a name in the formula stands for."""
+    name, keys = reference
+    if isinstance(term, Result):
+        result = renamed(term, name, term.unit)
+    elif len(keys) == 1 and keys[0] in _FACTS:
+        if term["inputs"].get(keys[0]) is None:
+            raise QuorumError(
+                f"{name}: does not say its {keys[0]}; write the number in the formula"
+            )
+        return np.float64(term["inputs"][keys[0]])
+    else:
+        entries = {entry["name"]: entry for entry in term["observables"]}
+        asked, label = observable, name
+        if keys and isinstance(keys[0], str):
+            asked, label, keys = keys[0], f"{name}.{keys[0]}", keys[1:]
+        elif len(entries) == 1 and (asked is None or "formula" in term["inputs"]):
+            (asked,) = entries
+        if asked is None:
+            raise QuorumError(
+                f"{name}: has {', '.join(entries)}; write {name}['{next(iter(entries))}'], or give "
+                "--observable"
+            )
+        if (known := name_among(asked, [*entries])) is None:
+            raise QuorumError(f"{name}: has no {asked}; {nearest(asked, [*entries, *_FACTS])}")
+        result = result_in(term, entries[known], label)
+    for key in keys:
+        result = result.part(key)
+    return result
+
+
+def _notes(
+    sections: Mapping[str, _Section], kelvins: Mapping[str, float | None], results: Sequence[Result]
+) -> list[str]:
+    """Remarks on the runs behind a formula, and on what could not be compared."""
+    notes = [
+        f"{name}: {x}" for name, own in sections.items() for x in own["inputs"].get("notes", ())
+    ]
+    known = {name: kelvin for name, kelvin in kelvins.items() if kelvin is not None}
+    if len({*known.values()}) > 1:
+        listed = ", ".join(f"{name} at {kelvin:g} K" for name, kelvin in known.items())
+        notes.append(f"the runs are at different temperatures: {listed}")
+    unnamed = [x.origin.name for x in results if x._n_members and not x.origin.names_committee]
+    if unnamed and len({x.origin.name.partition(".")[0] for x in results}) > 1:
+        notes.append(
+            f"not checked: the files of {', '.join(dict.fromkeys(unnamed))} do not name their "
+            "committee; the model error holds only if all have the same members in the same order"
+        )
+    return notes

@@ -1,0 +1,258 @@
+"""Averages of runs by the names of observables: at each temperature, or for each potential."""
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from ..averages.reweighting import Reweighted
+from ..checks import expect, nearest
+from ..errors import QuorumError
+from ..observables import Trajectory
+from ..runs.lammps.script import ALIASES
+from ..runs.pool import pooled
+from ..runs.run import Observable, Run
+from ..tables import PathLike
+from ._loading import load_runs
+from ._potentials import PotentialSource, potential_sources
+from ._trajectories import TrajectoryFiles, TrajectoryObservables, along_trajectories
+
+Results = list[tuple[Observable, Reweighted]]
+
+
+class Section(NamedTuple):
+    """Averages at one temperature, or of one potential."""
+
+    frames: Run
+    parts: list[Run]  # the frames that each observable is known in
+    results: Results
+    potential: str = ""  # name of the potential, with --each potential
+
+    @property
+    def name(self) -> str:
+        """The potential or the temperature, whichever differs between sections."""
+        return self.potential or f"{self.frames.temperature_K:g} K"
+
+    def result(self, name: str) -> Reweighted:
+        """The average of one observable."""
+        results = {observable.name: result for observable, result in self.results}
+        if (known := name_among(name, [*results])) is None:
+            raise QuorumError(f"{name}: was not averaged; {nearest(name, results)}")
+        return results[known]
+
+
+class _Group(NamedTuple):
+    """Runs that are averaged together."""
+
+    runs: Sequence[Run]
+    along: TrajectoryObservables | None  # observables that are computed from their positions
+    potential: PotentialSource | None = None
+
+
+def average(run: PathLike | Run | Sequence[Run], observable: str, **options: Any) -> Reweighted:
+    """The average of one observable, with both errors and a verdict.
+
+    Args:
+        run: a file that `quorum reweight` reads, or what `load_runs` returns.
+        observable: as in `averages_of`.
+        options: keywords of `averages_of`. With `at_K` give one temperature.
+
+    Raises:
+        QuorumError: as `averages_of`; also if that gives several averages.
+    """
+    sections = averages_of(run, [observable], **options)
+    names = [f"{x.name} at {section.name}" for section in sections for x, _ in section.results]
+    if len(names) > 1:
+        raise QuorumError(
+            f"{observable}: gives {len(names)} averages ({names[0]}, …), expected one; name one, "
+            "or call averages_of"
+        )
+    return sections[0].results[0][1]
+
+
+def averages_of(
+    runs: PathLike | Run | Sequence[Run],
+    observables: str | Sequence[str] = (),
+    *,
+    at_K: float | Sequence[float] = (),
+    each: str | None = None,
+    trajectories: PathLike | Trajectory | TrajectoryFiles | Sequence[PathLike] = (),
+    function: Callable[[Any], Any] | None = None,
+    method: str = "auto",
+    order: int = 1,
+    units: str | None = None,
+    timestep_fs: float | None = None,
+    reading: Mapping[str, Any] | None = None,
+) -> list[Section]:
+    """Average observables over runs, as `quorum reweight` does.
+
+    Args:
+        runs: a file that `quorum reweight` reads, or what `load_runs` returns. Runs are pooled.
+        observables: columns, "heat_capacity", names such as "rdf:Nb-Mo", or "my.py:function". By
+            default all columns that depend on positions and fluctuate.
+        at_K: temperatures to reweight to; by default that of the first run.
+        each: "temperature" or "potential": average the runs of each apart.
+        trajectories: the file with the positions; for several runs or beads, a list that has a
+            list of files for each run.
+        function: applied to each average; see `averages.function_of_average`.
+        method, order: as in `averages.reweight`.
+        units: unit of energies, such as "kj/mol"; by default that of the run.
+        timestep_fs: time step, if the runs do not say it.
+        reading: keywords of `observables.Trajectory` for what those files do not say.
+
+    Returns:
+        A section for each temperature or potential.
+
+    Raises:
+        QuorumError: an unknown observable, or runs and trajectories that do not belong together.
+    """
+    expect(each in (None, "temperature", "potential"), "each", each, "temperature or potential")
+    kelvins: list[float | None] = [float(kelvin) for kelvin in np.atleast_1d(at_K)]
+    expect(not (each and kelvins), "--at-temperature", kelvins, "no --each")
+    names = [observables] if isinstance(observables, str) else [*observables]
+    files = files_by_run(trajectories)
+    runs = as_runs(runs, each=each, every_state=bool(kelvins), all_replicas=not files)
+
+    @cache
+    def group(*numbers: int) -> _Group:
+        chosen, own = (
+            [runs[k] for k in numbers],
+            [files[k] for k in numbers] if each and files else files,
+        )
+        return _Group(chosen, along_trajectories(chosen, names, own, reading, timestep_fs))
+
+    def section(group: _Group, temperature_K: float | None = None) -> Section:
+        return _section(group, temperature_K, names, units, function, method, order)
+
+    if each is None:
+        whole = group(*range(len(runs)))
+        if files and whole.along is None:
+            raise QuorumError("--trajectory: no observable needs it; name one with --observable")
+        return [section(whole, kelvin) for kelvin in kelvins or [None]]
+    files = trajectory_of_each(runs, files)
+    if each == "potential":
+        number = {id(run): k for k, run in enumerate(runs)}
+        groups = [group(number[id(x.run)])._replace(potential=x) for x in potential_sources(runs)]
+    else:
+        groups = [
+            group(*(k for k, run in enumerate(runs) if run.temperature_K == kelvin))
+            for kelvin in sorted({run.temperature_K for run in runs})
+        ]
+    return [section(group) for group in groups]
+
+
+def as_runs(runs: PathLike | Run | Sequence[Run], **options: Any) -> Sequence[Run]:
+    """Runs as a list. A file is read, with `options` for `load_runs`."""
+    if isinstance(runs, str | os.PathLike):
+        return load_runs(runs, **options)
+    runs = [runs] if isinstance(runs, Run) else runs
+    if not runs or not all(isinstance(run, Run) for run in runs):
+        raise QuorumError("runs: expected one file, or runs; read several files with load_runs")
+    return runs
+
+
+def files_by_run(
+    trajectories: PathLike | Trajectory | TrajectoryFiles | Sequence[PathLike],
+) -> TrajectoryFiles:
+    """Trajectories as a list of files for each run."""
+    single = str | os.PathLike | Trajectory
+    if isinstance(trajectories, single):
+        return [[trajectories]]
+    return [[files] if isinstance(files, single) else files for files in trajectories]
+
+
+def trajectory_of_each(runs: Sequence[Run], files: TrajectoryFiles) -> TrajectoryFiles:
+    """The trajectory files of runs that are averaged apart; they may share one."""
+    if len(files) == 1 < len(files[0]) and all(run.n_beads == 1 for run in runs):
+        files = [[file] for file in files[0]]  # the shell expanded dump.*
+    if len(files) not in (0, 1, len(runs)):
+        raise QuorumError(
+            f"--trajectory: got {len(files)} for {len(runs)} runs; give one for each, or one of all"
+        )
+    return [*files] * len(runs) if len(files) == 1 else files
+
+
+def _section(
+    group: _Group,
+    temperature_K: float | None,
+    names: Sequence[str],
+    units: str | None,
+    function: Callable[[Any], Any] | None,
+    method: str,
+    order: int,
+) -> Section:
+    """Averages over one group of runs, at one temperature."""
+    frames, along, potential = pooled(group.runs, temperature_K), group.along, group.potential
+    if potential is not None:
+        frames, along = potential.alone(frames), along and along.changed(potential.observable)
+        if frames.energies_eV.shape[1] == 1:  # the expansion needs differences between members
+            method = "direct"
+    chosen = observables_of(frames, along, temperature_K, names, units)
+    results = []
+    for part, observable in chosen:
+        if function is None:
+            shown, result = observable, part.average(observable, method=method, order=order)
+        else:
+            shown, result = part.function(function, observable, method=method, order=order)
+        if potential is not None:
+            result = potential.judged(part, observable, result)
+        results.append((shown, result))
+    parts = [part for part, _ in chosen]
+    return Section(frames, parts, results, potential.name if potential else "")
+
+
+def observables_of(
+    frames: Run,
+    along: TrajectoryObservables | None,
+    temperature_K: float | None,
+    names: Sequence[str],
+    units: str | None = None,
+) -> list[tuple[Run, Observable]]:
+    """Observables by their names, each with the frames in which it is known."""
+    if not names:
+        names = frames.names()
+        if not names:
+            add = frames.table.how_to_add.format(f"{frames.roles.driving} or others")
+            raise QuorumError(f"{frames.table.path}: no observable in it fluctuates; {add}")
+        return [(frames, frames.observable(name, units)) for name in names]
+    chosen = []
+    for name in dict.fromkeys(names):
+        if along is not None and name in along:
+            chosen.append(along.pooled(name, temperature_K))
+        else:
+            chosen += [(frames, frames.observable(x, units)) for x in frames.expand(name)]
+    return chosen
+
+
+def name_among(asked: str, names: Sequence[str]) -> str | None:
+    """The one of `names` that is meant: LAMMPS's keyword of a column will do ("pe"), and so will
+    an observable without its options if that leaves no doubt."""
+    without_options = [name for name in names if name.partition(":")[0] == asked]
+    if asked not in names and len(without_options) == 1:
+        return without_options[0]
+    return next((name for name in (asked, ALIASES.get(asked)) if name in names), None)
+
+
+def misses(sections: Sequence[Section], largest: float) -> list[str]:
+    """Averages that are not ok, or have an error above `largest` (in their unit), with reasons."""
+    missed = []
+    for section in sections:
+        for observable, result in section.results:
+            errors = {"sampling": result.sampling_error, "model": result.model_error_or_bound}
+            reasons = [f"{name} error" for name, x in errors.items() if np.max(x) > largest]
+            if result.verdict != "ok":
+                reasons.append(result.verdict)
+            if reasons:
+                missed.append(f"{observable.name} at {section.name} ({', '.join(reasons)})")
+    return missed
+
+
+def notes_on(frames: Run) -> list[str]:
+    """Notes on a run, and on the biases that its averages include."""
+    return [*frames.notes] + [
+        f"{bias.name} acted: averages are those with it"
+        + f"; --bias {bias.column} takes it off" * bool(bias.column)
+        for bias in frames.biases
+    ]

@@ -1,0 +1,36 @@
+"""The verdict on a Curie temperature."""
+
+import numpy as np
+
+from ..averages.equilibration import transient
+from ..averages.timeseries import variance_of_mean
+from ..averages.verdict import INDEPENDENT_DOUBTFUL, INDEPENDENT_INVALID
+from .spins import Sampled
+
+_MOST_SIZE_ERROR = 0.02  # of the Curie temperature; it was measured on lattices with less
+_LONGEST_START = 0.2  # part of the measurements in which the order may still relax
+
+
+def judge(large: Sampled, curie_K: float, size_error_K: float) -> tuple[str, list[str]]:
+    """Verdict and reasons, from the order of the large lattice at the transition."""
+    order2 = large.order2[:, np.abs(large.temperatures_K - curie_K).argmin()]
+    n_independent = float(order2.var() / variance_of_mean(order2))
+    reasons = []
+    if n_independent < INDEPENDENT_DOUBTFUL:
+        reasons.append(
+            f"only {n_independent:.0f} independent measurements at the transition, expected "
+            f"{INDEPENDENT_DOUBTFUL:.0f}; take more --measurements"
+        )
+    if (n_start := transient(order2)) > _LONGEST_START * len(order2):
+        reasons.append(
+            f"the order still relaxes in the first {n_start} of {len(order2)} measurements; take "
+            "more --measurements"
+        )
+    if size_error_K > _MOST_SIZE_ERROR * curie_K:
+        reasons.append(
+            f"the size of the lattices changes the result by {size_error_K / curie_K:.1%}, "
+            f"expected at most {_MOST_SIZE_ERROR:.0%}; take more --spins"
+        )
+    if n_independent < INDEPENDENT_INVALID:
+        return "invalid", reasons
+    return "doubtful" if reasons else "ok", reasons

@@ -1,0 +1,176 @@
+"""Scale the spread of a committee to its errors on held-out structures."""
+
+import json
+import math
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from ase import Atoms
+
+from ..arrays import Array
+from ..averages import reliability
+from ..errors import QuorumError, progress, warn
+from ..structures.consistency import better_unit
+from ..structures.labels import digest_of, groups_of, is_free_atom, take_results
+from ..structures.read import read_frames
+from ..tables import PathLike
+from .committee import assemble
+from .compiled import compiled
+from .density.fit import FIT_KEY
+from .load import find_model
+from .metatomic import SEEN_KEY, MetatomicPotential
+
+
+@dataclass(frozen=True)
+class Calibration:
+    """The result of `calibrate`.
+
+    Attributes:
+        alpha, alpha_error: factor by which the spread was scaled, and its standard error.
+        table: errors and spread before and after, as text.
+        notes: sentences on energies of free atoms that were shifted.
+        energies_eV, members_eV: (n,) held-out energies, and (n, K) those of the members as given.
+        n_atoms, groups: (n,) size and kind of each structure.
+        fitted: the committee is from `quorum fit`.
+    """
+
+    alpha: float
+    alpha_error: float
+    table: str
+    notes: list[str]
+    energies_eV: Array = field(repr=False)
+    members_eV: Array = field(repr=False)
+    n_atoms: Array = field(repr=False)
+    groups: Any = field(repr=False)
+    fitted: bool
+
+    def reliabilities(self) -> list[tuple[str, reliability.Reliability]]:
+        """Errors against the spread in meV per atom, as given and calibrated, each with a title."""
+        per_atom = 1e3 * self.members_eV / self.n_atoms[:, None]
+        numbers = 1e3 * (self.energies_eV / self.n_atoms), per_atom.mean(axis=1)
+        spread, n_members = per_atom.std(axis=1, ddof=1), per_atom.shape[1]
+        options: dict[str, Any] = {"groups": self.groups, "fitted": self.fitted}
+        title = f"calibrated, α = {self.alpha:.3g} ± {self.alpha_error:.1g}"
+        return [
+            (name, reliability.reliability(*numbers, x * spread, n_members, alpha=x, **options))
+            for name, x in (("as given", 1.0), (title, self.alpha))
+            if x  # a spread of 0 predicts nothing; `calibrate` has warned
+        ]
+
+
+def calibrate(
+    model: PathLike,
+    heldout: PathLike,
+    output: PathLike,
+    *,
+    energy_key: str | None = None,
+    device: str = "cpu",
+    extensions: str | None = None,
+) -> Calibration:
+    """Write a committee whose spread is as large as its errors on held-out structures.
+
+    Args:
+        model: a shipped name or a metatomic file, with four members or more.
+        heldout: structures with DFT energies, to which the committee was not fitted.
+        output: the file to write.
+        energy_key: name of the energies, if it cannot be guessed.
+        device, extensions: as in `load_potential`.
+
+    Raises:
+        QuorumError: too few members, a weighted baseline, or energies of another unit or method.
+    """
+    path, out = find_model(str(model)), Path(output)
+    potential = MetatomicPotential(path, device, extensions=extensions)
+    if potential.n_members <= 3:
+        raise QuorumError(f"{path} has {potential.n_members} member(s); expected 4 or more")
+    if potential.weighting is not None:
+        raise QuorumError(f"{path} has a weighted baseline already; calibrate the committee first")
+    data, notes = str(heldout), list[str]()
+    frames = read_frames(data)
+    take_results(frames, data, energy_key, forces_key="")
+    if 0 < (n_free := sum(map(is_free_atom, frames))) < len(frames):
+        warn(f"{data}: {n_free} isolated atoms are left out")
+        frames = [atoms for atoms in frames if not is_free_atom(atoms)]
+    energies = np.array([atoms.get_potential_energy() for atoms in frames])
+    seen = json.loads(potential.metadata.extra.get(SEEN_KEY, "[]"))
+    n_seen = len({digest_of(atoms) for atoms in frames} & set(seen))
+    if n_seen:
+        warn(
+            f"{data}: {path} was fitted to {n_seen} or more of the {len(frames)} "
+            "structures, where errors are smaller than elsewhere; calibrate with others"
+        )
+    potential.check(frames)
+    fast_potential, rows = compiled(potential), []
+    with progress(len(frames), "held-out structures", "structures") as bar:
+        for atoms in frames:
+            rows.append(fast_potential.evaluate([atoms], forces=False)[0].member_energies_eV)
+            bar.update(1)
+    members = np.array(rows)
+    fitted = FIT_KEY in potential.metadata.extra
+    numbers = energies, members, fitted
+    frames, energies, members = _with_zeros_of(path, data, frames, *numbers, notes)
+    counts = np.array([len(a) for a in frames])
+    groups = groups_of(frames)
+    formulas = [a.get_chemical_formula() for a in frames]
+    squared = reliability.alpha_squared(energies, members, formulas, fitted=fitted)
+    if squared < 0:
+        warn(
+            f"calibration: α² = {squared:.3g} is negative and is set to 0: the spread is far "
+            "larger than the errors; refit the members on different subsets of the data"
+        )
+    alpha = math.sqrt(max(squared, 0.0))
+    before = reliability.scores(energies, members, counts, groups)
+    after = reliability.scores(energies, reliability.rescaled(members, alpha), counts, groups)
+    error = reliability.alpha_error(alpha, members, fitted=fitted)
+    description = f"{path.name} with its spread scaled by {alpha:.4g} ± {error:.2g}"
+    extra = {
+        "quorum:calibration_structures": str(len(frames)),
+        "quorum:calibration_file": Path(data).name,
+    }
+    options: dict[str, Any] = {"alpha": alpha, "alpha_error": error, "extra": extra}
+    assemble([potential], out, description=description, **options)
+    table = reliability.report(before, after, alpha, error)
+    return Calibration(alpha, error, table, notes, energies, members, counts, groups, fitted)
+
+
+def _with_zeros_of(
+    model: Path,
+    data: str,
+    frames: list[Atoms],
+    energies: Array,
+    members: Array,
+    fitted: bool,
+    notes: list[str],
+) -> tuple[list[Atoms], Array, Array]:
+    """Return structures, energies (n,) and member energies (n, K) with the same zeros of energy.
+
+    Data of another code may have other energies of the free atoms, which are removed and named in
+    `notes`. Raises `QuorumError` for energies in another unit or by another method.
+    """
+    elements = np.unique(np.concatenate([a.numbers for a in frames]))
+    composition = np.array([(a.numbers[:, None] == elements).sum(axis=0) for a in frames])
+    if unit := better_unit(energies, members.mean(axis=1), composition):
+        raise QuorumError(
+            f"{data}: energies agree with those of {model} if they are in {unit}; state "
+            f"energy_unit={unit} in the file"
+        )
+    offsets = reliability.element_offsets(composition, energies, members, fitted=fitted)
+    if offsets is not None and offsets.differ:
+        table = ", ".join(
+            f"{symbol} {offset:+.3f}"
+            for symbol, offset in zip(Atoms(elements).symbols, offsets.offsets_eV, strict=True)
+        )
+        notes.append(
+            f"{data}: the free atoms have other energies, which are not errors: {table} eV"
+        )
+        frames = [atoms for atoms, kept in zip(frames, offsets.kept, strict=True) if kept]
+        return frames, offsets.reference_eV, offsets.member_energies_eV
+    offset_eV = float(np.median((energies - members.mean(axis=1)) / composition.sum(axis=1)))
+    if abs(offset_eV) > 1:
+        raise QuorumError(
+            f"{data}: energies are {offset_eV:.3g} eV per atom from those of {model}, expected "
+            "about 0; give energies by the method that it was fitted to"
+        )
+    return frames, energies, members
