@@ -164,6 +164,7 @@ def named_files(place: Place, lines: Iterable[Line]) -> dict[str, str]:
     digests = {}
     kept = (line for line in lines if line.words[0] not in _REPORTS)
     for word in sorted({word for line in kept for word in words_of(line.text)[1:]}):
-        if word and "$" not in word and (file := _find(place, word)):
+        # stored runs have no digests of names with blanks, and must go on
+        if word and not {"$", " "} & {*word} and (file := _find(place, word)):
             digests[file.name if file.parent == DATA else word] = sha256_of(file)
     return digests
