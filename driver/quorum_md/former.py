@@ -82,7 +82,8 @@ NAMES = {  # former module: names that it had, and the modules that have them no
     "runs.lammps.log": dict.fromkeys(
         ("CONDUCTIVITY", "VISCOSITY", "coefficient", "runs_at_constant_energy"),
         "analysis.transport",
-    ),
+    )
+    | dict.fromkeys(("at_one_temperature", "exchanged_K"), "runs.lammps._temper"),
     "runs.read": {
         **dict.fromkeys(("at_steps", "read_colvar"), "runs.colvar"),
         **dict.fromkeys(

@@ -67,10 +67,13 @@ def test_each_temperature_has_its_average(tmp_path, monkeypatch, capsys):
 
 
 def test_a_run_that_returns_to_its_temperature(tmp_path):
-    """Frames after the return are of another temperature, as those at the start may be."""
+    """The hot run may have melted the crystal, so the others are joined only if they are named.
+    Frames after the return are of another temperature, as those at the start may be."""
     parts = part(300, 0, hot=5), part(900, N), part(300, 2 * N, hot=8)
     log = write(tmp_path, *parts)
     for run in (load_run(log), load_runs([log])[0]):
+        assert run.steps[0] >= 2 * N and "run 1 (200 rows), before a change" in run.notes[-1]
+    for run in (load_run(log, runs=[1, 3]), load_runs([log], runs=[1, 3])[0]):
         assert run.temperature_K == 300 and 13 <= run.n_discarded <= 16
         assert 50 <= run.steps[0] <= 70 and not np.isin(2 * N + np.arange(80), run.steps).any()
         energy = run.reweight("pe")

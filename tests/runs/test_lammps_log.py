@@ -137,7 +137,7 @@ def test_messages_and_echoes_before_variables_are_no_commands(tmp_path):
 def test_restart_wins(tmp_path):
     """The steps after the checkpoint come twice; the abandoned branch has other energies."""
     wrong = {**RUN, "energies": RUN["energies"] + 1, "potential": RUN["potential"] + 1}
-    wrong["energies"][:1000] -= 1
+    wrong["energies"][:1001] -= 1
     wrong["potential"] = wrong["energies"].mean(axis=1)
     first = write(tmp_path, DYNAMICS, like.one(wrong, range(0, 1400, 10)), name="log.1")
     again = "read_restart r\n" + like.SCRIPT.split("\n", 2)[2]
@@ -274,6 +274,24 @@ def test_pressure_of_npt_and_heat_capacity(tmp_path):
         load_run(write(tmp_path, DYNAMICS, like.one(RUN, STEPS), thermostat=drift))
 
 
+@pytest.mark.parametrize(
+    "fixes",
+    [
+        "rigid/npt/small molecule temp 300 300 1 iso 500 500 5",
+        "rigid/npt/small/omp molecule temp 300 300 1 x 500 500 5 y 500 500 5 z 500 500 5",
+        "rigid/nph/small molecule iso 500 500 5\nfix 2 all langevin 300 300 1 5",
+        "rigid/nph molecule aniso 500 500 5 langevin 300 300 1 5",
+        "npt/sphere temp 300 300 1 iso 500 500 5",
+        "nph/asphere iso 500 500 5\nfix 2 all temp/csvr 300 300 1 5",
+    ],
+)
+def test_relatives_of_npt_are_barostats(fixes, tmp_path):
+    thermostat = f"fix 1 all {fixes}\n"
+    run = load_run(write(tmp_path, DYNAMICS, like.one(RUN, STEPS), thermostat=thermostat))
+    assert (run.temperature_K, run.pressure_bar, run.constant_volume) == (300, 500, False)
+    assert run.notes == ()
+
+
 def test_other_digits_are_no_fluctuation(tmp_path):
     """A restart with more digits: a constant volume stays constant, and `auto` keeps the frames."""
     table = like.columns(RUN) | {"Volume": np.full(N, 272.0977921)}
@@ -365,6 +383,8 @@ THERMOSTATS = {
     "at constant energy": "fix 1 all nve\nfix 2 all spring/self 1.0\n",
     "at constant energy .fix nve": "fix 1 all nve\nfix 2 all shake 1e-4 20 0 b 1\n",
     "at constant enthalpy .fix nph": "fix 1 all nph iso 0 0 1\n",
+    "at constant enthalpy .fix rigid/nph/small": "fix 1 all rigid/nph/small molecule iso 0 0 1\n",
+    "at constant energy .fix rigid/nve": "fix 1 all rigid/nve molecule\n",
 }
 
 

@@ -51,7 +51,8 @@ FORMAT = RECORD_FORMAT
 VERSION = 1
 # fields of `ColumnRoles` that are stored as lists
 _LISTED_ROLES = (
-    "positions with_driving with_members no_observable momenta forces energies pressures"
+    "positions with_driving with_members no_observable momenta forces energies pressures "
+    "accumulated"
 )
 
 

@@ -84,6 +84,7 @@ class ColumnRoles:
     energies: tuple[str, ...] = ()  # columns that are energies even if in atomic units or kelvin
     where_pressure: str = "give --input (of i-PI), or average energy and volume"
     pressures: tuple[str, ...] = ()  # total pressures along the edges that a barostat moves
+    accumulated: tuple[str, ...] = ()  # running averages and other functions of earlier frames
 
 
 @dataclass(frozen=True)
@@ -180,7 +181,8 @@ class Run:
     ) -> Reweighted:
         """Average an observable; see `averages.reweight` and `averages.heat_capacity`."""
         if observable.name != HEAT_CAPACITY:
-            return self._finished(self._averaged(reweight, observable, method, order), observable)
+            result = self._averaged(reweight, observable, method, order)
+            return self._finished(self._without_samples(result, observable), observable)
         result = heat_capacity(
             self.energies_eV,
             temperature_K=self.temperature_K,
@@ -205,10 +207,21 @@ class Run:
             raise QuorumError("--function: cannot be applied to heat_capacity; choose another")
         average = partial(function_of_average, function)
         result, values = self._averaged(average, observable, method, order)
+        result = self._without_samples(result, observable)
         name = f"{getattr(function, '__name__', 'function')}({observable.name})"
         unit = str(getattr(function, "unit", ""))
         observable = replace(observable, name=name, unit=unit, values=values, axes=())
         return observable, self._finished(result, observable)
+
+    def _without_samples(self, result: Reweighted, observable: Observable) -> Reweighted:
+        """Make an average invalid if its column is a function of earlier frames."""
+        if not _is_one_of(observable.name, self.roles.accumulated):
+            return result
+        reason = (
+            f"{observable.name} holds earlier steps, as a running average does, so that its rows "
+            "are no samples; print the quantity of each step, and average that"
+        )
+        return replace(result, verdict="invalid", reasons=[reason])
 
     def _origin(self, name: str, unit: str) -> Origin:
         """The origin of a result from these frames."""
@@ -253,7 +266,7 @@ class Run:
         roles = self.roles
         counters = tuple(column.name for column in self.table.columns if self._counts(column))
         others = counters + roles.no_observable + roles.momenta + roles.forces
-        others += roles.with_driving + roles.with_members
+        others += roles.with_driving + roles.with_members + roles.accumulated
         names = []
         for column in self.table.columns:
             shape = column.values.shape

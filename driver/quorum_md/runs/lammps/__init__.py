@@ -13,15 +13,10 @@ from ...errors import QuorumError, few, warn
 from ...tables import Column, PathLike, Table, check_finite, match_steps
 from ...units import LAMMPS_UNITS, thermal_energy_eV
 from ..run import ALLOWED_KT, Bias, Run, assemble, positive_temperature
+from ._columns import accumulated
+from ._temper import at_one_temperature, exchanged_K
 from .driving import with_driving_potential
-from .log import (
-    ThermoTable,
-    at_one_temperature,
-    exchanged_K,
-    read_log,
-    read_logs,
-    with_scripts,
-)
+from .log import ThermoTable, read_log, read_logs, with_scripts
 from .members import (
     fixes_in_energy,
     last_digit_eV,
@@ -31,7 +26,7 @@ from .members import (
     with_members,
 )
 from .script import ALIASES, DAMPING, DRIVING, Script, unit_of, vocabulary
-from .selection import select, table_groups
+from .selection import _LostColumns, select, table_groups
 
 
 def load_run(
@@ -55,7 +50,8 @@ def load_run(
         units: "metal" or "real", if the log does not state it.
         reference: the driving potential: "mean", the index of a member from 0, or a column with
             its energy; None: found by comparison with PotEng.
-        runs: the `run` commands to use, counted from 1.
+        runs: the `run` commands to use, counted from 1; None: the last, and those before it back to
+            the last change of the state.
         discard: frames to leave out at the start: "auto", a number, or a fraction below 1.
 
     Raises:
@@ -90,7 +86,8 @@ def load_runs(
     loaded, problems = list[Run](), list[QuorumError]()
     for numbers in groups:
         try:
-            loaded.append(_run_in(contents, temperature_K, numbers, committee, members, **options))
+            chosen = contents, temperature_K, numbers, committee, members
+            loaded.append(_run_in(*chosen, named=bool(runs), **options))
         except QuorumError as error:
             problems.append(error)
     if not loaded:
@@ -117,8 +114,9 @@ def _run_in(
     units: str | None = None,
     reference: str | int | None = None,
     discard: str | float = "auto",
+    named: bool = True,
 ) -> Run:
-    """Select and assemble one run; the arguments are those of `load_run`."""
+    """Select and assemble one run; the arguments are those of `load_run` and `select`."""
     if temperature_K is not None:
         temperature_K = positive_temperature(temperature_K)
     logs, notes, exchange = at_one_temperature(contents.logs, temperature_K)
@@ -126,7 +124,7 @@ def _run_in(
     tables = with_scripts(logs)
     if not committee:
         tables = with_members(tables, members, runs)
-    log = select(tables, notes, temperature_K=temperature_K, numbers=runs)
+    log = select(tables, notes, temperature_K=temperature_K, numbers=runs, named=named)
     ensemble = log.script.ensemble
     if ensemble.problem:
         raise QuorumError(
@@ -153,11 +151,11 @@ def _run_in(
     check_finite(log.path, log.steps, energies_eV)
     alone = not script.member_columns and not committee
     run = Run(
-        _table(log, tuple(dict.fromkeys(table.path for table in tables))),
+        _table(log, tuple(dict.fromkeys(table.path for table in tables)), notes),
         log.steps,
         energies_eV,
         kelvin,
-        vocabulary(script),
+        replace(vocabulary(script), accumulated=accumulated(script)),
         committee_paths=() if alone else tuple(str(path) for path in (committee or contents.paths)),
         pressure_bar=None if pressure is None else pressure * script.factors.pressure_bar,
         constant_volume=ensemble.constant_volume,
@@ -198,7 +196,7 @@ def _barostat_doubts(tables: Sequence[ThermoTable], run: Run, script: Script) ->
     return ()
 
 
-def _table(log: ThermoTable, files: tuple[str, ...]) -> Table:
+def _table(log: ThermoTable, files: tuple[str, ...], notes: Sequence[str]) -> Table:
     """All columns but the members, with their units, and PotEng if it can be computed."""
     members = log.script.member_columns
     values = {name: log.column(name) for name in log.names if name not in members}
@@ -208,7 +206,10 @@ def _table(log: ThermoTable, files: tuple[str, ...]) -> Table:
     # a view would keep the whole log in memory
     columns = [Column(name, unit_of(name, log.script), x.copy()) for name, x in values.items()]
     aliases = {**ALIASES, **log.aliases}
-    return Table(files, columns, "add {} to thermo_style custom", aliases, log.script.models)
+    advice = "add {} to thermo_style custom"
+    if any(isinstance(note, _LostColumns) for note in notes):
+        advice += ", or if only some runs have it, choose these by --runs"
+    return Table(files, columns, advice, aliases, log.script.models)
 
 
 def _with_totals(log: ThermoTable, units: str | None, notes: list[str]) -> ThermoTable:

@@ -53,6 +53,11 @@ class Headings:
         known = {name for _, name in self.renamed}
         if "Step" in names and all(_NAME.match(name) or name in known for name in shown):
             return names, shown
+        # any other header must be the one that thermo_style asks for
+        is_text = any(_NAME.match(name) for name in shown)
+        keywords = _keywords(shown, self.style, self.renamed) if is_text else []
+        if keywords and len(keywords) == len(shown):
+            return tuple(ALIASES.get(word, word) for word in keywords), shown
         return (), ()
 
     def names_of(self, words: Sequence[str]) -> tuple[Words, Words]:
@@ -100,7 +105,12 @@ def _keywords(shown: Words, style: Words, renamed: tuple[tuple[str, str], ...]) 
         pairs = [*zip(keywords, shown, strict=False)]
         fits = len(shown) - len(keywords) in (0, int(style[0] in _STYLES))
         agreeing = len({*pairs} & {*renamed})
-        named = all(name in own or name == ALIASES.get(word, word) for word, name in pairs)
+        named = all(name in own or name in _headings_of(word) for word, name in pairs)
         if fits and named and agreeing > most:
             best, most = keywords, agreeing
     return best
+
+
+def _headings_of(keyword: str) -> Words:
+    """Headings that LAMMPS gives to a keyword. Old versions call c_2[8] by its ID alone, 2[8]."""
+    return ALIASES.get(keyword, keyword), re.sub("^[cfv]_", "", keyword)

@@ -19,20 +19,20 @@ from ..._lammps_words import words_of
 from ...arrays import Array, Integers
 from ...errors import QuorumError, warn
 from ...files import read_digests
-from ...tables import NumberRows, PathLike, number, taken, text_blocks, text_lines, whole_numbers
+from ...tables import NumberRows, PathLike, taken, text_blocks, text_lines, whole_numbers
 from .. import _departures
 from .._departures import Departure
-from ..run import REPLICA, most_common_stride, positive_temperature
+from ..run import most_common_stride
+from ._steps import counted_steps
 from .headings import Headings
-from .script import MODEL, Script, Words, after, another_process
+from .script import _FORCE_FIELD, _SYSTEM, MODEL, Script, Words, after, another_process
 
 # commands whose echo is kept
 _COMMANDS = frozenset(
-    "units clear read_restart read_data create_box create_atoms delete_atoms change_box replicate "
-    "read_dump set pair_style pair_coeff bond_style angle_style dihedral_style improper_style "
-    "kspace_style fix unfix fix_modify compute uncompute thermo thermo_style thermo_modify "
-    "variable timestep log".split()
-)
+    "units clear read_restart write_restart displace_atoms velocity group pair_style pair_coeff "
+    "fix unfix fix_modify compute uncompute thermo thermo_style thermo_modify variable timestep "
+    "reset_timestep log".split()
+).union(_SYSTEM, _FORCE_FIELD)
 # commands that write a table
 _RUNS = set("run minimize rerun temper temper/npt temper/grem neb neb/spin prd tad hyper".split())
 # remains of a damaged row: a number at its start, two at its end, or the zeros of a full disk
@@ -40,7 +40,7 @@ _PART_OF_ROW = re.compile(r"[-+.\s]*\d\S*(?<!%)(\s|$)|.*\s[-+.]*\d\S*\s+[-+.]*\d
 # thermo_modify line multi: "------------ Step  10 ----- CPU = 0.1 (sec) ------", "Name = number …"
 _MULTI = re.compile(r"-+ Step\s+(\d+) -+ CPU =\s*(\S+) \(sec\)")
 _YAML_ROW = re.compile(r"\s*- \[(.*)\]\s*$")  # thermo_modify line yaml: "  - [10, 300.1, …, ]"
-_LOOP = re.compile(r"Loop time of .* steps with (\d+) atoms")
+_LOOP = re.compile(r"Loop time of .* (\d+) steps with (\d+) atoms")
 _ATOMS = re.compile(r"(?:(?:\s+|Created )(?=\d+ atoms$)|Deleted \d+ atoms, new total = )(\d+)")
 _SETUP = "Per MPI rank memory", "Memory usage per processor"  # stands before the header
 # the start of LAMMPS may follow the unfinished row of a killed run
@@ -64,6 +64,7 @@ class ThermoTable:
     aliases: dict[str, str] = field(default_factory=dict)  # names by `thermo_modify colname`
     returns: tuple[int, ...] = ()  # steps at which it resumes after a run with other settings
     departures: tuple[Departure, ...] = ()  # stretches outside the data of the model
+    unread: str = ""  # the reason why it has no rows, with advice
 
     def column(self, name: str) -> Array:
         """(n,) values of the first column with that name."""
@@ -92,10 +93,21 @@ class ThermoTable:
 
 
 def read_log(path: PathLike) -> list[ThermoTable]:
-    """Read the tables in a log; raises `QuorumError` if it is not text, or has no rows."""
+    """Read the tables in a log; raises `QuorumError` if it is not text, or has no rows.
+
+    Runs whose rows cannot be read are left out with a warning.
+    """
     reader = _Reader()
     reader.read(path)
-    return _tables_of(reader)
+    tables, commands = list[ThermoTable](), tuple[Words, ...]()
+    for table in _tables_of(reader):
+        commands += table.commands
+        if table.unread:
+            warn(f"left out: the run at {table.path}, line {table.line}, {table.unread}")
+        else:
+            tables.append(replace(table, commands=commands))
+            commands = ()
+    return tables
 
 
 def read_logs(paths: Sequence[PathLike], notes: list[str]) -> list[list[ThermoTable]]:
@@ -103,7 +115,8 @@ def read_logs(paths: Sequence[PathLike], notes: list[str]) -> list[list[ThermoTa
 
     After the command `log FILE`, LAMMPS continues in a file that lacks the settings. Such files are
     read as one log. If the earlier file is not given, but lies in the same folder, its settings are
-    used and its rows are not.
+    used and its rows are not. A run whose rows cannot be read has a table without any, see
+    `ThermoTable.unread`.
     """
     readers, unread = list[_Reader](), [*paths]
     while unread:
@@ -119,10 +132,10 @@ def read_logs(paths: Sequence[PathLike], notes: list[str]) -> list[list[ThermoTa
 
 
 def _tables_of(reader: _Reader) -> list[ThermoTable]:
-    if not reader.tables:
+    if all(table.unread for table in reader.tables):
         raise QuorumError(
-            f"{reader.path}: no thermo table with a column Step, or no rows in it yet; give "
-            "another log"
+            f"{reader.path}: no thermo table with a column Step, or no rows in it yet; add step "
+            "to thermo_style custom, or give another log"
         )
     return reader.tables
 
@@ -175,6 +188,10 @@ class _Reader:
         self.headings = Headings()
         self.interval: int | None = None  # steps between rows, by the command `thermo`
         self.interval_now: int | None = None  # the same for the current table
+        self.step: int | None = None  # step at which the next run begins, if it is known
+        self.first_step: int | None = None  # the same for the current table
+        self.setup_line = 0  # line at which a run without a known header has begun
+        self.has_numbers = False  # rows of numbers have followed that line
         self.record: list[str] = []  # words of a row that spans several lines, "Temp = 300.1"
         self.record_line = 0  # first line of that row
         self.table: ThermoTable | None = None  # the current table
@@ -205,15 +222,15 @@ class _Reader:
         """Read one line, given with its line number and its words."""
         if "LAMMPS (" in line and _START.match(line):
             self._close()
-            self.n_atoms, self.interval, self.headings = None, None, Headings()
+            self._clear()
             self.commands.append(("LAMMPS",))
         elif _departures.MARK in line:
             self.alarms.append(line)
         elif self._is_row(place, line):
             return
         elif match := _LOOP.match(line):
-            self.n_atoms = int(match[1])
-            self._close(at_last_step=True)
+            self.n_atoms, self.setup_line = int(match[2]), self.setup_line or place
+            self._close(n_steps=int(match[1]))
         elif match := _ATOMS.match(line):
             self.n_atoms = int(match[1]) + (self.n_atoms or 0) * (line[0] == "C")
         elif words[0] in _COMMANDS or words[0] in _RUNS:
@@ -226,8 +243,15 @@ class _Reader:
             self.commands += [(MODEL, *model) for model in models.items()]
         elif line.startswith(_SETUP):
             self._close()
+            self.setup_line = place
         elif not len(self.rows) and (header := self.headings.columns_in(line))[0]:
             self._open(*header, place)
+        elif self.setup_line and _PART_OF_ROW.match(line):
+            self.has_numbers = True
+
+    def _clear(self) -> None:
+        """Return to the settings with which LAMMPS starts."""
+        self.n_atoms, self.interval, self.step, self.headings = None, None, 0, Headings()
 
     def _set_output(self, command: Words, line: str) -> None:
         """Follow the commands that say where, when and under which names rows are printed."""
@@ -236,7 +260,13 @@ class _Reader:
                 self.interval = int(interval) if interval.isdecimal() else None
             case ["log", file, *_]:
                 self.next_file = Path(file).name
-            case ["thermo_style" | "thermo_modify" | "clear", *_]:
+            case ["clear"]:
+                self._clear()
+            case ["reset_timestep", step, *_]:
+                self.step = int(step) if step.isdecimal() else None
+            case ["read_restart" | "read_dump" | "rerun", *_]:
+                self.step = None
+            case ["thermo_style" | "thermo_modify", *_]:
                 self.headings = self.headings.after(line)
 
     def _is_row(self, place: int, line: str) -> bool:
@@ -273,34 +303,65 @@ class _Reader:
 
     def _open(self, names: Words, shown: Words, place: int) -> None:
         """Begin a table with the header at a line."""
-        run = next((words[0] for words in reversed(self.commands) if words[0] in _RUNS), "")
         aliases = {new: name for name, new in zip(names, shown, strict=True) if new not in names}
         self.table = ThermoTable(
-            self.path, place, run, tuple(self.commands), names, np.empty(0), aliases=aliases
+            self.path, place, self._run(), (*self.commands,), names, np.empty(0), aliases=aliases
         )
         self.rows, self.others = NumberRows(self.path, "", len(names)), array("q")
-        self.interval_now = self.interval
+        self.interval_now, self.first_step = self.interval, self.step
 
-    def _close(self, *, at_last_step: bool = False) -> None:
-        """End the table that is being read; LAMMPS prints a row at the last step of a run."""
+    def _run(self) -> str:
+        """The last command that writes a table; "" if none is echoed since the last row."""
+        return next((words[0] for words in reversed(self.commands) if words[0] in _RUNS), "")
+
+    def _close(self, n_steps: int | None = None) -> None:
+        """End the table that is being read. `n_steps` is the length of a run that has finished."""
         self._end_record()
         table, rows, self.table, self.rows = self.table, self.rows, None, NumberRows("", "")
         alarms, self.alarms = self.alarms, []
+        line, has_numbers = self.setup_line, self.has_numbers
+        self.setup_line, self.has_numbers = 0, False
         if table is not None and len(rows):
-            values = rows.finish()
-            steps = values[:, table.names.index("Step")]
-            chosen = _rows_of_thermo(steps, self.interval_now, at_last_step)
-            self._refuse_damaged(table, steps, chosen, at_last_step)
-            if alarms:
-                departures = _departures.of_lammps_run(alarms, int(steps[chosen][-1]))
-                table = replace(table, departures=departures)
-            self.tables.append(replace(table, values=taken(values, chosen), n_atoms=self.n_atoms))
-        elif table is not None and at_last_step and table.command == "run":
+            self._add(replace(table, values=rows.finish()), alarms, n_steps)
+        elif table is not None and n_steps is not None and table.command == "run":
             raise QuorumError(
                 f"{self.path}, line {table.line}: expected rows of {len(table.names)} numbers "
                 "below this header, got none; delete the words that thermo_modify format has put "
                 "into them"
             )
+        elif n_steps or (self._run() and (n_steps == 0 or has_numbers)):
+            unknown = ThermoTable(self.path, line, self._run(), (*self.commands,), (), np.empty(0))
+            reason = "without a header that has Step or fits thermo_style"
+            self._add_unread(unknown, reason, n_steps)
+            self.commands = []
+
+    def _add(self, table: ThermoTable, alarms: list[str], n_steps: int | None) -> None:
+        """Keep a table with the rows that are thermo output, and with a column Step."""
+        if "Step" not in table.names:
+            start, interval = self.first_step, self.interval_now
+            counted = counted_steps(table.names, table.values, start, interval, n_steps)
+            if counted is None:
+                reason = "without a column Step, and its steps cannot be counted"
+                self._add_unread(table, reason, n_steps)
+                return
+            values = np.column_stack([counted, table.values])
+            table = replace(table, names=("Step", *table.names), values=values)
+        steps, finished = table.column("Step"), n_steps is not None
+        chosen = _rows_of_thermo(steps, self.interval_now, finished)
+        self._refuse_damaged(table, steps, chosen, finished)
+        table = replace(table, values=taken(table.values, chosen), n_atoms=self.n_atoms)
+        last = float(table.column("Step")[-1])
+        self.step = int(last) if finished and last.is_integer() else None
+        if alarms:
+            table = replace(table, departures=_departures.of_lammps_run(alarms, int(last)))
+        self.tables.append(table)
+
+    def _add_unread(self, table: ThermoTable, reason: str, n_steps: int | None) -> None:
+        """Keep a run whose rows cannot be used, so that it has a number and can be named."""
+        unread = f"{reason}: add step to thermo_style custom"
+        table = replace(table, names=("Step",), values=np.empty((0, 1)), n_atoms=self.n_atoms)
+        self.tables.append(replace(table, unread=unread))
+        self.step = None if self.step is None or n_steps is None else self.step + n_steps
 
     def _refuse_damaged(
         self, table: ThermoTable, steps: Array, chosen: NDArray[np.bool_], at_last_step: bool
@@ -361,7 +422,7 @@ def with_scripts(logs: Sequence[list[ThermoTable]]) -> list[ThermoTable]:
     """Tables of several logs, sorted by their first steps, with their settings."""
     tables: list[ThermoTable] = []
     state = Script()
-    for log in sorted(logs, key=lambda log: int(log[0].steps[0])):
+    for log in sorted(logs, key=lambda log: next(int(x.steps[0]) for x in log if not x.unread)):
         state = another_process(state)
         for table in log:
             for words in table.commands:
@@ -373,137 +434,16 @@ def with_scripts(logs: Sequence[list[ThermoTable]]) -> list[ThermoTable]:
             }
             formulas = {name: str(state.variables.get(name, "")) for name in columns}
             script = replace(state, variables=variables, formulas=formulas)
+            if not _has_timestep(table, script.timestep):
+                script = replace(script, timestep=None)
             tables.append(replace(table, number=len(tables) + 1, script=script))
     return tables
 
 
-# --- Logs of `temper` -----------------------------------------------------------------------------
-# Every replica writes its own log, which states only its first temperature. The main log has the
-# temperature of each replica after every exchange ("Step T0 T1 …"). A `run` after `temper`
-# continues at the last temperature.
-
-_TEMPERS = ("temper", "temper/npt")
-
-
-def at_one_temperature(
-    logs: Sequence[list[ThermoTable]], temperature_K: float | None
-) -> tuple[list[list[ThermoTable]], list[str], str]:
-    """Replace logs of replicas that exchanged temperatures by their rows at one temperature.
-
-    The other replicas are found beside the one given, whose first temperature is the default.
-    Returns the logs, notes, and the path of the main log ("" if there was no `temper`).
-    """
-    replicas: dict[Path, set[int]] = {}  # numbers of the replicas given, by their main log
-    plain = []
-    for log in logs:
-        path = Path(log[0].path)
-        if _is_main_log(log):
-            replicas.setdefault(path, set())
-        elif any(words[0] in _TEMPERS for table in log for words in table.commands):
-            main, number = path.with_suffix(""), path.suffix[1:]
-            if not number.isdecimal() or not main.is_file() or not _is_main_log(read_log(main)):
-                raise QuorumError(
-                    f"{path}: holds no molecular dynamics at one temperature; put the log of all "
-                    f"replicas ({main.name}) beside it"
-                )
-            replicas.setdefault(main, set()).add(int(number))
-        else:
-            plain.append(log)
-    notes: list[str] = []
-    merged = [_merged(path, numbers, temperature_K, notes) for path, numbers in replicas.items()]
-    return plain + merged, notes, " ".join(map(str, replicas))
-
-
-def exchanged_K(logs: Sequence[list[ThermoTable]]) -> list[float]:
-    """Temperatures that replicas exchanged; empty unless the first log is a main log of
-    `temper`."""
-    if not _is_main_log(logs[0]):
-        return []
-    path, n_replicas = logs[0][0].path, len(logs[0][0].names) - 1
-    return [_first_temperature(read_log(f"{path}.{k}")) for k in range(n_replicas)]
-
-
-def _is_main_log(log: list[ThermoTable]) -> bool:
-    names = log[0].names
-    return len(names) > 2 and names == ("Step", *(f"T{k}" for k in range(len(names) - 1)))
-
-
-def _merged(
-    path: Path, numbers: set[int], temperature_K: float | None, notes: list[str]
-) -> list[ThermoTable]:
-    """Rows of all replicas at one temperature."""
-    exchanges = read_log(path)
-    parts = [read_log(f"{path}.{k}") for k in range(len(exchanges[0].names) - 1)]
-    models = [{c[1] for table in log for c in table.commands if c[0] == MODEL} for log in parts]
-    for log, digests in zip(parts, models, strict=True):
-        if digests != models[0]:
-            raise QuorumError(f"{log[0].path}: has another model file than {path}.0; use one")
-    kelvins = [_first_temperature(log) for log in parts]
-    listed = ", ".join(f"{value:g}" for value in kelvins)
-    states = [k for k in numbers if k < len(parts)]
-    if temperature_K is not None:
-        states = [k for k, T in enumerate(kelvins) if abs(T / temperature_K - 1) <= 1e-6][:1]
-    if len(states) != 1:
-        raise QuorumError(f"{path}: `temper` ran at {listed} K; choose one with --temperature")
-    (state,) = states
-    tables, commands, thermostat = list[ThermoTable](), tuple[Words, ...](), Words()
-    remaining, current = iter(exchanges), None
-    for k, table in enumerate(parts[state]):
-        commands += table.commands  # since the last table that has rows at this temperature
-        for words in table.commands:
-            thermostat = words[4:5] if words[0] in _TEMPERS else thermostat
-        if table.command in _TEMPERS:
-            current = next(remaining, None)
-            if current is None:
-                raise QuorumError(f"{path}: lacks a `temper` of {table.path}; give logs of one job")
-        elif any(words[:2] == ("fix", *thermostat) for words in table.commands):
-            current = None  # the thermostat was defined again, with its own temperature
-        rows = _rows_of(state, [log[k] for log in parts if k < len(log)], current)
-        if len(rows.values):
-            tables.append(replace(rows, commands=commands))
-            commands = ()
-    if not tables:
-        raise QuorumError(f"{path}: no replica has rows at {kelvins[state]:g} K; run longer")
-    notes.append(
-        f"rows at {kelvins[state]:g} K of {len(parts)} replicas that exchanged temperatures "
-        f"({listed} K), by {path.name}; --temperature chooses another"
-    )
-    return tables
-
-
-def _first_temperature(log: list[ThermoTable]) -> float:
-    tempers = (words for table in log for words in table.commands if words[0] in _TEMPERS)
-    try:
-        return positive_temperature(number(next(tempers)[3]))
-    except (StopIteration, IndexError, ValueError) as error:
-        raise QuorumError(f"{log[0].path}: has no `temper`; give the logs of one run") from error
-
-
-def _rows_of(state: int, tables: list[ThermoTable], exchanges: ThermoTable | None) -> ThermoTable:
-    """Rows that replicas wrote in a state, with a column `REPLICA`.
-
-    The row at the step of an exchange is written before it, and belongs to the state before.
-    """
-    rows, departures = [], list[Departure]()
-    for replica, table in enumerate(tables):
-        here = np.full(len(table.steps), replica == state)
-        if exchanges is not None:
-            since = np.full(len(table.steps), len(exchanges.steps) - 1)
-            if table.command in _TEMPERS:
-                since = np.searchsorted(exchanges.steps, table.steps, side="left") - 1
-            here = exchanges.values[np.maximum(since, 0), 1 + replica] == state
-            if table.command in _TEMPERS and len(exchanges.steps) > 1:
-                # a killed job may lack the last exchanges
-                here &= table.steps <= exchanges.steps[-1] + np.diff(exchanges.steps).max()
-        rows.append(here)
-        departures += _departures.in_rows(table.departures, table.steps, here)
-    merged = tables[state].joined(tables, rows)
-    replicas = np.repeat(np.arange(float(len(tables))), [here.sum() for here in rows])
-    order = np.argsort(merged.column("Step"), kind="stable")
-    return replace(
-        merged,
-        command="run" if exchanges is not None else merged.command,
-        names=(*merged.names, REPLICA),
-        values=np.column_stack([merged.values, replicas])[order],
-        departures=tuple(sorted(departures, key=lambda x: x.step)),
-    )
+def _has_timestep(table: ThermoTable, timestep: float | None) -> bool:
+    """False if the column Time of a run contradicts a time step."""
+    if timestep is None or table.command != "run" or "Time" not in table.names:
+        return True
+    times, steps = table.column("Time"), table.column("Step")
+    expected = timestep * (steps[-1] - steps[0])
+    return bool(abs(times[-1] - times[0] - expected) <= 0.01 * expected + 1e-4 * abs(times[-1]))

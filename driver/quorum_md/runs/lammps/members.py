@@ -13,6 +13,7 @@ import numpy as np
 
 from ...arrays import Array
 from ...errors import QuorumError, few
+from ._columns import accumulates
 from .log import ThermoTable
 from .script import ACCELERATOR, Fix, Script, Words, number_of
 
@@ -90,8 +91,9 @@ def member_energies_eV(log: ThermoTable) -> Array:
     if lacking := [name for name in names if name not in log.names]:
         raise QuorumError(f"{log.path}: lacks {lacking[0]}; {how_to_print(log.script)}")
     if fix := _averaging_fix(log.script):
+        steps = "earlier" if accumulates(fix) else fix.args[1]
         raise QuorumError(
-            f"{log.path}: {fix.name} averages the energies of members over {fix.args[1]} steps; "
+            f"{log.path}: {fix.name} averages the energies of members over {steps} steps; "
             f"expected those of one step: fix {fix.identity} all ave/time N 1 N"
         )
     energies: Array = np.take(log.values, [log.names.index(name) for name in names], axis=1)
@@ -118,8 +120,12 @@ def _drives(table: ThermoTable, columns: Words) -> bool:
 
 def last_digit_eV(log: ThermoTable, name: str) -> float:
     """Size in eV of the last digit with which a column of energies was printed."""
-    decimals = max(len(repr(x).partition(".")[2]) for x in log.column(name)[:40].tolist())
-    return log.script.factors.energy_eV * 10.0**-decimals
+    return log.script.factors.energy_eV * _last_digit(log.column(name))
+
+
+def _last_digit(values: Array) -> float:
+    """Size of the last digit with which numbers were printed."""
+    return 10.0 ** -max(len(repr(x).partition(".")[2]) for x in values[:40].tolist())
 
 
 def _vectors_in(names: Iterable[str]) -> dict[str, Words]:
@@ -232,7 +238,7 @@ def _averaging_fix(script: Script) -> Fix | None:
     """The fix of `ave/time` that averages the energies of members over several steps, if any."""
     for name in script.member_columns:
         fix = script.fixes.get(name[2:].partition("[")[0]) if name[:2] == "f_" else None
-        if fix and fix.style == "ave/time" and fix.args[1:2] != ("1",):
+        if fix and fix.style == "ave/time" and (fix.args[1:2] != ("1",) or accumulates(fix)):
             return fix
     return None
 

@@ -19,14 +19,24 @@ Words = tuple[str, ...]  # an echoed command, without its comment, with variable
 MODEL = "SHA-256"  # first word of the line in which pair_style quorum names its model file
 ACCELERATOR = re.compile(r"/(omp|kk|gpu|intel|opt)$")  # at the end of a style
 
+
+def _family(style: str) -> tuple[str, ...]:
+    """An integrator, "npt", and its relatives for rigid bodies and particles with a shape."""
+    shaped = (f"{style}/{shape}" for shape in ("sphere", "asphere", "body", "eff"))
+    return style, *shaped, f"rigid/{style}", f"rigid/{style}/small"
+
+
+_NVE, _NPH = (*_family("nve"), "rigid", "rigid/small"), _family("nph")
+_NPT = (*_family("npt"), "npt/cauchy", "tgnpt/drude")
 # position of the temperature among the arguments of a style; None: after the keyword temp
 _THERMOSTATS: dict[str, int | None] = {
-    **dict.fromkeys("nvt npt rigid/nvt rigid/npt rigid/nvt/small rigid/npt/small".split()),
+    **dict.fromkeys((*_family("nvt"), "tgnvt/drude", *_NPT)),
     **dict.fromkeys("langevin temp/csvr temp/csld gjf gld".split(), 0),
     **dict.fromkeys("gle ffl".split(), 1),
 }
 DAMPING = ("langevin", "gjf", "gld", "gle", "ffl")  # thermostats of each atom
-_BAROSTATS = ("npt", "nph", "rigid/npt", "rigid/nph", "press/langevin")
+_BAROSTATS = (*_NPT, *_NPH, "press/langevin")
+_PRESSURE_KEYWORDS = ("iso", "aniso", "tri", "x", "y", "z")  # of barostats
 _MOVES = {  # the same for Monte Carlo moves
     **{"atom/swap": 3, "quorum/swap": 3, "neighbor/swap": 3, "mol/swap": 5},
     **{"sgcmc": 2, "hmc": 2},
@@ -66,11 +76,22 @@ _CANONICAL = frozenset(
     "rigid/small setforce shake widom".split()
 )
 # fixes besides `_NO_THERMOSTAT` that exchange no heat
-_KEEP_ENERGY = _CANONICAL - {"adapt", "adapt/fep", "rigid", "rigid/small"} | {"nph"}
+_KEEP_ENERGY = _CANONICAL - {"adapt", "adapt/fep"} | {*_NVE, *_NPH}
 _ON = ("yes", "on", "true")
 # commands that change the system
-_SYSTEM = "create_box read_data change_box create_atoms delete_atoms replicate read_dump".split()
+_SYSTEM = (
+    "create_box read_data change_box create_atoms delete_atoms replicate read_dump create_bonds "
+    "delete_bonds".split()
+)
 _OTHER_ENERGIES = tuple("bond_style angle_style dihedral_style improper_style kspace_style".split())
+# Commands besides pair_style and pair_coeff that set properties of atoms or of the force field.
+# Each has the number of its first words that say what it sets.
+_FORCE_FIELD = {
+    **dict.fromkeys((*_OTHER_ENERGIES, "special_bonds", "dielectric"), 1),
+    **dict.fromkeys("bond_coeff angle_coeff dihedral_coeff improper_coeff mass".split(), 2),
+    **{"pair_modify": 2, "kspace_modify": 2, "neigh_modify": 2, "set": 4},
+}
+_DEFAULT_TIMESTEPS = {"metal": 0.001, "real": 1.0, "lj": 0.005}  # in the units of each style
 
 
 @dataclass(frozen=True)
@@ -81,6 +102,7 @@ class Fix:
     style: str  # without the suffix of an accelerator
     args: Words
     in_energy: bool = False  # its energy is part of PotEng
+    group: str = "all"
 
     @property
     def name(self) -> str:
@@ -89,7 +111,12 @@ class Fix:
 
     @property
     def is_thermostat(self) -> bool:
-        return self.style in _THERMOSTATS or self.style in _BAROSTATS
+        return self.style in _THERMOSTATS or self.style in _BAROSTATS or self._has_langevin
+
+    @property
+    def _has_langevin(self) -> bool:
+        """True for rigid bodies with a thermostat of their own."""
+        return self.style.startswith("rigid") and "langevin" in self.args
 
     @property
     def is_idle(self) -> bool:
@@ -143,6 +170,8 @@ class Script:
     members: str = ""  # vector of the member energies, "c_members", or "f_members" of a fix
     member_columns: Words = ()  # columns of the member energies, in a vector or separate
     formulas: dict[str, str] = field(default_factory=dict)  # of the variables that are columns
+    # units and time step in restart files, by their names; "" stands for those of the last process
+    restarts: dict[str, tuple[str | None, float | None]] = field(default_factory=dict)
 
     @property
     def factors(self) -> LammpsUnits:
@@ -182,7 +211,8 @@ class Script:
         scales = [self.variables.get(word) for word in self._scales()]
         biases = [fix for fix in self.fixes.values() if fix.is_bias]
         state = replace(self.ensemble, notes=())
-        return state, self.system, self.units, bool(self.norm), self.pair, scales, biases
+        pair = [*dict.fromkeys(reversed(self.pair))]  # a loop may repeat a pair_coeff
+        return state, self.system, self.units, bool(self.norm), pair, scales, biases
 
     def _scales(self) -> list[str]:
         """Variables that scale the potential, as in hybrid/scaled and `fix adapt`."""
@@ -236,11 +266,13 @@ class Script:
                 elif not isinstance(value, float):
                     notes.append(f"{name} follows {word}, which is assumed constant")
         others = [fix for fix in fixes if not (fix.is_idle or fix.is_bias)]
-        moving = {fix.style for fix in fixes} & {"nve", "nph"}
-        if moving and all(fix.style in _KEEP_ENERGY for fix in others):
-            quantity = "enthalpy (fix nph" if "nph" in moving else "energy (fix nve"
-            problems.append(f"was run at constant {quantity} without a thermostat)")
-        known_styles = {*_CANONICAL, *_MOVES, *NOT_CANONICAL}
+        moving = [fix.style for kind in (_NPH, _NVE) for fix in fixes if fix.style in kind]
+        if moving and all(fix.style in _KEEP_ENERGY and not fix._has_langevin for fix in others):
+            quantity = "enthalpy" if moving[0] in _NPH else "energy"
+            problems.append(
+                f"was run at constant {quantity} (fix {moving[0]} without a thermostat)"
+            )
+        known_styles = {*_CANONICAL, *_NVE, *_MOVES, *NOT_CANONICAL}
         unknown = ", ".join(
             fix.name
             for fix in others
@@ -260,6 +292,7 @@ class Script:
 def another_process(s: Script) -> Script:
     """Settings that a new process may restore from the restart file of an earlier one."""
     s = replace(s, process=s.process + 1, continues=False, echoed=False)
+    s = replace(s, restarts={"": (s.units, s.timestep)})
     return replace(s, fixes={}, computes={}, others=(), norm=None)
 
 
@@ -272,13 +305,23 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
     s = replace(s, echoed=True)
     match words:
         case ["clear", *_]:
-            return replace(s, units=None, pair=(), others=(), fixes={}, computes={}, norm=None)
-        case ["read_restart", *_]:
+            s = replace(s, units=None, pair=(), others=(), fixes={}, computes={}, norm=None)
+            return replace(s, timestep=_DEFAULT_TIMESTEPS["lj"])
+        case ["write_restart", name, *_]:
+            return replace(s, restarts=s.restarts | {name: (s.units, s.timestep)})
+        case ["read_restart", "CPU", "=", *_]:  # its report
             return replace(s, continues=True)
-        case [name, *args] if name in _SYSTEM or (name == "set" and "type" in " ".join(args)):
+        case ["read_restart", name, *_]:
+            units, timestep = s.restarts.get(name) or s.restarts.get("", (None, None))
+            return replace(s, continues=True, units=s.units or units, timestep=timestep)
+        case ["run", *_]:
+            return replace(s, restarts=_without(s.restarts, ""))
+        case [name, *args] if name in _SYSTEM or (name == "set" and "type" in " ".join(args[2:])):
             return replace(s, system=s.system + seen_table)
         case ["units", name, *_]:
-            return replace(s, units=name)
+            # this command replaces a time step that was set before it
+            timestep = None if s.timestep is None else _DEFAULT_TIMESTEPS.get(name)
+            return replace(s, units=name, timestep=timestep)
         case ["timestep", value, *_]:
             return replace(s, timestep=number_of(value, {}))
         case ["pair_style", *args]:
@@ -294,15 +337,15 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         case ["compute", name, _, *args] if args:
             return replace(s, computes={**s.computes, name: tuple(args)})
         case ["uncompute", name, *_]:
-            return replace(s, computes={k: v for k, v in s.computes.items() if k != name})
-        case ["fix", name, _, style, *args]:
+            return replace(s, computes=_without(s.computes, name))
+        case ["fix", name, group, style, *args]:
             style = ACCELERATOR.sub("", style)
-            fix = Fix(name, style, tuple(args), POTENTIALS.get(style, False))
+            fix = Fix(name, style, tuple(args), POTENTIALS.get(style, False), group)
             timestep = None if style == "dt/reset" else s.timestep  # it varies
             return replace(s, fixes={**s.fixes, name: fix}, timestep=timestep)
         case ["unfix", name, *_]:
-            return replace(s, fixes={k: v for k, v in s.fixes.items() if k != name})
-        case ["variable", name, "equal", *formula] if formula:
+            return replace(s, fixes=_without(s.fixes, name))
+        case ["variable", name, "equal" | "vector", *formula] if formula:
             text = " ".join(formula)
             constant = number_of(text, {})
             variable = {f"v_{name}": text if constant is None else constant}
@@ -313,18 +356,24 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
     return s
 
 
+def _without(known: dict[str, Any], name: str) -> dict[str, Any]:
+    return {key: value for key, value in known.items() if key != name}
+
+
 def _ranges(fix: Fix, variables: Mapping[str, object]) -> Iterator[tuple[str, float, float]]:
     """Known set points of a fix: "temperature" or "pressure", its start and its end."""
     args = fix.args
     place = (_THERMOSTATS | _MOVES).get(fix.style, len(args))
     if place is None:
         place = args.index("temp") + 1 if "temp" in args else len(args)
+    if fix._has_langevin:
+        place = args.index("langevin") + 1
     words = args[place : place + 2]
     if fix.style in _MOVES or "".join(words).startswith("v_"):  # one stands for both
         words = 2 * words[:1]
     ranges = [("temperature", words)]
     if fix.style in _BAROSTATS:
-        places = [k for k, word in enumerate(args) if word in ("iso", "aniso", "tri", *"xyz")]
+        places = [k for k, word in enumerate(args) if word in _PRESSURE_KEYWORDS]
         ranges += [("pressure", args[k + 1 : k + 3]) for k in places]
     for quantity, ends in ranges:
         known = [x for word in ends if (x := number_of(word, variables)) is not None]

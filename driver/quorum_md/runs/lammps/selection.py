@@ -1,12 +1,13 @@
 """Choose the tables of a LAMMPS log that make up one run, and join them.
 
 A log may hold minimisations, equilibration, several temperatures and restarts. The settings of its
-last run decide: tables with other settings are left out, with a note.
+last run decide. Earlier runs with these settings are joined with it, back to the last change of
+the state. All other tables are left out, with a note.
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
-from itertools import pairwise
+from itertools import pairwise, takewhile
 
 import numpy as np
 
@@ -14,8 +15,17 @@ from ...errors import QuorumError, few
 from ...tables import current_branch
 from .._departures import Departure, up_to
 from ..run import most_common_stride
+from ._changes import change_between
+from ._columns import redefined
 from .log import ThermoTable
-from .members import how_to_print
+from .members import fixes_in_energy, how_to_print, potential_energy
+from .script import DRIVING
+
+_LeftOut = dict[str, list[ThermoTable]]  # tables that are not averaged, by the reason
+
+
+class _LostColumns(str):
+    """A note that names columns which only some of the joined runs have."""
 
 
 class LeftOutRuns(str):
@@ -29,10 +39,12 @@ def select(
     temperature_K: float | None = None,
     numbers: Sequence[int] | None = None,
     commands: Sequence[str] = ("run", ""),
+    named: bool = True,
 ) -> ThermoTable:
-    """Join the last table at a temperature with all tables that have the same settings.
+    """Join the last table at a temperature with the tables that are of the same state.
 
     Only tables with these `numbers` and `commands` count. Notes on the others are added to `notes`.
+    If the user has `named` the numbers, they are joined unless their systems certainly differ.
     Raises `QuorumError` if no table is left, or if they are independent runs.
     """
     path = few(table.path for table in tables)
@@ -40,15 +52,16 @@ def select(
         raise QuorumError(f"{path}: has no run {max(numbers)}, expected 1 to {len(tables)}")
     every, tables = tables, [table for table in tables if not numbers or table.number in numbers]
     members = tables[0].script.member_columns
-    left_out: dict[str, list[ThermoTable]] = {}  # by the reason
+    left_out: _LeftOut = {}
     chosen, same = list[ThermoTable](), list[ThermoTable]()
     for table in tables:
         kelvin, reason = table.script.ensemble.temperature_K, ""
+        lacking = [name for name in members if name not in table.names]
         if not table.script.echoed:
             reason = "without commands, as on the screen: give the log"
         elif table.command not in commands:
             reason = f"no molecular dynamics: {table.command}"
-        elif lacking := [name for name in members if name not in table.names]:
+        elif lacking and not table.unread:
             reason = f"without {lacking[0]}: {how_to_print(table.script)}"
         elif temperature_K and kelvin and abs(kelvin / temperature_K - 1) > 1e-3:
             reason = f"at {kelvin:g} K"
@@ -58,20 +71,23 @@ def select(
             chosen.append(table)
     if not chosen:
         raise QuorumError(f"{path}: {'; '.join(_listed(left_out))}; nothing is left to average")
-    # a last `run 0` is an evaluation, not a run
-    last = ([table for table in chosen if len(table.values) > 1] or chosen)[-1]
+    last = _last_run(chosen)
+    if last.unread:
+        raise QuorumError(f"{last.where} is {last.unread}, or choose an earlier run by --runs")
     for table in chosen:
         models = [x.script.models.keys() for x in (table, last)]
         one_model = models[0] == models[1] or not all(models)
-        if one_model and table.script.settings() == last.script.settings():
+        if table.unread:
+            left_out.setdefault(table.unread, []).append(table)
+        elif one_model and table.script.settings() == last.script.settings():
             same.append(table)
         else:
-            own, others = _describe(table), _describe(last)
-            reason = f"with other settings ({own}) than the last one ({others})"
-            reason = "in a box that was made or changed later" if own == others else reason
-            left_out.setdefault(
-                f"{reason}; --runs, --temperature or --each takes others", []
-            ).append(table)
+            reason = f"{_difference(table, last)}; --runs, --temperature or --each takes others"
+            left_out.setdefault(reason, []).append(table)
+    _refuse_independent(same)
+    same = _with_energy(same, last, left_out)
+    same = _of_one_state(same, last, every, left_out, named and bool(numbers))
+    same = _with_regular_rows(same, left_out)
     notes += _listed(left_out)
     if earlier := [t for t in every if t.departures and t.number < last.number and t not in same]:
         first = earlier[0].departures[0]
@@ -79,23 +95,161 @@ def select(
             f"run {earlier[0].number}, which is not averaged, was outside the data of the model "
             f"from step {first.step} ({first.finding})"
         )
-    later = [t for t in every if t.number > last.number and t.path == last.path]
+    later = [t for t in every if t.number > last.number and t.path == last.path and not t.unread]
     if again := [str(t.number) for t in later if t.steps[0] < min(last.steps[-1], t.steps[-1])]:
         notes.append(f"run {again[-1]} has the same steps: give a --trajectory without its frames")
-    if len({table.script.timestep for table in same}) > 1:
+    if len({table.script.timestep for table in same if len(table.values) > 1}) > 1:
         notes.append("the time step changes between the runs; for motion choose one by --runs")
-        last = replace(last, script=replace(last.script, timestep=None))
-    return _join(path, same, last, notes)
+        same = [replace(table, script=replace(table.script, timestep=None)) for table in same]
+    same = _with_common_columns(same, last, notes)
+    return _join(path, same, next(x for x in same if x.number == last.number), notes)
 
 
-def _listed(left_out: dict[str, list[ThermoTable]]) -> list[str]:
+def _last_run(tables: Sequence[ThermoTable]) -> ThermoTable:
+    """The last table with dynamics; a last `run 0` is an evaluation, not a run."""
+    return ([table for table in tables if len(table.values) > 1 or _is_long(table)] or tables)[-1]
+
+
+def _is_long(table: ThermoTable) -> bool:
+    """True for a run without readable rows, unless it is a `run 0`."""
+    return bool(table.unread) and ("run", "0") not in [words[:2] for words in table.commands[-1:]]
+
+
+def _refuse_independent(tables: Sequence[ThermoTable]) -> None:
+    """Raise `QuorumError` if tables with the same settings are not one run with its restarts."""
+    for before, after in pairwise(tables):
+        restarted = before.script.process != after.script.process
+        overlap = after.steps[0] <= before.steps[-1]
+        if restarted and overlap and after.script.echoed and not after.script.continues:
+            raise QuorumError(
+                f"{after.where} starts without read_restart at a step that {before.where} has, "
+                "too; average independent runs one by one"
+            )
+
+
+def _of_one_state(
+    tables: list[ThermoTable],
+    last: ThermoTable,
+    every: Sequence[ThermoTable],
+    left_out: _LeftOut,
+    named: bool,
+) -> list[ThermoTable]:
+    """The tables that no change of the state separates from `last`; adds others to `left_out`."""
+    place = tables.index(last)
+    kept = [last]
+    for word, others in (("before", tables[:place][::-1]), ("after", tables[place + 1 :])):
+        for k, (inner, outer) in enumerate(pairwise([last, *others])):
+            earlier, later = sorted((inner, outer), key=_number)
+            change = change_between(earlier, later, every)
+            if change and (change.is_certain or not named):
+                advice = "takes others" if change.is_certain else "joins the runs that it names"
+                reason = f"{word} a change of the state: {change.cause}; --runs {advice}"
+                left_out.setdefault(reason, []).extend(sorted(others[k:], key=_number))
+                break
+            kept.append(outer)
+    return sorted(kept, key=_number)
+
+
+def _number(table: ThermoTable) -> int:
+    return table.number
+
+
+def _with_energy(
+    tables: list[ThermoTable], last: ThermoTable, left_out: _LeftOut
+) -> list[ThermoTable]:
+    """The tables that give the potential energy as `last` does; adds others to `left_out`."""
+    if potential_energy(last) is None:
+        return tables
+    fixes = fixes_in_energy(last)
+    kept = []
+    for table in tables:
+        if potential_energy(table) is not None and fixes_in_energy(table) == fixes:
+            kept.append(table)
+        else:
+            left_out.setdefault("without the potential energy of the last run", []).append(table)
+    return kept
+
+
+def _with_regular_rows(tables: list[ThermoTable], left_out: _LeftOut) -> list[ThermoTable]:
+    """The tables without those at the start that have only a first and a last row, far apart."""
+    stride = _stride(tables)
+    sparse = [*takewhile(lambda x: len(x.steps) == 2 and np.ptp(x.steps) > 2 * stride, tables)]
+    if not sparse or max(len(table.steps) for table in tables) <= 2:
+        return tables
+    left_out.setdefault("printed only at the first and the last step", []).extend(sparse)
+    return tables[len(sparse) :]
+
+
+def _stride(tables: Sequence[ThermoTable]) -> int:
+    """Steps between the rows of the table that has them farthest apart."""
+    return max((most_common_stride(t.steps) for t in tables if len(t.steps) > 2), default=1)
+
+
+def _with_common_columns(
+    tables: list[ThermoTable], last: ThermoTable, notes: list[str]
+) -> list[ThermoTable]:
+    """Prepare tables for joining, and note the columns that they do not share.
+
+    Runs that give the potential energy by different columns all get PotEng. A column is taken from
+    runs that define it in another way than `last`.
+    """
+    shared = tuple(name for name in last.names if all(name in table.names for table in tables))
+    lacks_energy = potential_energy(_with_columns(last, shared)) is None
+    prepared = []
+    for table in tables:
+        changed = {*redefined(table.names, table.script, last.script)}
+        changed -= {*last.script.member_columns}
+        energy = potential_energy(table) if lacks_energy and DRIVING not in table.names else None
+        if changed:
+            table = _with_columns(table, tuple(x for x in table.names if x not in changed))
+        if energy is not None:
+            values = np.column_stack([table.values, energy])
+            table = replace(table, names=(*table.names, DRIVING), values=values)
+        prepared.append(table)
+    names = dict.fromkeys(name for table in prepared for name in table.names)
+    if lost := [name for name in names if any(name not in table.names for table in prepared)]:
+        notes.append(
+            _LostColumns(
+                f"left out: {', '.join(lost)}, not in all runs; --runs chooses those that have it"
+            )
+        )
+    return prepared
+
+
+def _with_columns(table: ThermoTable, names: tuple[str, ...]) -> ThermoTable:
+    if names == table.names:
+        return table
+    return replace(table, names=names, values=table.values[:, [*map(table.names.index, names)]])
+
+
+def _listed(left_out: _LeftOut) -> list[str]:
     """A note for each reason to leave out tables."""
     notes: list[str] = []
     for reason, tables in left_out.items():
-        runs = f"run{'s' * (len(tables) > 1)} {', '.join(str(table.number) for table in tables)}"
         n_rows = sum(len(table.values) for table in tables)
-        notes.append(LeftOutRuns(f"left out: {runs} ({n_rows} rows), {reason}"))
+        size = f"{n_rows} rows" if n_rows else f"line {tables[0].line}"
+        notes.append(LeftOutRuns(f"left out: {_named(tables)} ({size}), {reason}"))
     return notes
+
+
+def _named(tables: Sequence[ThermoTable]) -> str:
+    """Numbers of tables for messages: "run 1", "runs 1, 3", or "runs 1 to 50"."""
+    numbers = ", ".join(str(table.number) for table in tables)
+    if tables[-1].number - tables[0].number + 1 == len(tables) > 5:
+        numbers = f"{tables[0].number} to {tables[-1].number}"
+    return f"runs {numbers}" if len(tables) > 1 else f"run {numbers}"
+
+
+def _difference(table: ThermoTable, last: ThermoTable) -> str:
+    """The difference between the settings of two tables, for messages."""
+    own, others = _describe(table), _describe(last)
+    if own != others:
+        return f"with other settings ({own}) than the last one ({others})"
+    if table.script.system != last.script.system:
+        return "in a box that was made or changed later"
+    if lines := [words for words in last.script.pair[1:] if words not in table.script.pair]:
+        return f"before `pair_coeff {' '.join(lines[0])}` changed the potential"
+    return "with other parameters of the potential or of a bias"
 
 
 def _describe(table: ThermoTable) -> str:
@@ -105,35 +259,26 @@ def _describe(table: ThermoTable) -> str:
     words.append("constant volume" if ensemble.constant_volume else f"pressure {ensemble.pressure}")
     words += [fix.name for fix in script.fixes.values() if fix.is_bias]
     words += [ensemble.problem, " ".join(("pair_style", *script.pair_style[:2]))]
-    words += ["energies per atom"] * bool(script.norm)
+    words.append("energies per atom" if script.norm else "")
     words += [f"SHA-256 {digest[:12]}" for digest in script.models]
     return ", ".join(filter(None, words))
 
 
 def _join(path: str, same: list[ThermoTable], last: ThermoTable, notes: list[str]) -> ThermoTable:
     """Concatenate the tables of a run and its restarts."""
-    for before, after in pairwise(same):
-        restarted = before.script.process != after.script.process
-        overlap = after.steps[0] <= before.steps[-1]
-        if restarted and overlap and after.script.echoed and not after.script.continues:
-            raise QuorumError(
-                f"{after.where} starts without read_restart at a step that {before.where} has, "
-                "too; average independent runs one by one"
-            )
     steps = np.concatenate([table.steps for table in same])
-    keep = current_branch(steps)
+    keep, ends = current_branch(steps), np.cumsum([len(table.steps) for table in same])[:-1]
     # `run` prints the last step of the run before it again
     repeated = sum(int(after.steps[0] == before.steps[-1]) for before, after in pairwise(same))
     abandoned = int((~keep).sum()) - repeated
     if abandoned > 0:
-        notes.append(f"left out: {abandoned} rows whose steps a later run or restart repeated")
-    names = dict.fromkeys(name for table in same for name in table.names)
-    if lost := [name for name in names if any(name not in table.names for table in same)]:
+        masks = zip(same, np.split(keep, ends), strict=True)
+        runs = _named([table for table, mask in masks if not mask[:-1].all()] or same[:-1])
         notes.append(
-            f"left out: {', '.join(lost)}, not in all runs; --runs chooses those that have it"
+            f"left out: {abandoned} rows whose steps a later run or restart repeated ({runs})"
         )
     # thermo output is at multiples of the interval, and at the first and last step of a run
-    stride = max((most_common_stride(t.steps) for t in same if len(t.steps) > 2), default=1)
+    stride = _stride(same)
     phases, counts = np.unique(steps % stride, return_counts=True)
     odd = keep & (steps % stride != phases[counts.argmax()])
     if odd.any() and (keep & ~odd).sum() >= 2:
@@ -141,7 +286,7 @@ def _join(path: str, same: list[ThermoTable], last: ThermoTable, notes: list[str
         notes.append(f"left out: {odd.sum()} rows between the regular output every {stride} steps")
     if keep.sum() < 2:
         raise QuorumError(f"{last.where} has {keep.sum()} row(s) of thermo output; see --runs")
-    parts = np.split(keep, np.cumsum([len(table.steps) for table in same])[:-1])
+    parts = np.split(keep, ends)
     pairs = pairwise(same)
     returns = tuple(int(b.steps[0]) for a, b in pairs if b.number > a.number + 1)
     departures: tuple[Departure, ...] = ()
@@ -161,7 +306,7 @@ def table_groups(
     canonical. Notes on the other tables are added to `notes`."""
 
     def settings(table: ThermoTable) -> tuple[object, object]:
-        """The setting in which the runs may differ, and those that they must share."""
+        """Split the settings of a table: the one that `each` varies, and all others."""
         script = table.script
         potential = script.pair, tuple(script.models)
         state = replace(script.ensemble, notes=(), problem="")
@@ -181,7 +326,7 @@ def table_groups(
     ]
     if not dynamics:
         return [numbers]
-    last = ([table for table in dynamics if len(table.values) > 1] or dynamics)[-1]
+    last = _last_run(dynamics)
     groups: dict[object, list[int]] = {}
     for table in dynamics:
         own, common = settings(table)

@@ -1,0 +1,42 @@
+"""Find columns of a LAMMPS log whose values depend on earlier steps, or change their meaning."""
+
+import re
+
+from .script import Fix, Script, Words
+
+_REFERENCE = re.compile(r"\b[cfv]_\w+")
+_COLLECTING = ("ave/correlate", "ave/correlate/long", "vector")  # fixes that keep earlier steps
+
+
+def accumulates(fix: Fix) -> bool:
+    """True if the output of a fix holds earlier steps, as a running or a moving average does."""
+    mode = fix.args[fix.args.index("ave") + 1 :][:1] if "ave" in fix.args else ()
+    is_running = fix.style.startswith("ave/") and mode in (("running",), ("window",))
+    return is_running or fix.style in _COLLECTING
+
+
+def accumulated(script: Script) -> tuple[str, ...]:
+    """Fixes that accumulate, and all fixes, computes and variables that use them: "f_mean"."""
+    names = {f"f_{name}" for name, fix in script.fixes.items() if accumulates(fix)}
+    sources = {name: {*_REFERENCE.findall(text)} for name, text in definitions(script).items()}
+    while more := {name for name, used in sources.items() if used & names} - names:
+        names |= more
+    return tuple(sorted(names))
+
+
+def definitions(script: Script) -> dict[str, str]:
+    """Texts that define variables, computes and averaging fixes, by the names of their columns."""
+    texts = {name: str(value) for name, value in script.variables.items()} | script.formulas
+    texts |= {f"c_{name}": " ".join(args) for name, args in script.computes.items()}
+    for name, fix in script.fixes.items():
+        if fix.style.startswith("ave/"):
+            sources = _REFERENCE.findall(" ".join(fix.args))
+            texts[f"f_{name}"] = " ".join([*sources, "running" if accumulates(fix) else ""])
+    return texts
+
+
+def redefined(names: Words, earlier: Script, later: Script) -> list[str]:
+    """Columns among `names` that two runs define in different ways."""
+    ours, theirs = definitions(earlier), definitions(later)
+    changed = {name for name in ours.keys() & theirs.keys() if ours[name] != theirs[name]}
+    return [name for name in names if name.partition("[")[0] in changed]
