@@ -163,8 +163,14 @@ def compute(
 def compute_many(
     requests: Sequence[ObservableRequest],
     trajectory: PathLike | Trajectory | Sequence[PathLike | Trajectory],
+    *,
+    dynamics: range | None = None,
 ) -> list[Series]:
-    """Compute several observables in one pass over the files; see `compute`."""
+    """Compute several observables in one pass over the files; see `compute`.
+
+    `dynamics` are the steps of one run, in a file that may hold more, such as a minimisation.
+    Observables of motion then use only the equally spaced frames among these steps.
+    """
     if isinstance(trajectory, str | os.PathLike | Trajectory):
         trajectory = [trajectory]
     beads = [x if isinstance(x, Trajectory) else Trajectory(x) for x in trajectory]
@@ -172,7 +178,7 @@ def compute_many(
     dynamic = [name for name, build, _ in resolved if build in MOVING]
     if dynamic and len(beads) > 1:
         raise QuorumError(f"{dynamic[0]}: needs the trajectory of the centroid (x_centroid)")
-    by_bead = [_one_pass(resolved, bead) for bead in beads]
+    by_bead = [_one_pass(resolved, bead, dynamics) for bead in beads]
     if len(beads) == 1:
         return by_bead[0]
     means = []
@@ -188,13 +194,15 @@ def compute_many(
     return means
 
 
-def _one_pass(resolved: list[Resolved], trajectory: Trajectory) -> list[Series]:
+def _one_pass(
+    resolved: list[Resolved], trajectory: Trajectory, dynamics: range | None
+) -> list[Series]:
     first = trajectory.first()
     per_frame: dict[int, PerFrame] = {}
     for k, (_, build, options) in enumerate(resolved):
         if build not in _WHOLE:
             per_frame[k] = build(first, **options)
-    whole = diffusion.Whole() if len(per_frame) < len(resolved) else None
+    whole = diffusion.Whole(dynamics) if len(per_frame) < len(resolved) else None
     if whole is not None:
         diffusion.refuse_exchanges(trajectory.path)
     all_steps = []
@@ -216,19 +224,27 @@ def _one_pass(resolved: list[Resolved], trajectory: Trajectory) -> list[Series]:
     if len(rows) < len(steps):
         left_out = f"{len(steps) - len(rows)} frames of a branch that a restart replaced"
         notes += (f"{trajectory.path}: {left_out} were left out",)
+    in_motion = diffusion._frames_of_dynamics(steps, dynamics)
     results = []
     for k, (name, build, options) in enumerate(resolved):
+        used = in_motion if build in MOVING else rows
         if k not in per_frame:
             series = build(whole, **options)
         else:
-            values, recipe = np.concatenate(parts[k])[rows], per_frame[k]
+            values, recipe = np.concatenate(parts[k])[used], per_frame[k]
             about = recipe.unit, recipe.axes, recipe.notes, recipe.committee
-            series = Series(name, steps[rows], values, *about)
+            series = Series(name, steps[used], values, *about)
             if first.centroid and resolved[k][1] not in (*_OF_CELL, _spectrum):
                 sentence = "of centroids; with several beads atoms spread more: give these"
                 series = replace(series, notes=(*series.notes, sentence))
             if recipe.finish is not None:
                 series = recipe.finish(series)
+        if len(used) < len(rows):
+            sentence = (
+                f"{trajectory.path}: {len(rows) - len(used)} frames outside the run, or between "
+                "its regular frames, were left out"
+            )
+            series = replace(series, notes=(*series.notes, sentence))
         main = options.get(_main_option(name) or "")
         label = name if main is None else f"{name}:{getattr(main, '__name__', main)}"
         results.append(replace(series, name=label, notes=series.notes + notes))

@@ -30,9 +30,13 @@ BLOCK_BYTES = 1 << 25  # size of the positions of one block of atoms
 
 
 class Whole:
-    """All frames of a trajectory, to be read some atoms at a time from a temporary file."""
+    """All frames of a trajectory, to be read some atoms at a time from a temporary file.
 
-    def __init__(self) -> None:
+    With `dynamics`, the steps of a run, it has only the equally spaced frames of that run.
+    """
+
+    def __init__(self, dynamics: range | None = None) -> None:
+        self._dynamics = dynamics
         self._file = tempfile.TemporaryFile()
         weakref.finalize(self, self._file.close)
         self._pieces: list[Frames] = []  # without their positions
@@ -48,7 +52,8 @@ class Whole:
 
     @cached_property
     def _keep(self) -> Integers:
-        return in_order(np.concatenate([piece.steps for piece in self._pieces]))
+        steps = np.concatenate([piece.steps for piece in self._pieces])
+        return _frames_of_dynamics(steps, self._dynamics)
 
     @cached_property
     def frames(self) -> Frames:
@@ -64,6 +69,23 @@ class Whole:
             positions = np.concatenate([piece[atoms] for piece in self._positions], axis=1)
             positions = positions.swapaxes(0, 1)[self._keep]
             yield atoms, frames.of_atoms(atoms, positions)
+
+
+def _frames_of_dynamics(steps: Integers, dynamics: range | None) -> Integers:
+    """Frames in the order of their steps; with `dynamics`, the regular ones among these steps.
+
+    LAMMPS also writes a frame at the end of a minimisation, between two regular ones.
+    """
+    rows = in_order(steps)
+    if dynamics is None:
+        return rows
+    inside = rows[(dynamics.start <= steps[rows]) & (steps[rows] < dynamics.stop)]
+    if len(inside) < 3:  # the frames are of another run, which the caller reports
+        return rows
+    strides, counts = np.unique(np.diff(steps[inside]), return_counts=True)
+    phases = steps[inside] % strides[counts.argmax()]
+    known, counts = np.unique(phases, return_counts=True)
+    return inside[phases == known[counts.argmax()]] if 2 * counts.max() > len(inside) else inside
 
 
 # --- Unwrapped positions --------------------------------------------------------------------------
@@ -332,7 +354,12 @@ def stride_of(steps: Integers) -> int:
     """Steps between frames; raises `QuorumError` if it varies, or there is one frame."""
     strides = np.diff(steps)
     if len(strides) == 0 or (strides != strides[0]).any():
-        raise QuorumError("displacement: expected several, equally spaced frames, as from one run")
+        odd = np.flatnonzero(strides != strides[:1])
+        got = f"steps {', '.join(map(str, steps[odd[0] - 1 :][:3]))}" if len(odd) else "one frame"
+        raise QuorumError(
+            f"displacement: the trajectory has {got}, expected several, equally spaced frames; "
+            "give those of one run"
+        )
     return int(strides[0])
 
 
