@@ -27,7 +27,8 @@ for command in sys.argv[1:]:
 
 def test_first_commands_need_no_torch(tmp_path):
     for dtype in (None, "float64"):  # the first use of a model compares the kernel with torch
-        load_potential("nbmotaw", dtype=dtype)
+        for name in ("nbmotaw", "nbmotaw2"):
+            load_potential(name, dtype=dtype)
     words = [sys.executable, "-c", PROGRAM, *COMMANDS]
     done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr

@@ -1,9 +1,12 @@
 """Options of the commands take values as people type them."""
 
+import argparse
+
 import pytest
 
-from quorum_md.cli import main, parser_of
-from quorum_md.cli.values import BadValue
+from quorum_md.cli import COMMANDS, main, parser_of
+from quorum_md.cli._types import KELVIN
+from quorum_md.cli.values import BadValue, take_clear_values
 
 BASELINE = "baseline a b -o c --sigma"
 ELECTRONS = "electrons a b -o c --temperature"
@@ -72,3 +75,24 @@ def test_paths_that_a_shell_leaves_as_they_are(monkeypatch):
     assert args["models"] == ["/home/ada/a.pt /home/ada/b.pt"] and args["output"] == "/home/ada/c"
     # labels may hold formulas, and are left alone
     assert parsed(["plot", "a", "-o", "b", "--against", "$T$ / K"])["against"] == "$T$ / K"
+
+
+UNITS_IN_HELP = {"K": "K", "FS": "fs", "Å": "Å", "GPA": "GPa", "EV": "eV", "S": "s"}
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_a_number_takes_the_unit_that_its_help_shows(command):
+    """If this fails, give the option its type from cli/_types.py: `type=KELVIN`."""
+    for action in parser_of(command, all_options=True)._actions:
+        if getattr(action.type, "kind", None) is float and action.metavar in UNITS_IN_HELP:
+            assert action.type(f"2 {UNITS_IN_HELP[action.metavar]}") == 2
+
+
+def test_the_help_of_an_option_does_not_decide_what_it_takes():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--hot", type=KELVIN, metavar="T")
+    parser.add_argument("--members", type=int, metavar="K")
+    take_clear_values(parser)
+    assert parser.parse_args(["--hot", "300K"]).hot == 300
+    with pytest.raises(BadValue, match="--members"):
+        parser.parse_args(["--members", "32K"])

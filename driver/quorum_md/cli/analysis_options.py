@@ -11,6 +11,7 @@ from ..outputs import (
     SelectionFile,
     TableFile,
 )
+from ._types import ELECTRONVOLT, KELVIN, OBSERVABLE, TEXT
 from .options import (
     MODEL,
     Add,
@@ -47,10 +48,10 @@ def add_run(parser: Parser, add: Add) -> None:
         "a column, heat_capacity, or from --trajectory rdf:Nb-Mo, steinhardt:6, my.py:function, …; "
         "repeatable [all columns that depend on positions and fluctuate]"
     )
-    add("--observable", action="append", metavar="NAME", help=names)
+    add("--observable", type=OBSERVABLE, action="append", metavar="NAME", help=names)
     add("--trajectory", **several, help="positions, one file per bead; again for each --pool")
     add_renamed(add, "--pool", "--also", **several, help="another run to pool; repeatable")
-    add("--at-temperature", type=float, nargs="+", metavar="K", help="other temperatures")
+    add("--at-temperature", type=KELVIN, nargs="+", metavar="K", help="other temperatures")
     add_shared(add, "--discard")
 
     add = parser.add_argument_group("details of the files").add_argument
@@ -112,11 +113,14 @@ def add_combine(parser: Parser, add: Add) -> None:
       quorum combine 'mixing = alloy - (cu + ni) / 2' alloy.json cu.json ni.json --json x50.json
     """
     parser.usage = "quorum combine FORMULA [NAME=]FILE [[NAME=]FILE ...] [options]"
-    add("formula", metavar="FORMULA", help="arithmetic on the names, in quotes; TITLE = may lead")
+    formula = "arithmetic on the names, in quotes; TITLE = may lead"
+    add("formula", type=TEXT, metavar="FORMULA", help=formula)
     files = "the JSON of a command, or a run; bulk.json and log.bulk are named bulk by themselves"
     add("files", nargs="+", metavar="[NAME=]FILE", help=files)
-    add("--observable", action=Once, metavar="NAME", help="observable of a name that stands alone")
-    add("--unit", metavar="LABEL", help="unit of the value, if factors in the formula convert it")
+    alone = "observable of a name that stands alone"
+    add("--observable", type=OBSERVABLE, action=Once, metavar="NAME", help=alone)
+    unit = "unit of the value, if factors in the formula convert it"
+    add("--unit", type=TEXT, metavar="LABEL", help=unit)
     add_shared(add, "--json")
 
 
@@ -155,21 +159,23 @@ def add_plot(parser: Parser, add: Add) -> None:
     add("files", nargs="+", metavar="FILE", help="logs, i-PI inputs, records, or averages in JSON")
     figure = {"dest": "plot", "metavar": "FIGURE", "help": ".png, .pdf or .svg"}
     add("-o", "--output", required=True, type=FigureFile, **figure)
-    add("--observable", action="append", metavar="NAME", help="what to draw [all]; repeatable")
+    drawn = "what to draw [all]; repeatable"
+    add("--observable", type=OBSERVABLE, action="append", metavar="NAME", help=drawn)
     add("--at", type=float, nargs="+", metavar="X", help="x of each average [its temperature]")
     parts = "a panel for each of these parts of an observable: Mo-Ta, 'Mo-Ta, shell 1'"
     add("--part", nargs="+", default=[], metavar="NAME", help=parts)
-    add("--against", metavar="LABEL", default="T / K", help="label of the x axis [T / K]")
+    axis = "label of the x axis [T / K]"
+    add("--against", type=TEXT, metavar="LABEL", default="T / K", help=axis)
     add("--atoms", type=int, default=0, metavar="N", help="divide extensive quantities by N")
     add("--per-atom", action="store_true", help="divide them by the atoms in each run")
     add("--with-momenta", action="store_true", help="add the kinetic 3/2 k_B to heat capacities")
     add_shared(add, "--style")
     add = parser.add_argument_group("words and size").add_argument
     files = "legend entry of each file; files with the same label are joined"
-    add("--label", nargs="+", default=[], metavar="LABEL", help=files)
+    add("--label", nargs="+", default=[], type=TEXT, metavar="LABEL", help=files)
     values = "label of each panel's values [symbol and unit]"
-    add("--ylabel", nargs="+", default=[], metavar="LABEL", help=values)
-    add("--title", default="", metavar="LABEL", help="title above the figure [none]")
+    add("--ylabel", nargs="+", default=[], type=TEXT, metavar="LABEL", help=values)
+    add("--title", default="", type=TEXT, metavar="LABEL", help="title above the figure [none]")
     places = "none, or a place in the first panel such as 'upper left' [above the panels]"
     add("--legend", default="", metavar="PLACE", help=places)
     add("--width", type=float, metavar="MM", help="width [83 for one panel, 170 for several]")
@@ -192,9 +198,9 @@ def add_free_energy(parser: Parser, add: Add) -> None:
     add("--minus", nargs="+", metavar="RUN", help="files of another run (the liquid)")
     add("--atoms", type=int, nargs="+", metavar="N", help="atoms in each run: gives eV per atom")
     melting = "melting point of the driving potential, and its error"
-    add("--melting-point", type=float, nargs="+", metavar="K", help=melting)
+    add("--melting-point", type=KELVIN, nargs="+", metavar="K", help=melting)
     fusion = "enthalpy of fusion per atom, and its error"
-    add("--enthalpy", type=float, nargs="+", metavar="EV", help=fusion)
+    add("--enthalpy", type=ELECTRONVOLT, nargs="+", metavar="EV", help=fusion)
     add("--scan", metavar="FILE", help="melting points from Δμ at several temperatures")
     add("--direct", action="store_true", help="direct reweighting, not the cumulant expansion")
     add("--order", type=int, default=2, choices=(1, 2), help="order of the cumulant expansion [2]")

@@ -9,6 +9,16 @@ from collections.abc import Callable
 from typing import Any
 
 from ..outputs import DerivedModelFile, FigureFile, ModelFile, ReportFile
+from ._types import (
+    ANGSTROM,
+    BY_ELEMENT,
+    DISCARDED,
+    ELECTRONVOLT,
+    FEMTOSECONDS,
+    GIGAPASCAL,
+    KELVIN,
+    SECONDS,
+)
 from .values import Elements, Rising
 
 Parser = argparse.ArgumentParser
@@ -29,7 +39,10 @@ _REPORT = "write all numbers as JSON to FILE, or without FILE to the terminal"
 _SHARED: dict[str, dict[str, Any]] = {
     "--cell": {"nargs": "+", "metavar": "A", "help": _LOST_CELL},
     "--device": {"default": "cpu", "help": "cpu, cuda, cuda:1, … [cpu]"},
-    "--discard": {"default": "auto", "metavar": "auto|N|FRACTION", "help": _AT_START},
+    "--discard": {
+        **{"type": DISCARDED, "default": "auto", "metavar": "auto|N|FRACTION"},
+        "help": _AT_START,
+    },
     "--dtype": {"choices": ("float32", "float64"), "help": "precision [that of the file]"},
     "--elements": {
         **{"action": Elements, "nargs": "+", "metavar": "X"},
@@ -40,12 +53,12 @@ _SHARED: dict[str, dict[str, Any]] = {
     "--json": {"type": ReportFile, "metavar": "FILE", "help": _REPORT},
     "--lammps-units": {"metavar": "U", "help": "metal or real, if a LAMMPS log does not say it"},
     "--range": {
-        **{"action": Rising, "nargs": 2, "type": float, "metavar": ("LOW", "HIGH")},
+        **{"action": Rising, "nargs": 2, "type": KELVIN, "metavar": ("LOW", "HIGH")},
         "help": "temperatures in K",
     },
     "--style": {"metavar": "STYLE", "help": "matplotlib style of the figure: a name or a file"},
-    "--temperature": {"type": float, "metavar": "K", "help": f"temperature {_IF_UNKNOWN}"},
-    "--timestep": {"type": float, "metavar": "FS", "help": f"time step {_IF_UNKNOWN}"},
+    "--temperature": {"type": KELVIN, "metavar": "K", "help": f"temperature {_IF_UNKNOWN}"},
+    "--timestep": {"type": FEMTOSECONDS, "metavar": "FS", "help": f"time step {_IF_UNKNOWN}"},
 }
 
 
@@ -147,8 +160,8 @@ def add_check(parser: Parser, add: Add) -> None:
     add("structure", nargs="?", metavar="STRUCTURE", help=material)
     chosen = "elements to test [all]; with STRUCTURE, that of each type in a LAMMPS dump"
     add("--elements", **_SHARED["--elements"] | {"help": chosen})
-    add("--temperature", type=float, metavar="K", help="of the hot run [about the melting point]")
-    add("--seconds", type=float, default=30.0, metavar="S", help="most time for each test [30]")
+    add("--temperature", type=KELVIN, metavar="K", help="of the hot run [about the melting point]")
+    add("--seconds", type=SECONDS, default=30.0, metavar="S", help="most time for each test [30]")
     add("--strict", action="store_true", help="exit code 1 unless the verdict is sane")
     add_figure(add, "draw the curves and the run: .png, .pdf or .svg")
     _add_report_before_inputs(add)
@@ -182,7 +195,7 @@ def add_fit(parser: Parser, add: Add) -> None:
     add("data", nargs="+", metavar="DATA.extxyz", help=data)
     add("-o", "--output", required=True, type=ModelFile, metavar="OUT.pt", help="file to write")
     add("--members", dest="n_members", type=int, default=32, metavar="K", help="members [32]")
-    add("--cutoff", dest="cutoff_A", type=float, default=5.0, metavar="Å", help="cutoff [5.0]")
+    add("--cutoff", dest="cutoff_A", type=ANGSTROM, default=5.0, metavar="Å", help="cutoff [5.0]")
     add("--seed", type=int, default=0, help="seed of the random numbers [0]")
     exclusive = parser.add_mutually_exclusive_group().add_argument
     part = "fraction of each config_type held out for errors and calibration [0.1]"
@@ -263,10 +276,11 @@ def add_baseline(parser: Parser, add: Add) -> None:
     """
     add("model", metavar="COMMITTEE.pt", help="calibrated committee")
     add("baseline", metavar="BASELINE.pt", help="single metatomic model")
-    add("--sigma", type=float, required=True, metavar="EV", help="error of the baseline's energy")
+    error = "error of the baseline's energy"
+    add("--sigma", type=ELECTRONVOLT, required=True, metavar="EV", help=error)
     add("-o", "--output", required=True, **_MODEL_FILE)
     add("--correction", action="store_true", help="members are differences to the baseline")
-    add("--offsets", metavar="Nb=E,…", help="eV per atom added to the baseline")
+    add("--offsets", type=BY_ELEMENT, metavar="Nb=E,…", help="eV per atom added to the baseline")
     add("--align", metavar="FILE", help="structures that set the offsets by least squares")
     add_shared(add, "--extensions")
 
@@ -278,8 +292,9 @@ def add_electrons(parser: Parser, add: Add) -> None:
     """
     add("model", metavar="COMMITTEE.pt", help="committee for electrons in their ground state")
     add("dos", metavar="DOS.pt", help="density of states, from quorum fit --property --axis")
-    add("--temperature", type=float, required=True, metavar="K", help="electron temperature")
-    add("--valence", required=True, metavar="Nb=11,…", help="electrons in these states, by element")
+    add("--temperature", type=KELVIN, required=True, metavar="K", help="electron temperature")
+    valence = "electrons in these states, by element"
+    add("--valence", required=True, type=BY_ELEMENT, metavar="Nb=11,…", help=valence)
     add("-o", "--output", required=True, **_MODEL_FILE)
 
 
@@ -314,7 +329,7 @@ def add_i_pi(parser: Parser, add: Add) -> None:
     add("-V", "--verbosity", choices=levels, help="i-PI's verbosity, in place of the input's")
     add("-S", "--sockets_prefix", "--sockets-prefix", help="prefix of UNIX sockets [the input's]")
     wait = "seconds without a client after which a run with <ffsocket> ends [1800]; 0: never"
-    add("--wait", type=float, default=1800.0, metavar="S", help=wait)
+    add("--wait", type=SECONDS, default=1800.0, metavar="S", help=wait)
 
 
 def add_client(parser: Parser, add: Add) -> None:
@@ -328,7 +343,7 @@ def add_client(parser: Parser, add: Add) -> None:
     add("--model", required=True, help=MODEL)
     add("--template", required=True, help="start structure of the run")
     add_shared(add, "--device", "--dtype", "--extensions")
-    add("--wait", type=float, default=60.0, metavar="S", help="seconds to wait for i-PI [60]")
+    add("--wait", type=SECONDS, default=60.0, metavar="S", help="seconds to wait for i-PI [60]")
     again = "reconnect after a lost connection (lost), or also after EXIT (always)"
     when = ("lost", "always")
     add("--reconnect", nargs="?", const="lost", default="never", choices=when, help=again)
@@ -363,7 +378,8 @@ def add_remd(parser: Parser, add: Add) -> None:
     add_shared(add, "--range", "--temperature")
     add("--atoms", type=int, metavar="N", help="atoms of a harmonic solid (3/2 k_B per atom)")
     add("--heat-capacity", type=float, metavar="C", help="total heat capacity, in k_B")
-    add("--pressure", type=float, metavar="GPA", help="pressure of short runs whose volume changes")
+    pressure = "pressure of short runs whose volume changes"
+    add("--pressure", type=GIGAPASCAL, metavar="GPA", help=pressure)
     add("--replicas", type=int, metavar="N", help="number of replicas")
     add("--acceptance", type=float, default=0.4, metavar="A", help="target acceptance [0.4]")
 
@@ -411,6 +427,6 @@ def _add_pin_analyse(parser: Parser, add: Add) -> None:
     """
     add("--json", **_SHARED["--json"], nargs="?", const="-")
     add_figure(add, "draw Δμ(T) or the liquidus: .png, .pdf or .svg")
-    add("--discard", default="auto", metavar="auto|N|FRACTION", help="rows to drop at the start")
+    add("--discard", **_SHARED["--discard"] | {"help": "rows to drop at the start"})
     stress = "largest lateral stress [enough to shift T_m by 1/400]"
-    add("--stress", type=float, metavar="GPA", help=stress)
+    add("--stress", type=GIGAPASCAL, metavar="GPA", help=stress)
