@@ -8,12 +8,15 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from ase.io import read
 
+from quorum_md.analysis import averages_of
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.runs.find import find_run
 from quorum_md.runs.lammps import load_run
 from quorum_md.runs.lammps.log import read_log
 from quorum_md.runs.records import read_records, write_records
+from quorum_md.structures.trajectory import Trajectory
 
 pytest.importorskip("lammps")
 
@@ -268,6 +271,30 @@ def test_running_averages_are_no_samples(logs, tmp_path):
         for name in ("f_mean", "f_window[2]", "v_eta"):
             result = frames.reweight(name)
             assert result.verdict == "invalid" and "running average" in result.reasons[0]
+
+
+@pytest.mark.parametrize("thermo", [10, 1])  # with 1, the log has a row for the odd frame
+def test_motion_leaves_out_the_frames_of_a_minimisation(thermo, tmp_path):
+    """LAMMPS writes a frame at the step at which a minimisation has converged."""
+    minimize = "displace_atoms all random 0.3 0.3 0.3 5\nminimize 1e-7 0 500 5000\n"
+    dump = f"thermo {thermo}\ndump d all custom 20 run.dump id type xu yu zu\n"
+    log = lammps(tmp_path, f"{START}{dump}{minimize}{NO_CHANGES['velocities']}run 4000\n{minimize}")
+    path, run = tmp_path / "run.dump", load_run(log, discard=0)
+    frames = {x.info["timestep"]: x.positions for x in read(path, ":", format="lammps-dump-text")}
+    first, last = read_log(log)[1].steps[[0, -1]]
+    assert first in frames and first % 20
+    regular = [x for step, x in frames.items() if first < step <= last and step % 20 == 0]
+    paths = np.array([positions - positions.mean(axis=0) for positions in regular])
+    exact = ((paths[1:] - paths[:-1]) ** 2).sum(axis=2).mean()
+    write_records(tmp_path / "run.h5", [run])
+    for source in ([run], read_records(tmp_path / "run.h5", discard=0)):
+        names = ["msd:max_lag=1", "spectrum:volume,resolution_THz=0.2"]
+        (section,) = averages_of(
+            source, names, trajectories=Trajectory(path, elements=["Ar", "Ar"])
+        )
+        (observable, msd), _ = section.results
+        assert msd.mean == pytest.approx([exact], rel=1e-4)
+        assert f" {len(frames) - len(regular)} frames outside the run" in observable.note
 
 
 @pytest.mark.parametrize("name", ["log.lammps.gz", "argon.log.gz"])

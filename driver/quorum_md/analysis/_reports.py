@@ -123,7 +123,7 @@ def report_of_every_state(file: str, observables: Sequence[str]) -> dict[str, An
     if kind != "LAMMPS" and Path(file).suffix != ".xml":
         raise QuorumError(f"{file}: expected a log, i-PI input, record or averages in JSON")
     sections = averages_of(file, observables, each="temperature")
-    for note in sections[0].frames.notes:
+    for note in dict.fromkeys(note for section in sections for note in section.frames.notes):
         if isinstance(note, LeftOutRuns):
             warn(f"{file}: {note} (an option of `quorum reweight`; plot its --json file)")
     return report_of(sections, each="temperature")

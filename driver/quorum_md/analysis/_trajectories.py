@@ -65,7 +65,11 @@ class TrajectoryObservables:
             first = files[0].first()
             has_volume = bool(first.pbc.all() and (first.volumes_A3 > 0).all())
             watched = Watched(files[0])
-            computed = compute_many([*requests, *["volume"] * has_volume], [watched, *files[1:]])
+            requests += ["volume"] if has_volume else []
+            dynamics = None  # steps from --stride are checked by the end of the whole file
+            if run.first_step is not None and files[0].every is None:
+                dynamics = range(run.first_step, run.steps[-1] + run.stride)
+            computed = compute_many(requests, [watched, *files[1:]], dynamics=dynamics)
             for name, series in zip(names, computed, strict=False):
                 end, last, every = series.steps[-1] + series.span, run.steps[-1], files[0].every
                 if every is not None and abs(end - last) > 0.1 * last + every + run.stride:

@@ -9,7 +9,7 @@
                          of the replica exchange, or ""), potentials (names of the members), models
                          (JSON: model files by SHA-256), trajectories (a file per bead), folder
                          (where the record was written), departures (JSON: stretches outside the
-                         data of the model)
+                         data of the model), first_step (of a LAMMPS run, before any was discarded)
         step             (n,) increasing whole numbers
         member_energies  (n, K), attribute unit = "eV"
         driving_energy   (n,), attribute unit = "eV"
@@ -132,6 +132,8 @@ def _write(group: h5py.Group, run: Run) -> None:
     group.attrs["pressure_bar"] = np.nan if run.pressure_bar is None else run.pressure_bar
     if run.constant_volume is not None:
         group.attrs["constant_volume"] = run.constant_volume
+    if run.first_step is not None:
+        group.attrs["first_step"] = run.first_step
     group.attrs["timestep_fs"] = np.nan if run.timestep_fs is None else run.timestep_fs
     group.attrs["n_atoms"] = run.n_atoms or 0
     group.attrs["driven_by"] = run.reference_name
@@ -214,5 +216,6 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
         damped=bool(attributes.get("damped", False)),
         biases=tuple(Bias(**fields) for fields in json.loads(attributes.get("biases", "[]"))),
         trajectories=trajectories,
+        first_step=int(attributes["first_step"]) if "first_step" in attributes else None,
         departures=tuple(Departure(**x) for x in json.loads(attributes.get("departures", "[]"))),
     )

@@ -128,6 +128,8 @@ class Run:
     doubts: tuple[str, ...] = ()  # signs that it did not sample the ensemble that it states
     departures: tuple[Departure, ...] = ()  # stretches outside the data of its model
     digests: tuple[str, ...] = ()  # marks of the runs that the frames are from; see `assemble`
+    # step at which the run began, before frames were discarded; its trajectory may begin earlier
+    first_step: int | None = None
 
     @property
     def rows(self) -> NDArray[np.intp]:

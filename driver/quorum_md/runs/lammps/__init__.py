@@ -166,6 +166,7 @@ def _run_in(
         damped=any(fix.style in DAMPING for fix in script.fixes.values()),
         potentials=() if committee else names_of(script, script.member_columns),
         departures=log.departures,
+        first_step=int(log.steps[0]),
     )
     run = with_driving_potential(run, reference, log, rerun=bool(committee))
     held = fixes_in_energy(log) if alone or run.energies_eV is not energies_eV else []
