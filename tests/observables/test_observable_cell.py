@@ -66,7 +66,8 @@ def test_bad_options():
     frames = frames_of(bulk("Cu").repeat(3))
     for options, sentence in (
         ({"lattice": "hcp"}, "lattice='hcp'"),
-        ({"lattice": "fcc"}, "for 27 atoms, expected one of .* and a whole number of cells"),
+        ({"atoms_per_cell": 4}, "a divisor of the 27 atoms"),
+        ({}, "expected the lattice"),
     ):
         with pytest.raises(QuorumError, match=sentence):
             lattice_parameter(frames, **options)

@@ -64,6 +64,7 @@ def test_every_recipe_runs_by_name(run):
         "density": "density",
         "lattice_parameter": "lattice_parameter:rocksalt",
         "cell": "cell",
+        **{name: f"{name}:rocksalt" for name in "unit_cell a b c alpha beta gamma b/a c/a".split()},
         "steinhardt": "steinhardt:4,neighbours=6",
         "msd": "msd:Na,lags=5",
         "diffusion": "diffusion:Na,timestep_fs=1,window_ps=(0.005,0.05)",

@@ -6,7 +6,16 @@ This module has that of `quorum reweight` and `quorum combine`. The modules `sco
 
 from ._combine import combine
 from ._loading import load_runs
+from ._names import check_observable
 from ._reports import report_of
 from ._sections import Section, average, averages_of
 
-__all__ = ["Section", "average", "averages_of", "combine", "load_runs", "report_of"]
+__all__ = [
+    "Section",
+    "average",
+    "averages_of",
+    "check_observable",
+    "combine",
+    "load_runs",
+    "report_of",
+]

@@ -16,6 +16,7 @@ from ..runs.pool import pooled
 from ..runs.run import Observable, Run
 from ..tables import PathLike
 from ._loading import load_runs
+from ._names import check_known
 from ._potentials import PotentialSource, potential_sources
 from ._trajectories import TrajectoryFiles, TrajectoryObservables, along_trajectories
 
@@ -222,6 +223,7 @@ def observables_of(
         if along is not None and name in along:
             chosen.append(along.pooled(name, temperature_K))
         else:
+            check_known(name, frames)
             chosen += [(frames, frames.observable(x, units)) for x in frames.expand(name)]
     return chosen
 

@@ -146,7 +146,9 @@ class Result:
         place = names.index(name) if isinstance(name, str) else name
         index: Any = (..., *np.unravel_index(place, np.shape(self.mean)))
         whole = _as_combined(self)
-        origin = replace(whole.origin, name=f"{where}[{name}]", parts=(), axes=())
+        units = next((axis["units"] for axis in self.origin.axes if axis.get("units")), None)
+        unit = units[place] if units else self.unit
+        origin = replace(whole.origin, name=f"{where}[{name}]", unit=unit, parts=(), axes=())
         terms: dict[Hashable, _Term] = {
             (key, place): _Term(term.up[index], term.down[index], term.noise[index], term.runs)
             for key, term in whole.terms.items()

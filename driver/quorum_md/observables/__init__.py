@@ -33,7 +33,7 @@ from ..structures.frames import Frames
 from ..structures.trajectory import Trajectory
 from ..tables import PathLike, in_order, match_steps
 from ..values import convert, meant, path, unit_of
-from . import diffusion, order, structure
+from . import _unit_cell, diffusion, order, structure
 from .frames import Axis, PerFrame, Series
 
 __all__ = ["RECIPES", "Axis", "Series", "Trajectory", "compute", "compute_many", "parse"]
@@ -71,6 +71,8 @@ RECIPES: dict[str, Function] = {
     "density": structure.density,
     "lattice_parameter": structure.lattice_parameter,
     "cell": structure.cell,
+    "unit_cell": _unit_cell.unit_cell,
+    **{name: _unit_cell.parameter(name) for name in _unit_cell.UNITS},
     "steinhardt": order.steinhardt,
     "msd": diffusion.msd,
     "diffusion": diffusion.diffusion,
@@ -79,7 +81,7 @@ RECIPES: dict[str, Function] = {
 }
 _WHOLE = (diffusion.msd, diffusion.diffusion, diffusion.vibrations)  # need the whole trajectory
 MOVING = (*_WHOLE, _spectrum)  # need real dynamics, not that of beads
-_OF_CELL = (structure.volume, structure.density, structure.lattice_parameter, structure.cell)
+_OF_CELL = ("volume", "density", "lattice_parameter", "cell", "unit_cell", *_unit_cell.UNITS)
 
 
 def parse(text: str) -> tuple[str, dict[str, Any]]:
@@ -93,7 +95,7 @@ def parse(text: str) -> tuple[str, dict[str, Any]]:
     elif ":" not in name:
         raise QuorumError(
             f"observable: got {text!r}, expected {', '.join(RECIPES)}, or a function as "
-            "my.py:function or module:function"
+            f"my.py:function or module:function{_guess(head)}"
         )
     for part in parts:
         key, equals, value = part.partition("=")
@@ -104,6 +106,12 @@ def parse(text: str) -> tuple[str, dict[str, Any]]:
         key, literal = key.strip(), _literal(value.strip(), name in RECIPES)
         options[_option_of(name, key, literal) or key] = literal
     return name, options
+
+
+def _guess(word: str) -> str:
+    """The nearest name of a recipe, as the end of a message; empty if none is near."""
+    guess = nearest(word, RECIPES)
+    return f"; {guess}" if guess.endswith("?") else ""
 
 
 def _literal(text: str, typed: bool) -> Any:
@@ -214,7 +222,7 @@ def _one_pass(
         for k, observable in per_frame.items():
             values = np.asarray(observable.evaluate(frames), dtype=float)
             good = np.isfinite(values.reshape(len(values), -1)).all(axis=1)
-            if not good.all():
+            if not good.all() and not observable.undefined:
                 step = frames.steps[int(good.argmin())]
                 raise QuorumError(f"{resolved[k][0]}: is not finite at step {step}")
             parts[k].append(values)
@@ -233,10 +241,11 @@ def _one_pass(
         else:
             values, recipe = np.concatenate(parts[k])[used], per_frame[k]
             about = recipe.unit, recipe.axes, recipe.notes, recipe.committee
-            series = Series(name, steps[used], values, *about)
-            if first.centroid and resolved[k][1] not in (*_OF_CELL, _spectrum):
+            series = Series(name, steps[used], values, *about, undefined=recipe.undefined)
+            if first.centroid and name not in (*_OF_CELL, "spectrum"):
                 sentence = "of centroids; with several beads atoms spread more: give these"
                 series = replace(series, notes=(*series.notes, sentence))
+            series._check_defined(np.arange(len(values)), anywhere=recipe.finish is None)
             if recipe.finish is not None:
                 series = recipe.finish(series)
         if len(used) < len(rows):

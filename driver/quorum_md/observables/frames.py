@@ -23,6 +23,7 @@ class Axis:
     name: str  # "r", "shell", "pair"
     unit: str  # unit of numerical values ("Å"); empty for names
     values: tuple[float, ...] | tuple[str, ...]  # centres of bins, or names
+    units: tuple[str, ...] = ()  # unit of the observable for each name, if these differ
 
     @property
     def labels(self) -> tuple[str, ...]:
@@ -42,6 +43,7 @@ class PerFrame:
     notes: tuple[str, ...] = ()
     committee: str | None = None
     finish: Callable[["Series"], "Series"] | None = None  # applied to the whole series
+    undefined: str = ""
 
 
 @dataclass(frozen=True)
@@ -56,6 +58,7 @@ class Series:
     notes: tuple[str, ...] = ()  # conventions, assumptions, frames that were left out
     committee: str | None = None  # as in `tables.Column`; members are the second axis
     span: int = 0  # number of steps after its own over which a value follows the atoms
+    undefined: str = ""  # the reason for values that are NaN, if there may be any
 
     def match(self, steps: ArrayLike) -> tuple[NDArray[np.intp], Array]:
         """Find the frames that this series shares with a run, given the run's steps (N,).
@@ -65,7 +68,8 @@ class Series:
             ``rows, a = series.match(run.steps)``, then ``reweight(a, run.energies_eV[rows], …)``.
 
         Raises:
-            QuorumError: fewer than two steps are shared, or a step is repeated.
+            QuorumError: fewer than two steps are shared, a step is repeated, or the observable
+                has no value at one of them.
         """
         run_steps = np.asarray(steps, dtype=np.int64)
         if len(np.unique(run_steps)) != len(run_steps):
@@ -73,7 +77,22 @@ class Series:
         own_rows, rows = match_steps(
             (f"{self.name}: the trajectory", self.steps), ("the member energies", run_steps)
         )
+        self._check_defined(own_rows)
         return rows, self.values[own_rows]
+
+    def _check_defined(self, rows: NDArray[np.intp], *, anywhere: bool = False) -> None:
+        """Raise `QuorumError` unless all of these rows have a value; with `anywhere`, one."""
+        if not self.undefined:
+            return
+        missing = rows[np.isnan(self.values[rows].reshape(len(rows), -1)).any(axis=1)]
+        if len(missing) == len(rows):
+            raise QuorumError(f"{self.name}: {self.undefined}")
+        if len(missing) and not anywhere:
+            first, last = self.steps[missing[[0, -1]]]
+            raise QuorumError(
+                f"{self.name}: in {len(missing)} of {len(rows)} frames (steps {first} to {last}) "
+                f"{self.undefined}"
+            )
 
 
 # --- Neighbours -----------------------------------------------------------------------------------

@@ -16,12 +16,20 @@ from ..neighbours import complete_cells, perpendicular_widths
 from ..structures.frames import Frames, check_cell
 from ..units import DALTON_A3_G_CM3
 from ..values import either, meant
+from ._crystal import CUBIC, UnitCells, crystal_named, lattice_or_file
+from ._unit_cell import (
+    UNITS,
+    CrystalName,
+    lengths_and_angles,
+    not_this_crystal,
+    parameter_axis,
+    repeats_of,
+)
 from .frames import Axis, PerFrame, pairs_within
 
 # --- Cell -----------------------------------------------------------------------------------------
 
-# atoms in the conventional cubic cell
-_ATOMS = {"sc": 1, "bcc": 2, "fcc": 4, "diamond": 8, "rocksalt": 8, "zincblende": 8}
+_CUBE = 1e-3  # largest relative deviation from a cube of a cell that is called cubic
 
 
 def volume(first: Frames, *, per_atom: bool = False) -> PerFrame:
@@ -40,47 +48,61 @@ def density(first: Frames) -> PerFrame:
 
 
 def lattice_parameter(
-    first: Frames,
-    lattice: Annotated[str, either(_ATOMS)] | None = None,
-    *,
-    atoms_per_cell: int | None = None,
+    first: Frames, lattice: CrystalName | None = None, *, atoms_per_cell: int | None = None
 ) -> PerFrame:
-    """Lattice parameter of a cubic crystal in Å, from the volume of a unit cell: (F,).
+    """Lattice parameter of a cubic crystal in Å, from the volume of its unit cell: (F,).
 
     Args:
-        lattice: name of the lattice; or
-        atoms_per_cell: the atoms in its cubic cell.
+        lattice: sc, bcc, fcc, diamond, rocksalt, zincblende, or a file with a cubic cell. Every
+            frame is compared with it. Or
+        atoms_per_cell: the atoms in the cubic cell, without that comparison.
     """
     check_cell(first, "lattice_parameter")
     good = atoms_per_cell is None or (atoms_per_cell > 0 and lattice is None)
     expect(good, "atoms_per_cell", atoms_per_cell, "a number above 0, without a lattice")
-    atoms = atoms_per_cell if lattice is None else _ATOMS.get(lattice)
-    if not atoms or first.n_atoms % atoms:
-        raise QuorumError(
-            f"lattice_parameter: got lattice={lattice!r} for {first.n_atoms} atoms, expected one "
-            f"of {', '.join(_ATOMS)} and a whole number of cells; or use cell"
+    if lattice is not None:
+        crystal = crystal_named(lattice_or_file(lattice))
+        metric = crystal.cell @ crystal.cell.T
+        if not np.allclose(metric / metric[0, 0], np.eye(3), atol=2 * _CUBE):
+            raise QuorumError(
+                f"lattice_parameter: got lattice={lattice!r}, expected a cubic cell; ask for "
+                f"a:{lattice}, c:{lattice}, c/a:{lattice} or unit_cell:{lattice}"
+            )
+        cells_of = UnitCells(crystal)
+        return PerFrame(
+            lambda frames: np.cbrt(_volumes(cells_of(frames))),
+            "Å",
+            notes=(f"cube root of the volume of a cell of {len(crystal.fractions)} sites",),
+            undefined=not_this_crystal(crystal, "lattice_parameter:atoms_per_cell=4"),
         )
-    n_cells = first.n_atoms // atoms
-    note = f"cube root of the volume of one of {n_cells} cells of {atoms} atoms"
+    if atoms_per_cell is None:
+        raise QuorumError(
+            "lattice_parameter: expected the lattice, as in lattice_parameter:fcc; choose "
+            f"{', '.join(CUBIC)}, or a file with a cubic cell"
+        )
+    whole = f"a divisor of the {first.n_atoms} atoms"
+    expect(first.n_atoms % atoms_per_cell == 0, "atoms_per_cell", atoms_per_cell, whole)
+    n_cells = first.n_atoms // atoms_per_cell
+    note = f"cube root of the volume of one of {n_cells} cells of {atoms_per_cell} atoms"
     return PerFrame(lambda frames: np.cbrt(frames.volumes_A3 / n_cells), "Å", (), (note,))
 
 
+def _volumes(cells: Array) -> Array:
+    """(F,) volumes of cells, some of which may be NaN."""
+    return np.asarray(np.abs((np.cross(cells[:, 0], cells[:, 1]) * cells[:, 2]).sum(axis=1)))
+
+
 def cell(first: Frames, *, repeat: int | Sequence[int] = 1) -> PerFrame:
-    """a, b, c in Å and α, β, γ in degrees: (F, 6).
+    """a, b, c in Å and α, β, γ in degrees of the box: (F, 6).
 
     Args:
         repeat: number of unit cells along each vector of the box; the result is for one cell.
     """
-    from ase.geometry import cell_to_cellpar
-
     check_cell(first, "cell")
-    expect(np.size(repeat) in (1, 3) and np.min(repeat) > 0, "repeat", repeat, "1 or 3 numbers")
-    divisors = np.append(np.broadcast_to(repeat, 3), np.ones(3))
-    axis = Axis("parameter", "", ("a", "b", "c", "alpha", "beta", "gamma"))
+    divisors = repeats_of(repeat)[:, None]
+    axis = parameter_axis([*UNITS][:6])
     return PerFrame(
-        lambda frames: np.array([*map(cell_to_cellpar, frames.cells)]) / divisors,
-        "Å, degrees",
-        (axis,),
+        lambda frames: lengths_and_angles(frames.cells / divisors), "Å, degrees", (axis,)
     )
 
 

@@ -1,0 +1,97 @@
+"""Names of observables: which ones exist, and a check of a name that needs no run."""
+
+from collections.abc import Iterable
+from typing import Any
+
+import numpy as np
+
+from ..checks import nearest
+from ..errors import QuorumError
+from ..observables import MOVING, RECIPES, _options_of, _resolve, parse
+from ..runs.run import HEAT_CAPACITY, Run
+from ..structures.frames import Frames
+from ..structures.trajectory import first_structure
+from ..tables import PathLike
+from ._trajectories import needs_positions
+
+OF_LOG = (HEAT_CAPACITY,)  # observables that need no trajectory, and are no column
+
+
+def check_known(name: str, run: Run) -> None:
+    """Raise `QuorumError`, with all that can be averaged, unless a run has such a column."""
+    table = run.table
+    try:
+        run.expand(name)
+    except QuorumError:
+        if table.has(name.rpartition("[")[0]):  # only the index is wrong
+            raise
+        columns = [column.name for column in table.columns]
+        problem = _unknown(name, columns, table.how_to_add.format("it"))
+        raise QuorumError(f"{table.path}: {problem}") from None
+
+
+def _unknown(name: str, columns: Iterable[str], how_to_add: str = "") -> str:
+    """The message for a name that is no column: the nearest name, and all names."""
+    columns, word = [*dict.fromkeys(columns)], name.partition(":")[0]
+    problem = f"has no column {name!r}; it has {', '.join(columns)}"
+    if word in RECIPES:
+        return f"{problem}; {how_to_add or 'add it'}, or give --trajectory to compute it"
+    guess = nearest(word, [*RECIPES, *OF_LOG, *columns])
+    known = f"observables are {', '.join(OF_LOG)}, and from positions {', '.join(RECIPES)}"
+    advice = guess if guess.endswith("?") else how_to_add
+    return "; ".join(filter(None, [problem, f"{known}, my.py:function", advice]))
+
+
+def check_observable(
+    name: str,
+    *,
+    columns: Iterable[str] = (),
+    unit_cell: PathLike | None = None,
+    one_number: bool = False,
+) -> str:
+    """Check the name and the options of an observable, without a run.
+
+    Args:
+        name: as in `averages_of`.
+        columns: names of the columns that the run will have.
+        unit_cell: a file with the crystal of the run. The observable is tried on it, and it is
+            the crystal of "a", "c/a" and the like, unless these name another.
+        one_number: refuse an observable that has several numbers for that crystal.
+
+    Returns:
+        The name for `averages_of`, with the unit cell where it needs one.
+
+    Raises:
+        QuorumError: an unknown name or option, or an observable that the crystal does not have.
+    """
+    columns = [*columns]
+    if name in (*columns, *OF_LOG):
+        return name
+    if not needs_positions(name):
+        raise QuorumError(f"the run {_unknown(name, columns)}")
+    recipe, stated = parse(name)
+    if ".pt:" in f"{recipe} {stated.get('of')}":  # opening a model takes seconds
+        return name
+    if unit_cell is not None and "crystal" in _options_of(recipe) and not stated:
+        name = f"{recipe}:{str(unit_cell)!r}"
+    of_run: dict[str, Any] = {"timestep_fs": 1.0} if "timestep_fs" in _options_of(recipe) else {}
+    _, build, options = _resolve((name, of_run | stated))
+    if unit_cell is not None and build not in MOVING:
+        values = _tried(name, build, options, first_structure(unit_cell))
+        if one_number and values.size != 1:
+            advice = (
+                "such as a, c or c/a" if recipe in ("cell", "unit_cell") else "or other options"
+            )
+            raise QuorumError(
+                f"{name}: has {values.size} numbers; choose an observable of one, {advice}"
+            )
+    return name
+
+
+def _tried(name: str, build: Any, options: dict[str, Any], crystal: Frames) -> Any:
+    """The value of an observable for one structure."""
+    observable = build(crystal, **options)
+    values = np.asarray(observable.evaluate(crystal))[0]
+    if not np.isfinite(values).all():
+        raise QuorumError(f"{name}: {observable.undefined or 'is not finite for the crystal'}")
+    return values[0] if observable.committee else values
