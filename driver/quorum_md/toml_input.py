@@ -4,12 +4,14 @@ An unknown or missing key and a value of another type is a `QuorumError` with fi
 """
 
 import dataclasses
+import re
 import tomllib
 import typing
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
+from ._commas import check_commas
 from .checks import nearest
 from .errors import QuorumError
 from .text import read_text
@@ -17,6 +19,13 @@ from .values import convert, meant, unit_of
 
 T = TypeVar("T")
 _PLAIN = str.maketrans("“”„‘’\u00a0", '"""\'\' ')
+# parts of a TOML text: a comment, a key with its "=", a text in quotes, or a list without lists
+_PARTS = re.compile(
+    r"""\#.* | (?P<key>[\w-]+|"[^"\n]*"|'[^'\n]*')[ \t]*=
+    | \"{3}[\s\S]*?\"{3} | '{3}[\s\S]*?'{3} | "(?:\\.|[^"\\\n])*" | '[^'\n]*'
+    | \[(?P<numbers>(?:[-+.,_eE0-9\s]|\#.*\n)*+)\]""",
+    re.VERBOSE,
+)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -52,6 +61,30 @@ def _parsed(text: str) -> dict[str, Any]:
         return tomllib.loads(plain)
 
 
+def _keys_without_reals(kind: type) -> Iterator[str]:
+    """Keys in all tables of a dataclass that take no real numbers, as `repeats` and `seeds`."""
+    for key, hint in typing.get_type_hints(kind).items():
+        if dataclasses.is_dataclass(hint):
+            yield from _keys_without_reals(typing.cast(type, hint))
+        elif "float" not in str(hint):
+            yield key
+
+
+def _check_lists(path: str, text: str, kind: type) -> None:
+    """Raise `QuorumError` for a decimal comma in a list, which TOML takes for two numbers."""
+    key, others = "", [*_keys_without_reals(kind)]
+    for part in _PARTS.finditer(text):
+        if part["key"]:
+            key = part["key"].strip("\"'")
+        elif part["numbers"] and not meant(key, others):
+            unit = "K" if meant(key, ["temperatures_K"]) else unit_of(key)
+            try:
+                check_commas(re.sub("#.*", "", part["numbers"]), unit)
+            except QuorumError as error:
+                line = text.count("\n", 0, part.start()) + 1
+                raise QuorumError(f"{path}: line {line}: {key}: {error}") from None
+
+
 def read_file(path: str, kind: type[T]) -> InputFile[T]:
     """Read a TOML file into the dataclass `kind`, a field for each table; raises `QuorumError`."""
     text = read_text(path, "a TOML file")
@@ -60,6 +93,7 @@ def read_file(path: str, kind: type[T]) -> InputFile[T]:
     except ValueError as error:
         advice = "correct it there; numbers have a decimal point, and texts quotes"
         raise QuorumError(f"{path}: is not valid TOML ({error}): {advice}") from error
+    _check_lists(path, text.translate(_PLAIN), kind)
     return InputFile(path, from_table(path, kind, content), Path(path).absolute().parent)
 
 

@@ -16,6 +16,7 @@ from contextlib import suppress
 from numbers import Integral, Real
 from typing import Annotated, Any, Literal
 
+from ._commas import check_commas
 from .elements import symbol
 from .errors import QuorumError
 from .units import _TYPED_UNITS
@@ -113,7 +114,7 @@ def _as(hint: Any, value: Any, unit: str) -> Any:
     if origin is Literal:
         return _as_word(arguments, value)
     if origin in _LISTS:
-        return tuple(_as(arguments[0], part, unit) for part in _parts(hint, value))
+        return tuple(_as(arguments[0], part, unit) for part in _parts(hint, value, unit))
     if origin is dict and isinstance(value, Mapping):
         table = {_as(arguments[0], k, ""): _as(arguments[1], x, unit) for k, x in value.items()}
         if len(table) < len(value):
@@ -180,7 +181,7 @@ def _is_list(value: Any) -> bool:
     return isinstance(value, list | tuple)
 
 
-def _parts(hint: Any, value: Any) -> Sequence[Any]:
+def _parts(hint: Any, value: Any, unit: str) -> Sequence[Any]:
     """The items of a list, which may be given as a text or as a single value."""
     item, length = typing.get_args(hint)[0], _length(hint)
     if isinstance(value, str):
@@ -199,6 +200,8 @@ def _parts(hint: Any, value: Any) -> Sequence[Any]:
             raise QuorumError(
                 f'got "{text}", which may be {items} or {number}; write what is meant'
             )
+        if item is float and value == text.split(","):
+            check_commas(text, unit)
     elif not _is_list(value):
         value = [value]
     nested = typing.get_origin(item) in _LISTS

@@ -18,6 +18,7 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_numbers
 
+from .._limits import WORKERS, at_most
 from ..averages import reliability
 from ..checks import at_least, expect
 from ..errors import QuorumError, warn
@@ -49,6 +50,7 @@ def run_fit(args: argparse.Namespace) -> None:
     if args.property is not None:
         return _fit_property(args, out)
     at_least("--threads", 1 if args.threads is None else args.threads)
+    at_most("--threads", args.threads or 1, WORKERS)
     say = partial(print, file=sys.stderr if args.json == "-" else sys.stdout)
 
     def read(path: str) -> list[Atoms]:

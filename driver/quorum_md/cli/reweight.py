@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from .._limits import FIGURE_WIDTH_MM, at_most
 from ..analysis import Section, averages_of, load_runs, report_of
 from ..analysis._reports import report_of_every_state
 from ..analysis._sections import misses, trajectory_of_each
@@ -167,6 +168,8 @@ def stated_cell(texts: Sequence[str] | None) -> list[float] | None:
 
 def run_plot(args: argparse.Namespace) -> None:
     """Draw averages. For a replica exchange without --observable, draw how its replicas mixed."""
+    expect(args.width is None or args.width > 0, "--width", args.width, "a width in mm")
+    at_most("--width", args.width or 0, FIGURE_WIDTH_MM, "mm")
     first, alone = args.files[0], len(args.files) == 1 and not args.observable
     if alone and (Path(first).is_dir() or kind_of(first) == "record"):
         header, rows = read_exchange(first)

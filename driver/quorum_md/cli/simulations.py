@@ -107,8 +107,9 @@ def run_remd(args: argparse.Namespace) -> int:
         print(*by_replica(read_remd(path).folder), sep="\n")
     elif args.check:
         settings = check_scripts(read_remd(path)).settings
-        n, attempts = len(settings.states.temperatures_K), settings.exchange.attempts
-        print(f"{path}: {n} states, {attempts} attempts")
+        kelvins, attempts = settings.states.temperatures_K, settings.exchange.attempts
+        print(f"{path}: {len(kelvins)} states, {attempts} attempts")
+        print(f"temperatures: {', '.join(f'{kelvin:.5g}' for kelvin in kelvins)} K")
     else:
         return run_on_all("remd", args.debug, work)
     return 0

@@ -71,7 +71,8 @@ def unsaid(args: argparse.Namespace) -> dict[str, Any]:
 def run_view(args: argparse.Namespace) -> None:
     at_least("--most", args.most)
     frames = read_frames(args.structures, **unsaid(args))
-    chosen = np.unique(np.linspace(0, len(frames) - 1, args.most).astype(int)).tolist()
+    n_shown = min(args.most, len(frames))
+    chosen = np.unique(np.linspace(0, len(frames) - 1, n_shown).astype(int)).tolist()
     frames = [frames[k] for k in chosen]
     potential = load_potential(args.model, extensions=args.extensions)
     try:

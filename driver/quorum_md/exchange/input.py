@@ -11,6 +11,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Annotated, Any
 
+from .. import _limits
+from .._limits import at_most
 from ..checks import at_least, duration_s, expect, one_of
 from ..errors import QuorumError
 from ..files import read_json, sha256_of
@@ -21,7 +23,7 @@ from ..runs.lammps.script import NOISE, POTENTIALS, after
 from ..runs.lammps.script import Script as Settings
 from ..toml_input import InputFile, read_file
 from ..values import Element, FilePath, either, path
-from .ladders import SCHEMES, geometric
+from .ladders import SCHEMES, _check_size, geometric
 
 # LAMMPS variables that every script gets, besides those of [lammps] variables. `seed` changes at
 # every checkpoint, for noise that restart files do not continue (fix langevin). `chain_seed` stays
@@ -55,7 +57,9 @@ class States:
             raise QuorumError(
                 "temperatures_K: expected temperatures_K, or in its place lowest_K, highest_K and n"
             )
+        at_most("temperatures_K", len(self.temperatures_K), _limits.STATES, "states")
         if self.n:
+            at_most("n", self.n, _limits.STATES, "states")
             at_least("n", self.n, 2)
             ends_K = self.lowest_K, self.highest_K
             ladder = geometric(min(ends_K), max(ends_K), self.n)
@@ -155,6 +159,10 @@ class RemdInput:
     exchange: Exchanges
     output: RemdOutput = field(default_factory=RemdOutput)
     checkpoint: Checkpoints = field(default_factory=Checkpoints)
+
+    def __post_init__(self) -> None:
+        n = len(self.states.temperatures_K)
+        _check_size(n, self.exchange.scheme, self.exchange.per_attempt)
 
 
 RemdFile = InputFile[RemdInput]

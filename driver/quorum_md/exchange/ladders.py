@@ -18,6 +18,8 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
+from .. import _limits
+from .._limits import at_most
 from ..arrays import Array, Integers
 from ..checks import at_least, expect, one_of
 from ..errors import QuorumError
@@ -109,6 +111,7 @@ class Exchange(Counts):
     def __post_init__(self) -> None:
         at_least("states to exchange", self.n, 2)
         one_of("scheme", self.scheme, SCHEMES)
+        _check_size(self.n, self.scheme, self.per_attempt)
         self.number = 0
         self.permutation: Integers = np.arange(self.n)
         self.proposed: Integers = np.zeros((self.n, self.n), dtype=np.int64)
@@ -195,6 +198,15 @@ class Exchange(Counts):
     def _uniforms(self, rows: int) -> Array:
         source = np.random.Philox(key=self.seed, counter=self.number * _ATTEMPT_COUNTERS)
         return np.random.Generator(source).random((rows, self.n))
+
+
+def _check_size(n: int, scheme: str, per_attempt: int) -> None:
+    """Raise `QuorumError` if an attempt among n states is too large to be made."""
+    at_most("states to exchange", n, _limits.STATES)
+    n_numbers = per_attempt * n ** {"all_pairs": 2, "gibbs": 3}.get(scheme, 1)
+    name = f'per_attempt = {per_attempt} with {n} states and the scheme "{scheme}"'
+    advice = "lower it" if per_attempt > 1 else 'take the scheme "neighbors"'
+    at_most(name, n_numbers, _limits.RANDOM_NUMBERS, "random numbers for each attempt", advice)
 
 
 @lru_cache(maxsize=8)
@@ -444,6 +456,7 @@ def _from_lengths(kelvin: Array, lengths: Array, n: int | None, acceptance: floa
 
         n = 1 + max(1, int(np.ceil(total[-1] / erfcinv(acceptance) - 1e-9)))
     at_least("replicas", n, 2)
+    at_most("ladder", n, _limits.PLANNED_STATES, "replicas", "plan for fewer, or for fewer atoms")
     accepted = np.full(n - 1, math.erfc(total[-1] / (n - 1)))
     if total[-1] == 0:  # nothing is ever rejected
         total = log_T - log_T[0]

@@ -6,6 +6,8 @@ import math
 from dataclasses import dataclass, field
 from typing import Annotated
 
+from .. import _limits
+from .._limits import at_most
 from ..checks import at_least, duration_s, expect, one_of
 from ..errors import QuorumError
 from ..toml_input import InputFile, read_file
@@ -24,6 +26,7 @@ class StructureTable:
 
     def __post_init__(self) -> None:
         at_least("atoms", self.atoms, 0)
+        at_most("atoms", self.atoms, _limits.RUN_ATOMS)
 
 
 @dataclass(frozen=True)
@@ -55,6 +58,10 @@ class Dft:
         for name in ("atoms", "at_once", "calculations"):
             at_least(name, getattr(self, name))
         at_least("check_atoms", self.check_atoms, 0)
+        at_most("k_points", math.prod(self.k_points), _limits.K_POINTS, "points")
+        at_most("atoms", self.atoms, _limits.DFT_ATOMS)
+        at_most("check_atoms", self.check_atoms, _limits.DFT_ATOMS)
+        at_most("at_once", self.at_once, _limits.WORKERS)
 
 
 @dataclass(frozen=True)
@@ -73,6 +80,7 @@ class Average:
         expect(good, "temperatures_K", kelvin, "positive numbers of K, all different")
         good = not self.is_melting_point or len(kelvin) == 1
         expect(good, "temperatures_K", kelvin, "one for a melting point, a guess of it")
+        at_most("temperatures_K", len(kelvin), _limits.STATES, "temperatures")
         expect(0 < self.error < math.inf, "error", self.error, "a positive number")
         expect(abs(self.pressure_GPa) < math.inf, "pressure_GPa", self.pressure_GPa, "GPa")
 
@@ -92,6 +100,7 @@ class CommitteeTable:
 
     def __post_init__(self) -> None:
         expect(self.members >= MEMBERS_MIN, "members", self.members, f"{MEMBERS_MIN} or more")
+        at_most("members", self.members, _limits.MEMBERS)
         expect(1 < self.cutoff_A <= 20, "cutoff_A", self.cutoff_A, "a radius in Å")
         at_least("epochs", self.epochs)
 
@@ -111,6 +120,7 @@ class Dynamics:
         at_least("steps", self.steps, 1000)
         expect(0 < self.timestep_fs < 100, "timestep_fs", self.timestep_fs, "a time in fs")
         at_least("ranks", self.ranks)
+        at_most("ranks", self.ranks, _limits.WORKERS)
         at_least("seed", self.seed, 0)
 
 

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from .. import _limits
+from .._limits import at_most
 from ..arrays import Array, Integers
 from ..errors import QuorumError
 from ..neighbours import NeighborList, periodic_box
@@ -153,11 +155,24 @@ def _frame(path: str) -> Couplings:
         values = np.array(atoms.info["exchange"], dtype=float).reshape(1, len(pairs))
         if pairs[:, :2].min() < 0 or pairs[:, :2].max() >= len(atoms):
             raise ValueError("there is no such atom")
-    except (KeyError, ValueError) as error:
+    except (KeyError, ValueError, OverflowError) as error:
         raise QuorumError(
             f"{path}: exchange_pairs: expected i j a b c for each number of exchange ({error})"
         ) from error
     return _scalar(atoms, pairs, values)
+
+
+def _check_reach(path: str, distances_A: Array, atoms: Atoms, n_members: int) -> None:
+    """Raise `QuorumError` if the distances of a table reach too many pairs of a structure."""
+    if distances_A.min() <= 0:
+        raise QuorumError(f"{path}: got the distance {distances_A.min():g} Å, expected above 0")
+    reach_A = float(distances_A.max())
+    advice = "write the distances of the first column in Å"
+    at_most(f"{path}: distance", reach_A, _limits.COUPLING_DISTANCE_A, "Å", advice)
+    n_pairs = len(atoms) ** 2 / atoms.get_volume() * 4 / 3 * np.pi * reach_A**3
+    advice = "leave out the last rows, or give a smaller --structure, with lengths in Å"
+    what = "couplings (pairs × members)"
+    at_most(path, round(n_pairs * n_members), _limits.COUPLINGS, what, advice)
 
 
 def _table(path: str, text: str, atoms: Atoms | None, magnetic: Sequence[str]) -> Couplings:
@@ -175,11 +190,14 @@ def _table(path: str, text: str, atoms: Atoms | None, magnetic: Sequence[str]) -
         raise QuorumError(f"{path}: is a table of distances; give --structure, a file of the cell")
     if len(set(atoms.symbols)) > 1 and not magnetic:
         raise QuorumError(f"{path}: is for one kind of spin; say which with --magnetic")
-    finder = NeighborList(cutoff=float(table[:, 0].max()) + _SAME_DISTANCE_A, full_list=True)
+    distances_A = table[:, 0]
+    _check_reach(path, distances_A, atoms, table.shape[1] - 1)
+    finder = NeighborList(cutoff=float(distances_A.max()) + _SAME_DISTANCE_A, full_list=True)
     box = periodic_box(atoms)
     i, j, cells, distance = finder.compute(atoms.positions, box, atoms.pbc, "ijSd")
-    off = np.abs(distance[:, None] - table[:, 0])
-    row, near = off.argmin(axis=1), off.min(axis=1) < _SAME_DISTANCE_A
+    rising_A, rows = np.unique(distances_A, return_index=True)
+    row = rows[np.searchsorted((rising_A[1:] + rising_A[:-1]) / 2, distance)]  # the nearest
+    near = np.abs(distance - distances_A[row]) < _SAME_DISTANCE_A
     unused = sorted(set(range(len(table))) - set(row[near].tolist()))
     if unused:
         raise QuorumError(f"{path}: no atoms are {table[unused[0], 0]:g} Å apart in the structure")

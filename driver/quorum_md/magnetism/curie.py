@@ -10,6 +10,8 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.optimize import brentq
 
+from .. import _limits
+from .._limits import at_most
 from ..arrays import Array, Integers
 from ..averages._origin import Origin
 from ..errors import QuorumError, progress
@@ -82,6 +84,8 @@ def curie_temperature(
     Raises:
         QuorumError: the spins do not order, or the transition is outside the range.
     """
+    at_most("--spins", n_spins, _limits.SPINS)
+    at_most("--measurements", n, _limits.MEASUREMENTS)
     if easy_axis_eV is not None:
         if couplings.anisotropy_eV.any():
             raise QuorumError(
@@ -89,6 +93,9 @@ def curie_temperature(
             )
         couplings = replace(couplings, anisotropy_eV=easy_axis_eV)
     repeats = repeats_for(couplings, n_spins)
+    n_pairs = len(couplings.pairs) * int(np.prod(repeats)) * 2 ** len(directions(couplings))
+    advice = "take fewer --spins, or leave out the farthest couplings"
+    at_most("lattice", n_pairs, _limits.LATTICE_PAIRS, "pairs of spins", advice)
     small = Lattice(couplings, repeats)
     refuse_disorder(couplings, small)
     runs = _sample(couplings, small, repeats, range_K, n, seed)

@@ -44,14 +44,15 @@ def read_tb2j(path: str, text: str) -> tuple[Atoms, Integers, Array, Array]:
         atoms = Atoms(symbols, positions, cell=cell, pbc=True)
         number = {name: k for k, name in enumerate(names)}
         pairs = np.array(
-            [[number[i], number[j], *map(int, R.split(","))] for i, j, R, *_ in blocks]
+            [[number[i], number[j], *map(int, R.split(","))] for i, j, R, *_ in blocks],
+            dtype=np.int64,
         )
         isotropic = np.array([float(J) for *_, J, _ in blocks])[:, None, None] * np.eye(3)
         vectors = np.array([_vector(rest) for *_, rest in blocks])
         matrices = np.array([_matrix(rest) for *_, rest in blocks])
         single = _anisotropies(head)
         anisotropy = np.array([single.get(name, np.zeros((3, 3))) for name in names])
-    except (ValueError, KeyError) as error:
+    except (ValueError, KeyError, OverflowError) as error:
         raise QuorumError(
             f"{path}: is not a complete exchange.out of TB2J ({error}); write it anew"
         ) from error

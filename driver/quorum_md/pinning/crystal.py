@@ -16,6 +16,7 @@ from ase import Atoms
 from ase.build import bulk, make_supercell
 from scipy.spatial.transform import Rotation
 
+from .._limits import BOX_ATOMS
 from ..arrays import Array
 from ..neighbours import NeighborList, periodic_box
 from .input import PinFile
@@ -61,7 +62,6 @@ def with_composition(
 # --- Boxes ----------------------------------------------------------------------------------------
 
 _REACH = 6  # largest multiple of a primitive vector that is tried for an edge
-_MOST_ATOMS = 10_000_000
 _TINY = 1e-6
 
 
@@ -87,8 +87,8 @@ def build_box(file: PinFile) -> Box:
     lengths = cell.cell.lengths()
     repeats = settings.repeats or _repeats(lengths, len(cell), settings.atoms, settings.aspect)
     n_atoms = len(cell) * math.prod(repeats)
-    if n_atoms > _MOST_ATOMS:
-        raise file.error("box", f"got {n_atoms:.3g} atoms, expected at most {_MOST_ATOMS:.0e}")
+    if n_atoms > BOX_ATOMS:
+        raise file.error("box", f"got {n_atoms:.3g} atoms, expected at most {BOX_ATOMS:.0e}")
     atoms = cell * repeats
     if crystal.composition:
         _substitute(file, atoms)

@@ -7,6 +7,8 @@ import re
 from dataclasses import dataclass, field
 from typing import Annotated, Literal
 
+from .. import _limits
+from .._limits import at_most
 from ..checks import at_least, duration_s, expect, one_of
 from ..elements import formula
 from ..errors import QuorumError
@@ -75,6 +77,8 @@ class BoxTable:
     def __post_init__(self) -> None:
         at_least("atoms", self.atoms)
         expect(self.aspect >= 1, "aspect", self.aspect, "at least 1, better 3")
+        at_most("atoms", self.atoms, _limits.BOX_ATOMS)
+        at_most("aspect", self.aspect, _limits.ASPECT)
         good = not self.repeats or (len(self.repeats) == 3 and min(self.repeats) >= 1)
         expect(good, "repeats", self.repeats, "three whole numbers")
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from .._limits import ATOM_TYPES, at_most
 from ..elements import atomic_number, element_of_mass, spelled, symbol
 from ..errors import QuorumError
 from ..text import PathLike, open_text, plain_file
@@ -92,16 +93,20 @@ def types_of_data(path: PathLike) -> dict[int, str | None]:
     """
     labels: dict[int, str] = {}
     masses: dict[int, str | None] = {}
-    section, n_types = "", 0
+    section, n_types, n_atoms = "", 0, 0
     with open_text(path, "a LAMMPS data file") as text:
         for line in text:
             content, _, comment = (part.strip() for part in line.partition("#"))
             words = content.split()
             if words[1:] == ["atom", "types"]:
                 n_types = int(words[0])
+                at_most(str(path), n_types, ATOM_TYPES, "atom types", "correct its header")
+            elif words[1:] == ["atoms"] and words[0].isdecimal():
+                n_atoms = int(words[0])
             elif words and words[0][0].isalpha():
                 section = " ".join(words)
                 if section == "Atoms":  # only atoms follow
+                    _check_length(path, text, n_atoms)
                     break
             elif section == "Atom Type Labels" and len(words) == 2:
                 labels[int(words[0])] = words[1]
@@ -117,11 +122,20 @@ def types_of_data(path: PathLike) -> dict[int, str | None]:
     }
 
 
+def _check_length(path: PathLike, lines: Iterable[str], n_atoms: int) -> None:
+    """QuorumError if a header claims millions of atoms, which ASE would allocate, without lines."""
+    if n_atoms > 1_000_000 and (n_lines := sum(1 for _ in lines)) < n_atoms:
+        raise QuorumError(
+            f"{path}: its header says {n_atoms} atoms, but {n_lines} lines follow Atoms; correct it"
+        )
+
+
 def _numbers(path: PathLike, types: Mapping[int, str | None]) -> dict[int, int]:
     """Atomic number of each type; QuorumError if an element is not known."""
     if unknown := [str(k) for k, name in types.items() if name is None]:
+        listed = " ".join(unknown) if len(unknown) <= 20 else f"{unknown[0]} … {unknown[-1]}"
         raise QuorumError(
-            f"{path}: does not say the elements of the atom types {' '.join(unknown)}; give "
+            f"{path}: does not say the elements of the atom types {listed}; give "
             "--elements, one for each type"
         )
     return {k: atomic_number(str(name)) for k, name in types.items()}

@@ -42,6 +42,7 @@ from metatomic.torch import (
     System,
 )
 
+from ..._limits import MEMBERS, at_most
 from ...arrays import Array
 from ...errors import QuorumError
 from ...neighbours import Neighbours
@@ -266,6 +267,7 @@ def fit_property(
     """
     if n_members < 2:
         raise QuorumError(f"members: got {n_members}, expected 2 or more")
+    at_most("members", n_members, MEMBERS)
     module, known = potential_of(potential)
     types = sorted({int(z) for atoms in frames for z in atoms.numbers})
     unknown = [symbols[z] for z in types if z not in known]
