@@ -187,7 +187,8 @@ def number(text: str) -> float:
 
 def whole_numbers(path: PathLike, name: str, values: Array) -> Integers:
     """A column as integers; raises `QuorumError` for fractions and for values beyond 2⁵³."""
-    whole = (np.abs(values) < 2.0**53) & (np.abs(values - np.rint(values)) < 1e-6)
+    with np.errstate(invalid="ignore"):  # inf is refused below
+        whole = (np.abs(values) < 2.0**53) & (np.abs(values - np.rint(values)) < 1e-6)
     if not whole.all():
         got = f"{values[~whole].flat[0]:g}"
         raise QuorumError(f"{path}: column {name} holds {got}, expected whole numbers")

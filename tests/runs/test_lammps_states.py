@@ -229,7 +229,9 @@ def test_a_run_that_cannot_be_read_is_named(logs, tmp_path):
     foreign, killed = tmp_path / "foreign", tmp_path / "killed"
     foreign.write_text(" Cycle ".join(logs["step"].read_text().rsplit(" Step ", 1)))
     killed.write_text(foreign.read_text().rpartition("Loop time")[0])
-    for log in (logs["uncounted"], foreign, killed):
+    absurd = tmp_path / "absurd"
+    absurd.write_text(logs["time"].read_text().replace("run 203", f"thermo {10**20}\nrun 203"))
+    for log in (logs["uncounted"], foreign, killed, absurd):
         with pytest.raises(QuorumError, match="run 2 .*Step.*--runs"):
             load_run(log)
         assert load_run(log, runs=[1]).temperature_K == 40

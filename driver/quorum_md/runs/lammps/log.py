@@ -40,7 +40,7 @@ _PART_OF_ROW = re.compile(r"[-+.\s]*\d\S*(?<!%)(\s|$)|.*\s[-+.]*\d\S*\s+[-+.]*\d
 # thermo_modify line multi: "------------ Step  10 ----- CPU = 0.1 (sec) ------", "Name = number …"
 _MULTI = re.compile(r"-+ Step\s+(\d+) -+ CPU =\s*(\S+) \(sec\)")
 _YAML_ROW = re.compile(r"\s*- \[(.*)\]\s*$")  # thermo_modify line yaml: "  - [10, 300.1, …, ]"
-_LOOP = re.compile(r"Loop time of .* (\d+) steps with (\d+) atoms")
+_LOOP = re.compile(r"Loop time of .* (\d{1,15}) steps with (\d+) atoms")
 _ATOMS = re.compile(r"(?:(?:\s+|Created )(?=\d+ atoms$)|Deleted \d+ atoms, new total = )(\d+)")
 _SETUP = "Per MPI rank memory", "Memory usage per processor"  # stands before the header
 # the start of LAMMPS may follow the unfinished row of a killed run
@@ -257,13 +257,13 @@ class _Reader:
         """Follow the commands that say where, when and under which names rows are printed."""
         match command:
             case ["thermo", interval, *_]:
-                self.interval = int(interval) if interval.isdecimal() else None
+                self.interval = _step_count(interval)
             case ["log", file, *_]:
                 self.next_file = Path(file).name
             case ["clear"]:
                 self._clear()
             case ["reset_timestep", step, *_]:
-                self.step = int(step) if step.isdecimal() else None
+                self.step = _step_count(step)
             case ["read_restart" | "read_dump" | "rerun", *_]:
                 self.step = None
             case ["thermo_style" | "thermo_modify", *_]:
@@ -347,7 +347,8 @@ class _Reader:
             values = np.column_stack([counted, table.values])
             table = replace(table, names=("Step", *table.names), values=values)
         steps, finished = table.column("Step"), n_steps is not None
-        chosen = _rows_of_thermo(steps, self.interval_now, finished)
+        with np.errstate(invalid="ignore"):  # a line of `fix print` may begin with inf
+            chosen = _rows_of_thermo(steps, self.interval_now, finished)
         self._refuse_damaged(table, steps, chosen, finished)
         table = replace(table, values=taken(table.values, chosen), n_atoms=self.n_atoms)
         last = float(table.column("Step")[-1])
@@ -385,6 +386,11 @@ class _Reader:
             )
         if n_left_out := int((place == chosen.sum()).sum()):
             warn(f"{self.path}: left out: {n_left_out} line(s) at its end, which are incomplete")
+
+
+def _step_count(word: str) -> int | None:
+    """A number of steps in a command; None for a variable, and beyond the precision of a row."""
+    return int(word) if word.isdecimal() and len(word) <= 15 else None
 
 
 def _rows_of_thermo(steps: Array, interval: int | None, at_last_step: bool) -> NDArray[np.bool_]:
@@ -444,6 +450,6 @@ def _has_timestep(table: ThermoTable, timestep: float | None) -> bool:
     """False if the column Time of a run contradicts a time step."""
     if timestep is None or table.command != "run" or "Time" not in table.names:
         return True
-    times, steps = table.column("Time"), table.column("Step")
+    times, steps = table.column("Time").tolist(), table.steps
     expected = timestep * (steps[-1] - steps[0])
     return bool(abs(times[-1] - times[0] - expected) <= 0.01 * expected + 1e-4 * abs(times[-1]))
