@@ -46,6 +46,7 @@ MODULES = {  # former name: current name, both within this package
 NAMES = {  # former module: names that it had, and the modules that have them now
     "averages": {"function_of_averages": "former_adapters"},
     "averages.lammps_log": {"read_log": "former_adapters"},
+    "averages.reweighting": {"heat_capacity": "averages._fluctuations"},
     "averages.timeseries": {
         "zero_frequency": "averages.currents",
         **dict.fromkeys(("transient", "frames_to_discard"), "averages.equilibration"),

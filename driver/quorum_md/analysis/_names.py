@@ -8,18 +8,19 @@ import numpy as np
 from ..checks import nearest
 from ..errors import QuorumError
 from ..observables import MOVING, RECIPES, _options_of, _resolve, parse
-from ..runs.run import HEAT_CAPACITY, Run
+from ..runs._fluctuations import FLUCTUATIONS, fluctuation_named
+from ..runs.run import Run
 from ..structures.frames import Frames
 from ..structures.trajectory import first_structure
 from ..tables import PathLike
 from ._trajectories import needs_positions
 
-OF_LOG = (HEAT_CAPACITY,)  # observables that need no trajectory, and are no column
-
 
 def check_known(name: str, run: Run) -> None:
     """Raise `QuorumError`, with all that can be averaged, unless a run has such a column."""
     table = run.table
+    if run._fluctuation(name):
+        return
     try:
         run.expand(name)
     except QuorumError:
@@ -36,8 +37,8 @@ def _unknown(name: str, columns: Iterable[str], how_to_add: str = "") -> str:
     problem = f"has no column {name!r}; it has {', '.join(columns)}"
     if word in RECIPES:
         return f"{problem}; {how_to_add or 'add it'}, or give --trajectory to compute it"
-    guess = nearest(word, [*RECIPES, *OF_LOG, *columns])
-    known = f"observables are {', '.join(OF_LOG)}, and from positions {', '.join(RECIPES)}"
+    guess = nearest(word, [*RECIPES, *FLUCTUATIONS, *columns])
+    known = f"observables are {', '.join(FLUCTUATIONS)}, and from positions {', '.join(RECIPES)}"
     advice = guess if guess.endswith("?") else how_to_add
     return "; ".join(filter(None, [problem, f"{known}, my.py:function", advice]))
 
@@ -65,7 +66,11 @@ def check_observable(
         QuorumError: an unknown name or option, or an observable that the crystal does not have.
     """
     columns = [*columns]
-    if name in (*columns, *OF_LOG):
+    if name in columns:
+        return name
+    if fluctuation := fluctuation_named(name):
+        if one_number and fluctuation.axes:
+            raise QuorumError(f"{name}: has several numbers; choose one, such as bulk_modulus")
         return name
     if not needs_positions(name):
         raise QuorumError(f"the run {_unknown(name, columns)}")

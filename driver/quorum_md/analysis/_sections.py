@@ -91,7 +91,7 @@ def averages_of(
 
     Args:
         runs: a file that `quorum reweight` reads, or what `load_runs` returns. Runs are pooled.
-        observables: columns, "heat_capacity", names such as "rdf:Nb-Mo", or "my.py:function". By
+        observables: columns, names such as "bulk_modulus" or "rdf:Nb-Mo", or "my.py:function". By
             default all columns that depend on positions and fluctuate.
         at_K: temperatures to reweight to; by default that of the first run.
         each: "temperature" or "potential": average the runs of each apart.

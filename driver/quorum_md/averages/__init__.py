@@ -1,5 +1,6 @@
 """Averages with sampling and model errors. Needs numpy, scipy and pymbar only."""
 
+from ._fluctuations import heat_capacity
 from ._result import Result
 from .convergence import RunningAverage
 from .ensemble import (
@@ -17,7 +18,7 @@ from .free_energy import (
     melting_point,
     shifted_melting_point,
 )
-from .reweighting import Reweighted, function_of_average, heat_capacity, reweight
+from .reweighting import Reweighted, function_of_average, reweight
 
 __all__ = [
     "FrameWeights",

@@ -12,17 +12,13 @@ from numpy.typing import ArrayLike
 from ..arrays import Array
 from ..checks import expect
 from ..errors import QuorumError
-from ..units import EV_A3_BAR, thermal_energy_eV
 from ._origin import Origin
 from ._result import Result
 from .ensemble import CommitteeRun, FrameWeights, check_method, ensemble, finite
 from .expansion import (
     MemberAverages,
     Overlap,
-    condense,
     estimate,
-    evaluate,
-    memory,
     overlap,
     spread,
     upper_bound,
@@ -182,7 +178,7 @@ def summarise(
     order: int,
     shape: tuple[int, ...],
     *,
-    least_error2: float | None = None,
+    least_error2: float | Array | None = None,
     inefficiency: float = 1.0,
     relaxations: float = np.inf,
 ) -> Reweighted:
@@ -279,7 +275,7 @@ def _unresolved(model_error: Any, noise: Any) -> list[str]:
 
 
 def _with_rare_frames(
-    result: MemberAverages, overlap: Overlap, least_error2: float | None
+    result: MemberAverages, overlap: Overlap, least_error2: float | Array | None
 ) -> MemberAverages:
     """Raise sampling errors to what the distribution of the frames' weights implies.
 
@@ -352,84 +348,7 @@ def _independent(
     )
 
 
-# --- Heat capacities, and functions of averages ---------------------------------------------------
-
-
-def heat_capacity(
-    member_energies_eV: ArrayLike,
-    *,
-    temperature_K: float,
-    volume_A3: ArrayLike | None = None,
-    pressure_bar: float = 0.0,
-    reference: str | int | ArrayLike = "mean",
-    method: str = "auto",
-    weights: ArrayLike | FrameWeights | None = None,
-    order: int = 1,
-) -> Reweighted:
-    """Configurational heat capacity in units of k_B: var(V)/(kT)², or var(V + pΩ)/(kT)².
-
-    For each member it is made of the member's own energy. Classical nuclei add ½ per momentum (3N/2
-    for N atoms without constraints), which has no model error. Divide by N for a value per atom.
-
-    The result is the average of (H − ⟨H⟩)², with ⟨H⟩ of the run. The shift of ⟨H⟩ under a member
-    enters with its square, as a term of second order. Subtracting ⟨H⟩² from ⟨H²⟩, each of them
-    expanded by itself, would mix the orders and leave an error that grows with the system.
-
-    Args:
-        member_energies_eV: (n, K) energies of the members.
-        temperature_K: temperature of the run.
-        volume_A3: (n,) volumes of a run at constant pressure; None at constant volume.
-        pressure_bar: pressure of that run.
-        reference, method, weights, order: as in `reweight`.
-    """
-    method = check_method(method, order)
-    run = ensemble(member_energies_eV, thermal_energy_eV(temperature_K), reference, weights)
-    enthalpy = run.energies_eV
-    if volume_A3 is not None:
-        volume = finite("volume_A3", volume_A3, run.n_frames)
-        enthalpy = enthalpy + (pressure_bar / EV_A3_BAR) * volume[:, None]
-    values, overlaps = with_mean((enthalpy - enthalpy[0, 0]) / run.kT_eV), overlap(run)
-    moments = condense(values, run, direct=method != "cumulant")
-    total, of_energy = moments.total, memory(moments)
-
-    def average(method: str) -> Reweighted:
-        mean = total.ah[0, 0] / total.w[0]
-        curvature: Array | float = 0.0
-        if method == "direct":
-            mean = total.ae[0] / total.e[0, :, None]
-        else:
-            curvature = -((total.unbias * total.ah[0, 1] / total.w[0]) ** 2)
-        squares = (values - moments.origin - mean) ** 2
-        sums = condense(squares, run, direct=method == "direct")
-        result = evaluate(sums, method=method, order=order, curvature=curvature)
-        least_error2 = _least_error2(squares, run, overlaps) if np.ptp(run.weights.values) else 0.0
-        # squares have half the memory of the energies, but no more independent frames
-        more: dict[str, Any] = {"least_error2": least_error2, **of_energy}
-        return summarise(result, overlaps, run.kT_eV, run.n_frames, method, order, (), **more)
-
-    return by_method(method, average)
-
-
-def _least_error2(squares: Array, run: CommitteeRun, overlap: Overlap) -> float:
-    """Squared error of a mean of squares (H − ⟨H⟩)² that the weights imply for independent frames.
-
-    If energies are linear in ln w, their squares are quadratic in it: both terms are fitted.
-    """
-    y, w = squares[:, -1, 0], run.weights.values
-    x = np.log(np.where(w > 0, w / w.max(), 1.0))[:, None] ** np.arange(3)
-    fit, target = x.T @ (w[:, None] * x), x.T @ (w * y)
-    coefficients = np.linalg.lstsq(fit, target, rcond=1e-12)[0]
-    # a x + b (x² − ⟨x²⟩) of x = ln w less its mean; weights sum to one
-    a, b = coefficients[1] + 2 * fit[0, 1] * coefficients[2], coefficients[2]
-    with_w, with_w2 = overlap.moments
-    by_w, by_w2 = (
-        a**2 * m[1]
-        + 2 * a * b * (m[2] - with_w[1] * m[0])
-        + b**2 * (m[3] - 2 * with_w[1] * m[1] + with_w[1] ** 2)
-        for m in (with_w, with_w2)
-    )
-    variance = float(w @ y**2 - (w @ y) ** 2)
-    return (max(0.0, variance - by_w) + by_w2) / max(overlap.expected[-1], 1.0)
+# --- Functions of averages ------------------------------------------------------------------------
 
 
 def function_of_average(

@@ -11,15 +11,14 @@ import numpy as np
 
 from .._unit_symbols import symbol
 from ..arrays import Array, Integers
+from ..averages._fluctuations import values_in_frames
 from ..averages._result import is_bound
 from ..averages._rounding import rounded
-from ..averages.ensemble import ensemble
 from ..averages.expansion import frame_influence
 from ..averages.reweighting import Reweighted, with_mean
 from ..averages.verdict import EFFECTIVE_DOUBTFUL
 from ..errors import QuorumError
-from ..runs.run import HEAT_CAPACITY, Observable, Run, volumes_A3
-from ..units import EV_A3_BAR
+from ..runs.run import Observable, Run
 from . import (
     BLUE,
     COLUMN_IN,
@@ -183,13 +182,10 @@ def _bands(ax: Axes, x: Array, mean: Array, sampling: Array, model: Array, membe
 def _influence(ax: Axes, item: _Item) -> None:
     """Draw each frame's contribution to the model error."""
     run, observable, result = item
-    frames = ensemble(run.energies_eV, run.kT_eV, run.reference, run.frame_weights)
-    values = observable.values
-    if observable.name == HEAT_CAPACITY:  # is an average of squares
-        if run.pressure_bar is not None and run.table.has(run.roles.volume):
-            values = values + (run.pressure_bar / EV_A3_BAR * volumes_A3(run))[:, None]
-        values = ((values - frames.weights.values @ values) / run.kT_eV) ** 2
-    if observable.committee == "paired":
+    frames, values = run._committee_run(), observable.values
+    if fluctuation := run._fluctuation(observable.name):
+        values = values_in_frames(fluctuation.response(run), frames, result.method)
+    elif observable.committee == "paired":
         values = with_mean(values)
     else:
         values = values.mean(axis=1) if observable.committee else values

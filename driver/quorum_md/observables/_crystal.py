@@ -208,10 +208,11 @@ class UnitCells:
                 cells[row] = self._latest
 
 
-def flips(box: Array, before: Array) -> Array:
-    """The whole matrix T of box ≈ T · before. LAMMPS flips a box that tilts too far."""
-    matrix = np.rint(box @ np.linalg.inv(before))
-    return matrix if np.array_equal(np.triu(matrix), np.eye(3)) else np.eye(3)
+def flips(boxes: Array, before: Array) -> Array:
+    """Whole matrices T (…, 3, 3) of box ≈ T · before. LAMMPS flips a box that tilts too far."""
+    matrices = np.rint(boxes @ np.linalg.inv(before))
+    is_flip = (np.triu(matrices) == np.eye(3)).all(axis=(-2, -1), keepdims=True)
+    return np.where(is_flip, matrices, np.eye(3))
 
 
 def _metrics(cells: Array) -> Array:

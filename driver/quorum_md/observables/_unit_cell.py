@@ -107,7 +107,7 @@ def _divided(first: Frames, repeats: Array) -> Callable[[Frames], Array]:
     """A function for the unit cells of frames, whose first box is a plain repeat of the cell."""
 
     def cells_of(frames: Frames) -> Array:
-        boxes = [np.linalg.solve(flips(box, first.cells[0]), box) for box in frames.cells]
-        return np.array(boxes) / repeats[:, None]
+        boxes = np.linalg.solve(flips(frames.cells, first.cells[0]), frames.cells)
+        return boxes / repeats[:, None]
 
     return cells_of

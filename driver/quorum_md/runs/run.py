@@ -1,7 +1,7 @@
 """The class `Run`: frames and member energies of one simulation, and their averages.
 
 ``run.reweight("volume")`` is an average in the unit ``run.observable("volume").unit``, and
-``run.reweight("heat_capacity")`` the configurational heat capacity in k_B.
+``run.reweight("heat_capacity")`` or ``"bulk_modulus"`` a quantity that follows from fluctuations.
 """
 
 from __future__ import annotations
@@ -25,14 +25,15 @@ from ..averages._origin import Origin
 from ..averages.canonical import barostat_doubt, covariance_ratio, thermostat_doubt
 from ..averages.ensemble import ExchangeFrames, FrameWeights
 from ..averages.equilibration import frames_to_discard, transient
-from ..averages.reweighting import Reweighted, function_of_average, heat_capacity, reweight
+from ..averages.reweighting import Reweighted, function_of_average, reweight
 from ..averages.timeseries import variance_of_mean
 from ..averages.verdict import worst
 from ..checks import expect
 from ..errors import QuorumError, warn
 from ..tables import Column, Table, check_finite, fluctuates
-from ..units import ENERGY_EV, EV_A3_BAR, IPI_UNITS, energy_unit_eV, ipi_unit, thermal_energy_eV
+from ..units import ENERGY_EV, EV_A3_BAR, energy_unit_eV, ipi_unit, thermal_energy_eV
 from ._departures import Departure
+from ._fluctuations import Fluctuation, column_in_A, fluctuation_named
 
 if TYPE_CHECKING:
     from ..observables import Axis
@@ -181,20 +182,19 @@ class Run:
     def average(
         self, observable: Observable, *, method: str = "auto", order: int = 1
     ) -> Reweighted:
-        """Average an observable; see `averages.reweight` and `averages.heat_capacity`."""
-        if observable.name != HEAT_CAPACITY:
+        """Average an observable; see `averages.reweight`."""
+        if fluctuation := self._fluctuation(observable.name):
+            result = fluctuation.average(self, self._committee_run(), method, order)
+        else:
             result = self._averaged(reweight, observable, method, order)
-            return self._finished(self._without_samples(result, observable), observable)
-        result = heat_capacity(
-            self.energies_eV,
-            temperature_K=self.temperature_K,
-            reference=self.reference,
-            method=method,
-            weights=self.frame_weights,
-            order=order,
-            **self._work(),
-        )
-        return self._finished(result, observable)
+        return self._finished(self._without_samples(result, observable), observable)
+
+    def _fluctuation(self, name: str) -> Fluctuation | None:
+        """The observable of this name that follows from fluctuations, unless a column has it."""
+        return None if self.table.has(name) else fluctuation_named(name)
+
+    def _committee_run(self) -> ensemble.CommitteeRun:
+        return ensemble.ensemble(self.energies_eV, self.kT_eV, self.reference, self.frame_weights)
 
     def function(
         self,
@@ -205,8 +205,10 @@ class Run:
         order: int = 1,
     ) -> tuple[Observable, Reweighted]:
         """Compute a function of an average; see `averages.function_of_average`."""
-        if observable.name == HEAT_CAPACITY:
-            raise QuorumError("--function: cannot be applied to heat_capacity; choose another")
+        if self._fluctuation(observable.name):
+            raise QuorumError(
+                f"--function: cannot be applied to {observable.name}; use `quorum combine`"
+            )
         average = partial(function_of_average, function)
         result, values = self._averaged(average, observable, method, order)
         result = self._without_samples(result, observable)
@@ -306,7 +308,7 @@ class Run:
         """The components of a vector column that fluctuate, or the name itself."""
         # a program may write a vector as columns name[1], name[2]
         components = [c.name for c in self.table.columns if c.name.startswith(f"{name}[")]
-        if name == HEAT_CAPACITY or (components and not self.table.has(name)):
+        if self._fluctuation(name) or (components and not self.table.has(name)):
             return components or [name]
         column = self._column(name)
         parts = _components(column)
@@ -319,9 +321,10 @@ class Run:
 
         The potential energy is replaced by that of each member, also if it is part of the column.
         """
-        if name == HEAT_CAPACITY:
-            note = f"{name}: of the positions only; classical momenta add 1.5 per atom, exactly"
-            return Observable(name, "k_B", self.energies_eV, "paired", note)
+        if fluctuation := self._fluctuation(name):
+            note = f"{name}: {fluctuation.meaning}"
+            about = "paired", note, fluctuation.axes
+            return Observable(name, fluctuation.unit, self.energies_eV, *about)
         column = self._column(name)
         check_finite(self.table.path, self.steps, column.values, f"a value of {name}")
         if self.carried and _is_one_of(column.name, self.roles.momenta):
@@ -423,28 +426,8 @@ class Run:
         return 0.0
 
     def reweight(self, name: str, *, method: str = "auto", order: int = 1) -> Reweighted:
-        """Average one column, or `heat_capacity`; see `average`."""
+        """Average one column, or a name such as `heat_capacity`; see `average`."""
         return self.average(self.observable(name), method=method, order=order)
-
-    def _work(self) -> dict[str, Any]:
-        """Volume and pressure, which a heat capacity at constant pressure needs."""
-        volume = self.table.get(self.roles.volume)
-        if self.n_beads > 1:
-            raise QuorumError(
-                f"{self.table.path}: {HEAT_CAPACITY} from energy fluctuations is classical, but "
-                f"this run has {self.n_beads} beads; average potential at several temperatures"
-            )
-        if volume is None and not self.constant_volume:
-            add = self.table.how_to_add.format(self.roles.volume)
-            raise QuorumError(f"{self.table.path}: {HEAT_CAPACITY} needs the volume; {add}")
-        if volume is None or not fluctuates(volume):
-            return {}
-        if self.pressure_bar is None:
-            raise QuorumError(
-                f"{self.table.path}: the volume fluctuates, but the pressure is not known; "
-                f"{self.roles.where_pressure}"
-            )
-        return {"volume_A3": volumes_A3(self), "pressure_bar": self.pressure_bar}
 
     def _column(self, name: str) -> Column:
         """A column, or one component of a vector."""
@@ -471,11 +454,7 @@ def exchanges_of_runs(runs: Sequence[Run]) -> tuple[ExchangeFrames, ...]:
 
 def volumes_A3(run: Run) -> Array:
     """(n,) volumes of the frames; raises `QuorumError` without them, or for an unknown unit."""
-    column = run.table.column(run.roles.volume)
-    factor = IPI_UNITS["volume"].get(column.unit)
-    if factor is None:
-        raise QuorumError(f"{run.table.path}: has volumes in {column.unit}, expected angstrom3")
-    return column.values * factor
+    return column_in_A(run.table, run.roles.volume, "volume")
 
 
 def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run:

@@ -1,0 +1,231 @@
+"""Functions of the means and covariances of some variables: heat capacities, moduli, expansion.
+
+Such a function is linearised, which makes it the average of a quadratic form of the variables'
+deviations from their means. That average is reweighted as any other. In the cumulant expansion the
+shift of the means under a member enters with its square, as a term of second order. Subtracting
+⟨x⟩² from ⟨x²⟩, each of them expanded by itself, would mix the orders and leave an error that grows
+with the system.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import fields
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import ArrayLike
+
+from ..arrays import Array
+from ..units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
+from .ensemble import CommitteeRun, FrameWeights, check_method, ensemble, finite
+from .expansion import MemberAverages, Overlap, condense, evaluate, memory, overlap
+from .reweighting import Reweighted, by_method, summarise
+
+_STEP = 2.0**-13  # of derivatives, in standard deviations of the variables
+_CHUNK = 1 << 23  # numbers in an array over frames, members and components: 64 MB
+
+
+class Response(NamedTuple):
+    """A quantity that follows from the fluctuations of d variables."""
+
+    variables: Array  # (n, K, d) for each member, or (n, 1, d) if all have the same
+    formula: Callable[[Array, Array], Array]  # means (R, d), covariances (R, d, d) -> (R, …)
+
+
+class _Linearised:
+    """A response to first order in the moments, for K members and, last, for their mean."""
+
+    def __init__(self, response: Response, run: CommitteeRun, method: str) -> None:
+        variables = response.variables
+        if variables.shape[1] > 1:
+            variables = np.concatenate([variables, variables.mean(axis=1, keepdims=True)], axis=1)
+        self._variables = np.broadcast_to(
+            variables, (run.n_frames, run.n_members + 1, variables.shape[2])
+        )
+        h, own = run.reduced(slice(None)), run.weights.values[:, None]
+        with np.errstate(divide="ignore"):
+            logarithms = np.log(own) - (h if method == "direct" else 0 * h)
+        weights = np.exp(logarithms - logarithms.max(axis=0))
+        weights /= weights.sum(axis=0)
+        self._means = variables[0] + np.einsum(
+            "nr,nrd->rd", weights, self._variables - variables[0]
+        )
+        covariances, shifts = [], []
+        for k, column in enumerate(weights.T):
+            deviations = self._variables[:, k] - self._means[k]
+            covariances.append((column * deviations.T) @ deviations)
+            shifts.append((column * h[:, k]) @ deviations / (1 - own[:, 0] @ own[:, 0]))
+        # a member whose weight is all in one frame has no covariance; its verdict says so
+        self._covariances = np.array(covariances)
+        flat = (weights**2).sum(axis=0) > 1 / (variables.shape[2] + 1)
+        self._covariances[flat] += np.atleast_2d(np.cov(variables[:, -1].T)) * _STEP**0.5
+        values = np.asarray(response.formula(self._means, self._covariances))
+        self.shape, self._values = values.shape[1:], values.reshape(len(values), -1)
+        self._by_mean, self._by_covariance = _slopes(response, self._means, self._covariances)
+        # (K + 1, m) second order of the formula, from the shift of the means
+        self.curvature = -np.einsum("rmij,ri,rj->rm", self._by_covariance, shifts, shifts)
+        if method == "direct":
+            self.curvature = np.zeros_like(self.curvature)
+
+    def in_frames(self, components: slice = slice(None)) -> Array:
+        """(n, K + 1, m) values whose averages are the response."""
+        columns = []
+        for k, covariance in enumerate(self._covariances):
+            deviations = self._variables[:, k] - self._means[k]
+            products = deviations[:, :, None] * deviations[:, None] - covariance
+            slopes = self._by_covariance[k, components]
+            quadratic = products.reshape(len(products), -1) @ slopes.reshape(len(slopes), -1).T
+            linear = deviations @ self._by_mean[k, components].T
+            columns.append(self._values[k, components] + linear + quadratic)
+        return np.stack(columns, axis=1)
+
+
+def _slopes(response: Response, means: Array, covariances: Array) -> tuple[Array, Array]:
+    """Derivatives of the formula by the means (R, m, d), and by the covariances (R, m, d, d)."""
+    n_rows, size = means.shape
+    widths = np.sqrt(np.einsum("rii->ri", covariances))
+    widths = np.where(widths > 0, widths, 1.0)
+
+    def difference(of_means: Any, of_covariances: Any) -> Array:
+        up = response.formula(means + of_means, covariances + of_covariances)
+        down = response.formula(means - of_means, covariances - of_covariances)
+        return np.reshape(up - down, (n_rows, -1)) / 2
+
+    steps = _STEP * widths[:, None] * np.eye(size)  # (R, d, d): a step along each variable
+    by_mean = [difference(steps[:, i], 0.0) / steps[:, i, i, None] for i in range(size)]
+    by_covariance = np.empty((*by_mean[0].shape, size, size))
+    for i, j in zip(*np.triu_indices(size), strict=True):
+        step = np.zeros_like(covariances)
+        step[:, i, j] = step[:, j, i] = _STEP * widths[:, i] * widths[:, j]
+        slope = difference(0.0, step) / step.sum(axis=(1, 2))[:, None]
+        by_covariance[..., i, j] = by_covariance[..., j, i] = slope
+    return np.stack(by_mean, axis=-1), by_covariance
+
+
+def values_in_frames(response: Response, run: CommitteeRun, method: str) -> Array:
+    """(n, K + 1, m) values in each frame whose averages are a response."""
+    return _Linearised(response, run, method).in_frames()
+
+
+def average_response(
+    response: Response, run: CommitteeRun, *, method: str = "auto", order: int = 1
+) -> Reweighted:
+    """A response with both errors and a verdict; `method` and `order` are as in `reweight`."""
+    method, overlaps = check_method(method, order), overlap(run)
+    # products have half the memory of their variables, but no more independent frames
+    variables = response.variables.mean(axis=1).T
+    memories = [memory(condense(x[:, None], run, direct=False)) for x in variables]
+    inefficiency = max(x["inefficiency"] for x in memories)
+    relaxations = min(x["relaxations"] for x in memories)
+    size = max(1, _CHUNK // (run.n_frames * (run.n_members + 1)))
+
+    def average(method: str) -> Reweighted:
+        linearised, parts, least = _Linearised(response, run, method), [], []
+        for start in range(0, linearised.curvature.shape[1], size):
+            components = slice(start, start + size)
+            values, curvature = (
+                linearised.in_frames(components),
+                linearised.curvature[:, components],
+            )
+            sums = condense(values, run, direct=method == "direct")
+            parts.append(evaluate(sums, method=method, order=order, curvature=curvature))
+            least += [_least_error2(series, run, overlaps) for series in values[:, -1].T]
+        names = [array.name for array in fields(MemberAverages)]
+        joined = (np.concatenate([getattr(part, x) for part in parts], axis=-1) for x in names)
+        more: dict[str, Any] = {"inefficiency": inefficiency, "relaxations": relaxations}
+        about = run.kT_eV, run.n_frames, method, order, linearised.shape
+        more["least_error2"] = np.array(least)
+        return summarise(MemberAverages(*joined), overlaps, *about, **more)
+
+    return by_method(method, average)
+
+
+def _least_error2(y: Array, run: CommitteeRun, overlap: Overlap) -> float:
+    """Squared error of a mean of products (n,) that the weights imply for independent frames.
+
+    If energies are linear in ln w, their squares are quadratic in it: both terms are fitted.
+    """
+    w = run.weights.values
+    if not np.ptp(w):
+        return 0.0
+    x = np.log(np.where(w > 0, w / w.max(), 1.0))[:, None] ** np.arange(3)
+    fit, target = x.T @ (w[:, None] * x), x.T @ (w * y)
+    coefficients = np.linalg.lstsq(fit, target, rcond=1e-12)[0]
+    # a x + b (x² − ⟨x²⟩) of x = ln w less its mean; weights sum to one
+    a, b = coefficients[1] + 2 * fit[0, 1] * coefficients[2], coefficients[2]
+    with_w, with_w2 = overlap.moments
+    by_w, by_w2 = (
+        a**2 * m[1]
+        + 2 * a * b * (m[2] - with_w[1] * m[0])
+        + b**2 * (m[3] - 2 * with_w[1] * m[1] + with_w[1] ** 2)
+        for m in (with_w, with_w2)
+    )
+    variance = float(w @ y**2 - (w @ y) ** 2)
+    return (max(0.0, variance - by_w) + by_w2) / max(overlap.expected[-1], 1.0)
+
+
+# --- Thermodynamics -------------------------------------------------------------------------------
+
+
+def heat_capacity(
+    member_energies_eV: ArrayLike,
+    *,
+    temperature_K: float,
+    volume_A3: ArrayLike | None = None,
+    pressure_bar: float = 0.0,
+    reference: str | int | ArrayLike = "mean",
+    method: str = "auto",
+    weights: ArrayLike | FrameWeights | None = None,
+    order: int = 1,
+) -> Reweighted:
+    """Configurational heat capacity in units of k_B: var(V)/(kT)², or var(V + pΩ)/(kT)².
+
+    For each member it is made of the member's own energy. Classical nuclei add ½ per momentum (3N/2
+    for N atoms without constraints), which has no model error. Divide by N for a value per atom.
+
+    Args:
+        member_energies_eV: (n, K) energies of the members.
+        temperature_K: temperature of the run.
+        volume_A3: (n,) volumes of a run at constant pressure; None at constant volume.
+        pressure_bar: pressure of that run.
+        reference, method, weights, order: as in `reweight`.
+    """
+    run = ensemble(member_energies_eV, thermal_energy_eV(temperature_K), reference, weights)
+    volumes_A3 = None if volume_A3 is None else finite("volume_A3", volume_A3, run.n_frames)
+    response = heat_response(run.energies_eV, volumes_A3, pressure_bar, run.kT_eV)
+    return average_response(response, run, method=method, order=order)
+
+
+def heat_response(
+    energies_eV: Array, volumes_A3: Array | None, pressure_bar: float, kT_eV: float
+) -> Response:
+    """The heat capacity in k_B; `volumes_A3` is None at constant volume."""
+    enthalpies = _enthalpies_eV(energies_eV, volumes_A3, pressure_bar) / kT_eV
+    return Response(enthalpies[..., None], lambda _, covariances: covariances[:, 0, 0])
+
+
+def compressibility(volumes_A3: Array, kT_eV: float) -> Response:
+    """The isothermal compressibility in 1/GPa. It holds for path integrals too."""
+    return Response(
+        volumes_A3[:, None, None],
+        lambda means, covariances: covariances[:, 0, 0] / means[:, 0] / (kT_eV * EV_A3_GPA),
+    )
+
+
+def thermal_expansion(
+    energies_eV: Array, volumes_A3: Array, pressure_bar: float, temperature_K: float
+) -> Response:
+    """d ln⟨V⟩/dT in 1/K, for each member with its own enthalpy."""
+    enthalpies_eV = _enthalpies_eV(energies_eV, volumes_A3, pressure_bar)
+    variables = np.stack(np.broadcast_arrays(volumes_A3[:, None], enthalpies_eV), axis=-1)
+    divisor = thermal_energy_eV(temperature_K) * temperature_K
+    return Response(
+        variables, lambda means, covariances: covariances[:, 0, 1] / means[:, 0] / divisor
+    )
+
+
+def _enthalpies_eV(energies_eV: Array, volumes_A3: Array | None, pressure_bar: float) -> Array:
+    """(n, K) enthalpies of the members, less a constant."""
+    work_eV = 0.0 if volumes_A3 is None else pressure_bar / EV_A3_BAR * volumes_A3[:, None]
+    return np.asarray(energies_eV - energies_eV[0, 0] + work_eV)
