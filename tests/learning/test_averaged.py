@@ -10,6 +10,7 @@ from quorum_md.learning.averaged import ENGINES
 from quorum_md.learning.input import Dynamics
 from quorum_md.learning.snapshots import Conditions
 from quorum_md.models.load import find_model
+from quorum_md.runs.ipi_files import read_ipi_input
 
 CUBE = bulk("Mo", a=3.17, cubic=True) * 3
 
@@ -66,3 +67,20 @@ def test_i_pi_lets_other_cells_change_their_shape(tmp_path, angle):
     cells = np.array([line.split()[2:8] for line in lines if "CELL" in line], float)[5:]
     assert np.ptp(cells[:, :3].mean(axis=0)) < 0.1 and abs(cells[:, 5].mean() - 90) < 0.7
     assert (np.ptp(cells[:, 5]) < 1e-6) == (angle == 90)
+
+
+@pytest.mark.parametrize(("name", "damps"), [("diffusion:Mo", False), ("volume", True)])
+def test_observables_of_motion_have_a_global_thermostat(tmp_path, monkeypatch, name, damps):
+    """Friction on each atom would make them invalid in every round."""
+
+    def refuse(*_):
+        raise InterruptedError
+
+    monkeypatch.setattr("quorum_md.learning.averaged.start", refuse)
+    state, model = Conditions(900.0, 0.0, 1.0, 32), find_model("nbmotaw")
+    for engine, kind in ENGINES.items():
+        with pytest.raises(InterruptedError):
+            kind(tmp_path / engine, model, CUBE, state, Dynamics(), name).go_on(100)
+    (script,), (xml,) = tmp_path.glob("lammps/*.in"), tmp_path.glob("i-pi/*.xml")
+    assert ("all langevin 900" if damps else "all temp/csvr 900") in script.read_text()
+    assert read_ipi_input(xml).systems[0].damped == damps

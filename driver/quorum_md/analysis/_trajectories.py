@@ -25,6 +25,7 @@ from ..runs.pool import pooled, pooled_order
 from ..runs.run import Observable, Run
 from ..tables import PathLike
 from ._same_run import Watched, check_same_run
+from ._thermostats import slowed
 
 TrajectoryFiles = Sequence[Sequence[PathLike | Trajectory]]  # for each run, a file per bead
 _Adapter = Callable[[Run, Observable], tuple[Run, Observable]]
@@ -50,6 +51,7 @@ class TrajectoryObservables:
                 f"--trajectory: got {len(trajectories)} for {len(runs)} run(s); give one for each"
             )
         self._series: dict[str, list[tuple[Run, Series]]] = {name: [] for name in names}
+        self._faults: dict[str, str] = {}  # by observable, see `Observable.fault`
         self._n_frames = sum(len(run.steps) for run in runs)
         for run, files in zip(runs, trajectories, strict=True):
             if len(files) not in (1, run.n_beads):
@@ -77,6 +79,8 @@ class TrajectoryObservables:
                         f"--stride {every}: {files[0].path} then ends at step {end}, but the run "
                         f"at {last}; give the steps between its frames, and all from the first"
                     )
+                if name in moving and (fault := slowed(run, series, step_fs)):
+                    self._faults.setdefault(name, fault)
                 # the trajectory may go on at another temperature
                 inside = run.steps + series.span < run.steps[-1] + run.stride
                 rows, values = series.match(run.steps[inside])
@@ -119,13 +123,12 @@ class TrajectoryObservables:
             f"{name}: {first}" + f" (in the first run, similar in {len(more)} more)" * bool(more)
             for first, *more in alike.values()
         ]
-        if recipe in MOVING and any(run.damped for run in runs):
-            notes.append(f"{name}: the thermostat damps every atom; use svr or temp/csvr")
         if len(values) < self._n_frames and recipe not in MOVING:
             notes.append(f"{name}: {len(values)} of {self._n_frames} frames have positions")
         unit = "" if ordered[0].unit == "1" else ordered[0].unit
         committee, axes = ordered[0].committee, ordered[0].axes
-        observable = Observable(name, unit, values, committee, "\n".join(notes), axes)
+        fault = self._faults.get(name, "")
+        observable = Observable(name, unit, values, committee, "\n".join(notes), axes, fault)
         return self._change(self._pooled[key], observable)
 
 

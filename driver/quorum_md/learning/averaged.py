@@ -26,6 +26,7 @@ from ..analysis._trajectories import needs_positions
 from ..errors import QuorumError
 from ..files import CONTINUE, write_atomically, writing
 from ..lammps.scripts import path_word
+from ..observables import MOVING, RECIPES
 from ..runs import ipi, lammps
 from ..runs.run import Run
 from ..units import EV_A3_BAR, EV_A3_GPA
@@ -148,6 +149,11 @@ class AveragedRun(ABC):
         )
 
     @property
+    def _is_of_motion(self) -> bool:
+        """True if the observable follows atoms in time, which needs a global thermostat."""
+        return RECIPES.get(self.observable.partition(":")[0]) in MOVING
+
+    @property
     def _shape(self) -> str:
         """Changes that the cell may make, in LAMMPS's words.
 
@@ -180,7 +186,7 @@ variable        spread_eV equal "sqrt(({squares})/{degrees})/{n_atoms}"
 variable        strain equal "abs(vol/{volume_A3:.10g} - 1)"
 variable        outside equal "(v_spread_eV > {spread_eV:g}) || (v_strain > {most:g})"
 fix             npt all nph {shape} {bar:g} {bar:g} 0.5 ptemp {kelvin:g} pchain 1
-fix             bath all langevin {kelvin:g} {kelvin:g} 0.1 {seed} zero yes
+fix             bath all {thermostat}
 fix             known all halt 10 v_outside > 0.5 error soft
 thermo_style    custom step temp pe vol press lx ly lz c_members[*]
 thermo_modify   norm no format float %.15g
@@ -202,6 +208,8 @@ class LammpsRun(AveragedRun):
         if not done:
             data = self.folder / "start.data"
             ase.io.write(data, self.crystal, format="lammps-data", specorder=elements)
+        bath = f"{kelvin:g} {kelvin:g} 0.1 {seed}"
+        thermostat = f"temp/csvr {bath}" if self._is_of_motion else f"langevin {bath} zero yes"
         script = _SCRIPT.format(
             start=f"read_restart {done[-1].name}.restart" if done else "read_data start.data",
             potential=lammps_potential(
@@ -216,8 +224,8 @@ class LammpsRun(AveragedRun):
             volume_A3=self.crystal.get_volume(),
             most=VOLUME_MAX,
             shape=self._shape,
+            thermostat=thermostat,
             kelvin=kelvin,
-            seed=seed,
             bar=conditions.pressure_GPa / EV_A3_GPA * EV_A3_BAR,
             name=part.name,
             steps=steps,
@@ -265,7 +273,7 @@ _INPUT = """<simulation verbosity='low' safe_stride='1000' floatformat='%23.15e'
     </ensemble>
     <motion mode='dynamics'> <dynamics mode='npt'>
       <timestep units='femtosecond'> {timestep_fs:g} </timestep>
-      <thermostat mode='langevin'> <tau units='femtosecond'> 100 </tau> </thermostat>
+      <thermostat mode='{thermostat}'> <tau units='femtosecond'> 100 </tau> </thermostat>
       <barostat mode='{barostat}'> <tau units='femtosecond'> 200 </tau> {fixed}
         <thermostat mode='langevin'> <tau units='femtosecond'> 200 </tau> </thermostat>
       </barostat>
@@ -321,6 +329,7 @@ class IpiRun(AveragedRun):
             kelvin=kelvin,
             pressure_GPa=self.conditions.pressure_GPa,
             timestep_fs=self.dynamics.timestep_fs,
+            thermostat="svr" if self._is_of_motion else "langevin",
             barostat="isotropic" if self._shape == "iso" else "flexible",
             fixed="<hfix> [ offdiagonal ] </hfix>" * (self._shape == "aniso"),
         )

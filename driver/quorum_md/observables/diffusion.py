@@ -267,7 +267,8 @@ def msd(
     values = per_origin(followed, chosen)
     axis = Axis("lag", unit, tuple((chosen * factor).tolist()))
     notes, span = (DYNAMICS, *followed.notes), stride * int(chosen[-1])
-    return Series("msd", steps[: len(values)], values, "Å²", (axis,), notes, span=span)
+    series = Series("msd", steps[: len(values)], values, "Å²", (axis,), notes, span=span)
+    return replace(series, mass_Da=float(followed.masses_Da.mean()))
 
 
 def diffusion(
@@ -338,7 +339,8 @@ def diffusion(
         )
     notes = (summary if straight else f"not diffusive: {summary}", DYNAMICS, *followed.notes)
     span = stride_of(steps) * high
-    return Series("diffusion", steps[: len(values)], values, "Å²/ps", (), notes, span=span)
+    series = Series("diffusion", steps[: len(values)], values, "Å²/ps", (), notes, span=span)
+    return replace(series, mass_Da=float(followed.masses_Da.mean()))
 
 
 def _check_positive(name: str, value: float) -> None:

@@ -58,6 +58,7 @@ class Series:
     notes: tuple[str, ...] = ()  # conventions, assumptions, frames that were left out
     committee: str | None = None  # as in `tables.Column`; members are the second axis
     span: int = 0  # number of steps after its own over which a value follows the atoms
+    mass_Da: float | None = None  # mean mass of the atoms, if the values are of their displacements
     undefined: str = ""  # the reason for values that are NaN, if there may be any
 
     def match(self, steps: ArrayLike) -> tuple[NDArray[np.intp], Array]:

@@ -24,7 +24,8 @@ from ..units import ATOMIC_TIME_FS, ATOMIC_UNIT, IPI_UNITS, ipi_unit
 _SAMPLING = tuple("dynamics constrained_dynamics planetary atomswap alchemy replay dummy".split())
 _RAMPS = {"t_ramp": "temperature", "p_ramp": "pressure"}
 MOVING_CELL = ("npt", "nst", "scnpt")
-_DAMPING = ("langevin", "pile_l", "gle", "nm_gle", "cl", "ffl")  # thermostats of each atom
+_WHITE_NOISE = ("langevin", "pile_l", "ffl")  # thermostats of each atom with one time, <tau>
+_DAMPING = (*_WHITE_NOISE, "gle", "nm_gle", "nm_gle_g", "cl")  # all thermostats of each atom
 # force fields whose extras may have committee_pot
 _WITH_MEMBERS = ("", "ffsocket", "ffmpi", "ffcommittee", "ffrotations", "ffcavphsocket", "ffdirect")
 
@@ -59,6 +60,7 @@ class IpiSystem:
     problem: str = ""  # why it samples no ensemble, or ""
     doubt: str = ""  # why its ensemble may not be canonical, or ""
     damped: bool = False  # a thermostat acts on each atom
+    damping_time_fs: float | None = None  # its time
 
 
 @dataclass(frozen=True)
@@ -227,8 +229,20 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
         tuple(_RAMPS[mode] for mode in modes if mode in _RAMPS),
         problem,
         next((why for part in dynamics if (why := _doubt(part, n_beads or 1))), ""),
-        any(bath.get("mode") in _DAMPING for x in dynamics for bath in x.findall("thermostat")),
+        *_damping(dynamics),
     )
+
+
+def _damping(dynamics: list[Element]) -> tuple[bool, float | None]:
+    """`damped` and `damping_time_fs` of `IpiSystem`, without the thermostat of a barostat."""
+    times_fs = [
+        (_quantity(bath, "tau", "time") or 0.0) if bath.get("mode") in _WHITE_NOISE else 0.0
+        for part in dynamics
+        for outer in part.findall("thermostat")
+        for bath in _flattened(outer)
+        if bath.get("mode") in _DAMPING
+    ]
+    return bool(times_fs), min(times_fs, default=0.0) or None
 
 
 def _doubt(dynamics: Element, n_beads: int) -> str:
@@ -290,7 +304,7 @@ def _last(element: Element, path: str) -> Element:
 
 
 def _flattened(element: Element) -> list[Element]:
-    """A <motion> or <smotion>, or those inside a ``multi``."""
+    """A <motion>, <smotion> or <thermostat>, or those inside a ``multi``."""
     return [inner for inner in element.iter(element.tag) if inner.get("mode") != "multi"]
 
 

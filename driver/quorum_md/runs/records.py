@@ -9,7 +9,8 @@
                          of the replica exchange, or ""), potentials (names of the members), models
                          (JSON: model files by SHA-256), trajectories (a file per bead), folder
                          (where the record was written), departures (JSON: stretches outside the
-                         data of the model), first_step (of a LAMMPS run, before any was discarded)
+                         data of the model), first_step (of a LAMMPS run, before any was discarded),
+                         damped (a thermostat acts on each atom), damping_time_fs (if it is known)
         step             (n,) increasing whole numbers
         member_energies  (n, K), attribute unit = "eV"
         driving_energy   (n,), attribute unit = "eV"
@@ -135,6 +136,8 @@ def _write(group: h5py.Group, run: Run) -> None:
     if run.first_step is not None:
         group.attrs["first_step"] = run.first_step
     group.attrs["timestep_fs"] = np.nan if run.timestep_fs is None else run.timestep_fs
+    if run.damping_time_fs is not None:
+        group.attrs["damping_time_fs"] = run.damping_time_fs
     group.attrs["n_atoms"] = run.n_atoms or 0
     group.attrs["driven_by"] = run.reference_name
     group.attrs["notes"] = [str(note) for note in run.notes]  # h5py takes no subclass of str
@@ -214,6 +217,7 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
         timestep_fs=None if np.isnan(timestep) else timestep,
         exchange=str(attributes.get("exchange", "")),
         damped=bool(attributes.get("damped", False)),
+        damping_time_fs=float(attributes.get("damping_time_fs", 0.0)) or None,
         biases=tuple(Bias(**fields) for fields in json.loads(attributes.get("biases", "[]"))),
         trajectories=trajectories,
         first_step=int(attributes["first_step"]) if "first_step" in attributes else None,

@@ -56,6 +56,7 @@ class Observable:
     committee: str | None  # "paired" with the members of the potential, "independent", or None
     note: str  # remarks for the user, one a line
     axes: tuple[Axis, ...] = ()  # an axis for each dimension after the first
+    fault: str = ""  # the reason why its average is invalid however long the run is, or ""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -131,6 +132,7 @@ class Run:
     digests: tuple[str, ...] = ()  # marks of the runs that the frames are from; see `assemble`
     # step at which the run began, before frames were discarded; its trajectory may begin earlier
     first_step: int | None = None
+    damping_time_fs: float | None = None  # time of the thermostat of a `damped` run
 
     @property
     def rows(self) -> NDArray[np.intp]:
@@ -239,6 +241,8 @@ class Run:
         result = replace(result, origin=origin)
         if self.departures:  # all other reasons would advise to run longer
             return replace(result, verdict="invalid", reasons=[self.departures[0].sentence])
+        if observable.fault:
+            return replace(result, verdict="invalid", reasons=[observable.fault])
         if not self.doubts:
             return result
         verdict = worst(result.verdict, "doubtful")

@@ -14,6 +14,7 @@ from ...tables import Column, PathLike, Table, check_finite, match_steps
 from ...units import LAMMPS_UNITS, thermal_energy_eV
 from ..run import ALLOWED_KT, Bias, Run, assemble, positive_temperature
 from ._columns import accumulated
+from ._damping import damping_time_fs, damps
 from ._temper import at_one_temperature, exchanged_K
 from .driving import with_driving_potential
 from .log import ThermoTable, read_log, read_logs, with_scripts
@@ -25,7 +26,7 @@ from .members import (
     potential_energy,
     with_members,
 )
-from .script import ALIASES, DAMPING, DRIVING, Script, unit_of, vocabulary
+from .script import ALIASES, DRIVING, Script, unit_of, vocabulary
 from .selection import _LostColumns, select, table_groups
 
 
@@ -163,7 +164,8 @@ def _run_in(
         notes=tuple(notes),
         timestep_fs=None if timestep is None else timestep * script.factors.time_fs,
         exchange=exchange,
-        damped=any(fix.style in DAMPING for fix in script.fixes.values()),
+        damped=any(map(damps, script.fixes.values())),
+        damping_time_fs=damping_time_fs(script),
         potentials=() if committee else names_of(script, script.member_columns),
         departures=log.departures,
         first_step=int(log.steps[0]),

@@ -15,6 +15,7 @@ import numpy as np
 from ...arrays import Array
 from ...units import LAMMPS_UNITS, thermal_energy_eV
 from ..run import ALLOWED_KT, REPLICA
+from ._damping import damping_time, damps
 from .log import ThermoTable
 from .members import _last_digit, fixes_in_energy, potential_energy
 from .script import (
@@ -24,7 +25,6 @@ from .script import (
     _NVE,
     _PRESSURE_KEYWORDS,
     _SYSTEM,
-    DAMPING,
     Fix,
     Script,
     Words,
@@ -176,8 +176,8 @@ def _on_ensemble(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
 
 def _on_motion(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
     """The friction of a thermostat on each atom. It leaves the ensemble, but changes the motion."""
-    if fix.style in DAMPING:
-        yield fix.style, fix.group, *(_value(word, script) for word in fix.args[2:3])
+    if damps(fix):
+        yield fix.style, fix.group, damping_time(fix, script)
 
 
 def _value(word: str, script: Script) -> str:

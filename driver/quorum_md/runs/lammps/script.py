@@ -34,7 +34,8 @@ _THERMOSTATS: dict[str, int | None] = {
     **dict.fromkeys("langevin temp/csvr temp/csld gjf gld".split(), 0),
     **dict.fromkeys("gle ffl".split(), 1),
 }
-DAMPING = ("langevin", "gjf", "gld", "gle", "ffl")  # thermostats of each atom
+# thermostats of each atom
+DAMPING = tuple("langevin langevin/drude langevin/eff temp/csld gjf gld gle ffl brownian".split())
 _BAROSTATS = (*_NPT, *_NPH, "press/langevin")
 _PRESSURE_KEYWORDS = ("iso", "aniso", "tri", "x", "y", "z")  # of barostats
 _MOVES = {  # the same for Monte Carlo moves
