@@ -1,9 +1,13 @@
-"""Averages of both logs by `quorum reweight`, their numbers in results.json, and a figure."""
+"""Averages of both logs, their numbers in results.json, and a figure."""
 
 import json
 import subprocess
 import sys
+from contextlib import chdir
 from pathlib import Path
+
+from quorum_md.analysis import averages_of, report_of
+from quorum_md.cli.table import footer, table
 
 # what is asked of which log
 LOGS = {"nvt": ["pe", "press"], "npt": ["pe", "vol", "v_lattice_A"]}
@@ -15,16 +19,13 @@ def quorum():
 
 
 def analyse(work):
-    """Print the tables of `quorum reweight` and return all their numbers, by log."""
+    """Print the tables that `quorum reweight` would, and return all their numbers, by log."""
     report = {}
     for name, observables in LOGS.items():
-        command = ["reweight", f"log.{name}", "--json", f"{name}.json"]
-        for observable in observables:
-            command += ["--observable", observable]
-        print(f"\n$ quorum {' '.join(command)}", flush=True)
-        if subprocess.run([*quorum(), *command], cwd=work).returncode:
-            sys.exit(2)  # it has said why
-        report[name] = json.loads((work / f"{name}.json").read_text())
+        with chdir(work):
+            sections = averages_of(f"log.{name}", observables)
+        print(f"\nlog.{name}", *table(sections), *footer(sections, default=False), sep="\n")
+        report[name] = report_of(sections)
     return report
 
 

@@ -1,11 +1,14 @@
-"""Warren–Cowley parameters of every temperature by `quorum reweight`: table, numbers, figure."""
+"""Warren–Cowley parameters of every temperature: table, numbers, figure."""
 
 import json
 import subprocess
 import sys
+from contextlib import chdir
 from pathlib import Path
 
 import numpy as np
+
+from quorum_md.analysis import averages_of, report_of
 
 UNLIKE = ["Nb-Mo", "Nb-Ta", "Nb-W", "Mo-Ta", "Mo-W", "Ta-W"]
 
@@ -21,12 +24,10 @@ def analyse(work, temperatures):
     for kelvin in temperatures:
         name = f"{kelvin:g}K"
         order = f"short_range_order:bcc,shells=2,sites=sites.{name}"
-        command = ["reweight", f"log.{name}", "--trajectory", f"dump.{name}", "--observable", order]
-        command += ["--observable", "pe", "--json", f"{name}.json"]
-        done = subprocess.run([*quorum(), *command], cwd=work, stdout=subprocess.DEVNULL)
-        if done.returncode:
-            sys.exit(2)  # it has said why
-        report[name] = json.loads((work / f"{name}.json").read_text())
+        with chdir(work):
+            sections = averages_of(f"log.{name}", [order, "pe"], trajectories=f"dump.{name}")
+        report[name] = report_of(sections)
+        (work / f"{name}.json").write_text(json.dumps(report[name], indent=1))  # for `quorum plot`
     return report
 
 

@@ -1,25 +1,25 @@
-"""Averages by `quorum reweight` (MBAR over all states): tables, figures, a known truth."""
+"""Averages by MBAR over all states: tables, figures, a known truth."""
 
 import json
 import subprocess
 import sys
+from contextlib import chdir
 from pathlib import Path
 
 import numpy as np
+
+from quorum_md.analysis import averages_of, report_of
 
 QUORUM = [sys.executable, "-m", "quorum_md.cli"]
 
 
 def reweight(work, folder, temperatures_K, order):
     """Energy, heat capacity and short-range order at any temperatures, from all states at once."""
-    command = ["reweight", f"{folder}/records.h5", "--json", f"{folder}.json"]
-    for name in ("potential", "heat_capacity", order):
-        command += ["--observable", name]
-    command += ["--at-temperature", *(f"{kelvin:.10g}" for kelvin in temperatures_K)]
-    done = subprocess.run([*QUORUM, *command], cwd=work, stdout=subprocess.DEVNULL)
-    if done.returncode:
-        sys.exit(2)  # it has said why
-    return json.loads((work / f"{folder}.json").read_text())["temperatures"]
+    names = "potential", "heat_capacity", order
+    with chdir(work):
+        report = report_of(averages_of(f"{folder}/records.h5", names, at_K=temperatures_K))
+    (work / f"{folder}.json").write_text(json.dumps(report, indent=1))  # for `quorum plot`
+    return report["temperatures"]
 
 
 def plot(work, files, pairs, path):

@@ -43,18 +43,19 @@ def simulate(work, potential, phase, kelvin, steps):
 
 def committee_averages(work, name, quantities):
     """Mean, both errors and members of each quantity."""
-    command = [sys.executable, "-m", "quorum_md.cli", "reweight", f"log.{name}"]
-    command += ["--json", f"{name}.json"]
-    for quantity in quantities:
-        command += ["--observable", f"v_{quantity}"]
-    done = subprocess.run(command, cwd=work, capture_output=True, text=True)
-    if done.returncode:
-        sys.exit(done.stdout + done.stderr)
-    found = json.loads((work / f"{name}.json").read_text())["observables"]
-    for one in found:
-        one["model_error"] = one["model_error"] or one["model_error_bound"]
-    keys = ("mean", "sampling_error", "model_error", "members", "members_sampling_error")
-    return {x["name"].removeprefix("v_"): {key: x[key] for key in keys} for x in found}
+    from quorum_md import averages_of
+
+    (section,) = averages_of(work / f"log.{name}", [f"v_{quantity}" for quantity in quantities])
+    return {
+        observable.name.removeprefix("v_"): {
+            "mean": float(result.mean),
+            "sampling_error": float(result.sampling_error),
+            "model_error": float(result.model_error_or_bound),
+            "members": result.members.tolist(),
+            "members_sampling_error": result.members_statistical_error.tolist(),
+        }
+        for observable, result in section.results
+    }
 
 
 def true_averages(work, name, quantities):

@@ -7,8 +7,9 @@ from pathlib import Path
 
 import numpy as np
 
+from quorum_md.analysis import averages_of, load_runs, report_of
 from quorum_md.averages import reweight
-from quorum_md.runs.extxyz import load_run
+from quorum_md.cli.table import footer, table
 
 N_PBE = 4  # the first potentials of members.py: one functional, one set of data
 
@@ -21,11 +22,16 @@ def quorum(work, *words):
 
 def analyse(work, temperature_K):
     """Averages under each potential by itself, and of those of PBE as a committee."""
-    each = ["scored.extxyz", "--temperature", f"{temperature_K:g}", "--each", "potential"]
-    lattice = ["--trajectory", "scored.extxyz", "--observable", "lattice_parameter:rocksalt"]
-    quorum(work, "reweight", *each, *lattice, "--json", "potentials.json")
+    scored = work / "scored.extxyz"
+    runs = load_runs(scored, each="potential", temperature_K=temperature_K)
+    sections = averages_of(
+        runs, "lattice_parameter:rocksalt", each="potential", trajectories=scored
+    )
+    print(*table(sections), *footer(sections, default=False), sep="\n")
+    report = report_of(sections, each="potential")
+    (work / "potentials.json").write_text(json.dumps(report, indent=1))  # for `quorum plot`
     rows = []
-    for potential in json.loads((work / "potentials.json").read_text())["potentials"]:
+    for potential in report["potentials"]:
         (average,) = potential["observables"]
         rows.append(
             {
@@ -35,7 +41,7 @@ def analyse(work, temperature_K):
             }
             | {key: average[key] for key in ("sampling_error", "verdict", "reasons")}
         )
-    run = load_run(work / "scored.extxyz", temperature_K=temperature_K)
+    (run,) = runs
     n_atoms = int((work / "scored.extxyz").read_text().split()[0])
     lattice_A = np.cbrt(8 * run.observable("volume").values / n_atoms)
     options = {"kT_eV": run.kT_eV, "reference": run.reference}

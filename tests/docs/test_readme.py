@@ -17,7 +17,15 @@ from ase.calculators.singlepoint import SinglePointCalculator
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text()
-HOW_TO = ["models", "averages", "own-committee", "is-it-good", "replica-exchange", "python"]
+HOW_TO = [
+    "models",
+    "averages",
+    "combine",
+    "own-committee",
+    "is-it-good",
+    "replica-exchange",
+    "python",
+]
 PAGES = [*(ROOT / f"docs/how-to/{name}.md" for name in HOW_TO), ROOT / "docs/reference/python.md"]
 TEXT = "\n".join([README, *(page.read_text() for page in PAGES)])
 

@@ -12,10 +12,13 @@ from ase.io import write
 from ase.neighborlist import neighbor_list
 from scipy.special import logsumexp
 
+from exact_series import ar1
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.magnetism import Couplings, Lattice, Spins, curie_temperature, read_couplings
+from quorum_md.magnetism._verdict import judge
 from quorum_md.magnetism.estimates import Pooled, with_errors
+from quorum_md.magnetism.spins import Sampled
 from quorum_md.outputs import ReportFile, TableFile
 from quorum_md.units import BOLTZMANN_EV_K
 
@@ -103,6 +106,26 @@ def test_exact_curie_temperatures(n_spins, seeds, largest_error):
             z.append((found.curie_K.value - right) / found.curie_K.sampling_error)
             assert found.curie_K.sampling_error < largest_error * right
     assert abs(np.mean(z)) < 0.8 and 0.3 < np.sqrt(np.mean(np.square(z))) < 1.4
+
+
+@pytest.mark.parametrize(
+    "tau, start, size_error_K, verdict, advice",
+    [
+        (2, 0, 10, "ok", ""),
+        (2, 0, 30, "doubtful", "--spins"),
+        (2, 30, 10, "doubtful", "relaxes"),
+        (2000, 0, 10, "invalid", "--measurements"),
+    ],
+)
+def test_verdict(tau, start, size_error_K, verdict, advice):
+    """It rests on the order at the temperature that is nearest to the transition."""
+    rng = np.random.default_rng(0)
+    order2 = 1 + 0.01 * rng.normal(size=(1000, 3))
+    order2[:, 1] = 1 + 0.01 * (ar1(rng, tau, (1000,)) + start * np.exp(-np.arange(1000) / 100))
+    run = Sampled(np.array([800.0, 990.0, 1200.0]), np.zeros((1000, 3, 1)), order2, 512)
+    found, reasons = judge(run, 1000.0, size_error_K)
+    assert found == verdict
+    assert advice in " ".join(reasons) and bool(reasons) == bool(advice)
 
 
 def test_weakly_coupled_layers():
@@ -263,5 +286,7 @@ def test_command(tmp_path, monkeypatch, capsys):
     found = json.loads(Path("curie.json").read_text())
     capsys.readouterr()
     assert 1000 < found["curie_temperature_K"] < 2000 and len(found["members_K"]) == 2
+    assert (found["mean"], found["members"]) == (found["curie_temperature_K"], found["members_K"])
+    assert (found["verdict"] == "ok") == (not found["reasons"])
     assert main([*words[:-2], "100", "200"]) == 2
     assert "--range" in capsys.readouterr().err

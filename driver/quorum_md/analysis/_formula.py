@@ -57,6 +57,8 @@ class Formula:
         try:
             tree = ast.parse(self.text.translate(_TYPED), mode="eval")
             self._compute = self._compiled(tree.body)
+        except QuorumError:  # it is a ValueError
+            raise
         except (SyntaxError, ValueError, RecursionError, MemoryError, OverflowError):
             raise QuorumError(
                 f"formula: cannot read {self.text!r:.60}; expected {_EXPECTED}, in quotes"

@@ -150,7 +150,7 @@ class Result:
         unit = units[place] if units else self.unit
         origin = replace(whole.origin, name=f"{where}[{name}]", unit=unit, parts=(), axes=())
         terms: dict[Hashable, _Term] = {
-            (key, place): _Term(term.up[index], term.down[index], term.noise[index], term.runs)
+            (key, place): _Term(term.up[index], term.down[index], term.errors[index[1:]], term.runs)
             for key, term in whole.terms.items()
         }
         numbers = np.asarray(whole.mean)[index], whole.members[index]
@@ -235,9 +235,10 @@ def from_members(
 class _Term(NamedTuple):
     """The effect of one measured result on a combined one."""
 
-    up: Array  # (…) the combined mean if the measured one rises by its sampling error
+    # A step is the sampling error of the measured result; where that is 0, its members' noise.
+    up: Array  # (…) the combined mean if the measured one rises by a step
     down: Array  # (…) the same if it falls
-    noise: Array  # (…) `model_error_noise` of the measured result, over its sampling error
+    errors: Array  # (…, 2) sampling error and `model_error_noise` of the measured one, in steps
     runs: frozenset[Hashable]  # the runs that it was measured in
 
 
@@ -261,9 +262,11 @@ def _as_combined(result: Result) -> _Combined:
         )
     error = np.broadcast_to(np.asarray(result.sampling_error, dtype=float), mean.shape)
     members = result.members if result._n_members else np.empty((0, *mean.shape))
-    noise = np.nan_to_num(result.model_error_noise) / np.where(error > 0, error, np.inf)
+    noise = np.broadcast_to(np.nan_to_num(result.model_error_noise), mean.shape)
+    step = np.where(error > 0, error, noise)
+    in_steps = np.stack([error, noise], axis=-1) / np.where(step > 0, step, 1.0)[..., None]
     key = hashlib.sha256(b"".join(x.tobytes() for x in (mean, error, members))).digest()
-    term = _Term(mean + error, mean - error, np.asarray(noise), frozenset([key, *origin.runs]))
+    term = _Term(mean + step, mean - step, in_steps, frozenset([key, *origin.runs]))
     reasons = [f"{origin.name}: {x}" if origin.name else x for x in result.reasons]
     errors = error, result.model_error, result.model_error_noise
     return _Combined(mean, *errors, members, result.verdict, reasons, origin, [], {key: term})
@@ -331,7 +334,9 @@ def _applied(function: Callable[..., Any], operands: Sequence[Any], unit: str) -
     with np.errstate(all="ignore"):
         mean, members = function(*means), function(*map(of_members, operands))
         terms = {
-            key: _Term(moved(key, 0), moved(key, 1), np.broadcast_to(term.noise, shape), term.runs)
+            key: _Term(
+                moved(key, 0), moved(key, 1), np.broadcast_to(term.errors, (*shape, 2)), term.runs
+            )
             for result in results
             for key, term in result.terms.items()
         }
@@ -380,8 +385,8 @@ def _combined(
     sampling2, noise2 = np.zeros(mean.shape), np.zeros(mean.shape)
     groups = _sharing_frames([term for term in terms.values() if np.any(term.up != term.down)])
     for group in groups:
-        changes = np.array([np.abs(term.up - term.down) / 2 for term in group])
-        noises = changes * np.array([term.noise for term in group])
+        effects = [np.abs(term.up - term.down)[..., None] / 2 * term.errors for term in group]
+        changes, noises = np.moveaxis(effects, -1, 0)
         # The correlation within a group is unknown. Assume the largest sampling error, and the
         # least noise, which leaves the largest model error.
         sampling2 += changes.sum(axis=0) ** 2
@@ -389,7 +394,7 @@ def _combined(
     sampling = np.sqrt(sampling2)
     bend = sum(np.abs(term.up + term.down - 2 * mean) / 2 for term in terms.values())
     rounding = 1e-9 * max(np.abs(x.mean).max() for x in operands) + 1e-12 * np.abs(mean)
-    doubts = [_BENDS] if np.any(bend > _MOST_BEND * sampling + rounding) else []
+    doubts = [_BENDS] if np.any(bend > _MOST_BEND * np.sqrt(sampling2 + noise2) + rounding) else []
     result = from_members(
         mean[()],
         sampling[()],

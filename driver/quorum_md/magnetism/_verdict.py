@@ -18,7 +18,7 @@ def judge(large: Sampled, curie_K: float, size_error_K: float) -> tuple[str, lis
     reasons = []
     if n_independent < INDEPENDENT_DOUBTFUL:
         reasons.append(
-            f"only {n_independent:.0f} independent measurements at the transition, expected "
+            f"only {int(n_independent)} independent measurements at the transition, expected "
             f"{INDEPENDENT_DOUBTFUL:.0f}; take more --measurements"
         )
     if (n_start := transient(order2)) > _LONGEST_START * len(order2):
