@@ -149,19 +149,18 @@ def test_fluxes_over_the_volume():
     """v_Jx, v_Jy, v_Jz as in LAMMPS's own example, with their formulas or without."""
     current, _ = relaxing(np.random.default_rng(1), [10], [1], 2000)
     (exact, _), *_ = measure([table(axes(current))], CONDUCTIVITY, None, None).values
-    metal = Script(units="metal", timestep=0.002)
+    metal = Script(units="metal", timestep=0.002, computes={"f": ("heat/flux", "k", "p", "w")})
     for formula, divisor in (("", 1000), ("c_f[1]/vol", 1000), ("c_f[1]/500", 500), ("c_f[1]", 1),
-                          ("c_f[1]/v_V", 1000)):  # fmt: skip
-        variables = {"v_Jx": formula, "v_V": "vol"} if formula else {}
+                          ("c_f[1]/v_V", 1000), ("c_f[1]/(lx*ly*lz)", 1000),
+                          ("1.6e3 * c_f[1] / v_V^2", 1000 / 1.6)):  # fmt: skip
+        variables = {f"v_J{x}": formula.replace("[1]", f"[{k}]") for k, x in enumerate("xyz", 1)}
+        variables = variables | {"v_V": "vol"} if formula else {}
         script = replace(metal, variables=variables)
         columns = dict(zip(("v_Jx", "v_Jy", "v_Jz"), current.T / divisor, strict=True))
         for flux in (None, "v_J"):
-            (value, _), *_ = measure(
-                [table(columns, script=script)], CONDUCTIVITY, flux, None
-            ).values
-            assert value == pytest.approx(exact)
-    unknown = replace(metal, variables={"v_Jx": "c_f[1]*1.6/vol"})
-    assert not measure([table(columns, script=unknown)], CONDUCTIVITY, None, None).values
+            measured = measure([table(columns, script=script)], CONDUCTIVITY, flux, None)
+            assert measured.values[0][0] == pytest.approx(exact)
+            assert measured.verdict == ("ok" if formula or flux else "doubtful")
     with pytest.raises(QuorumError, match="has no v_q"):
         measure([table(columns)], CONDUCTIVITY, "v_q", None)
 
@@ -201,8 +200,8 @@ def liquid_mixture(rng, n, zero):
 def test_diffusion_in_a_mixture():
     """Diffusion is subtracted for any zeros of energy; without velocities there is no result."""
     pair = (("eam/alloy",), ("*", "*", "AlCu.eam.alloy", "Al", "Cu"))
-    formulas = {f"v_u{x}": f"vcmcopper,{x}" for x in "xyz"}
-    script = Script(units="metal", timestep=0.002, pair=pair, variables=formulas)
+    formulas = {f"v_u{x}": f"vcm(copper, {x})" for x in "xyz"}
+    script = Script(units="metal", timestep=0.002, pair=pair, formulas=formulas)
     z = []
     for seed in range(40):
         columns, velocities, power = liquid_mixture(np.random.default_rng(seed), 8000, 30.0)
@@ -210,7 +209,10 @@ def test_diffusion_in_a_mixture():
         mean, *_ = measure([run], CONDUCTIVITY, None, None).values
         z.append((mean[0] - KAPPA * power) / mean[1])
     assert 0.8 < np.std(z) < 1.25 and abs(np.mean(z)) < 0.5
-    without = measure([table(columns, script=script)], CONDUCTIVITY, None, None)
+    atoms = (("create_box", "2", "box"), ("create_atoms", "1", "box"), ("create_atoms", "2", "box"))
+    without = measure(
+        [replace(table(columns, script=script), commands=atoms)], CONDUCTIVITY, None, None
+    )
     assert not without.values and "2 kinds of atoms diffuse" in without.notes[0]
     alone = replace(script, pair=(("eam",), ("*", "*", "Cu_u3.eam")))
     assert measure([table(columns, script=alone)], CONDUCTIVITY, None, None).values
@@ -241,7 +243,11 @@ def test_command(tmp_path, capsys):
         file.write("Loop time of 1 on 1 procs for 99995 steps with 100 atoms\n")
     log = str(tmp_path / "log.lammps")
     report = ReportFile(tmp_path / "report.json")
-    assert main(["transport", log, "--member", log, "--member", log, "--json", report]) == 0
+    # backwards in time, a run has the same spectrum
+    backwards = np.column_stack([rows[:, 0], rows[::-1, 1:]])
+    np.savetxt(tmp_path / "other", backwards, "%d" + " %.8g" * 8, header=head + names, comments="")
+    members = "--member", log, "--member", str(tmp_path / "other")
+    assert main(["transport", log, *members, "--json", report]) == 0
     report.check()  # the same command may replace it
     heat, *each, shear = capsys.readouterr().out.splitlines()
     kappa = power * 0.01 / 2 / (1000 * BOLTZMANN_EV_K * 300**2) * 1602.18  # 1 eV/(ps Å K)
@@ -288,10 +294,10 @@ thermo_style custom step temp vol pxy pxz pyz c_flux[*]
 thermo 10
 run {steps}
 """
-FLUID = {"lattice_A": 6.408455, "cells": 4, "cutoff_A": 8.5125, "start_K": 161.73}
-FLUID |= {"timestep_ps": 0.01, "temperature_K": 161.73, "steps": 30000}
-SOLID = {"lattice_A": 5.376, "cells": 4, "cutoff_A": 10.215, "start_K": 140}
-SOLID |= {"timestep_ps": 0.005, "temperature_K": 70, "steps": 20000}
+FLUID = {"lattice_A": 6.408455, "cells": 3, "cutoff_A": 8.5125, "start_K": 161.73}
+FLUID |= {"timestep_ps": 0.01, "temperature_K": 161.73, "steps": 90_000}
+SOLID = {"lattice_A": 5.376, "cells": 3, "cutoff_A": 10.215, "start_K": 140}
+SOLID |= {"timestep_ps": 0.01, "temperature_K": 70, "steps": 50_000}
 CRYSTAL = {"lattice_A": 5.284, "cells": 5, "cutoff_A": 10.215, "start_K": 40}
 CRYSTAL |= {"timestep_ps": 0.005, "temperature_K": 20, "steps": 400_000}
 
@@ -302,7 +308,7 @@ CRYSTAL |= {"timestep_ps": 0.005, "temperature_K": 20, "steps": 400_000}
         # ρ* = 0.6, T* = 1.35, κ* = 3.4: Evans, doi:10.1103/PhysRevA.34.1449
         (FLUID, 3.4 * REDUCED, 0.6 * REDUCED),
         # examples of LAMMPS, documentation of compute heat/flux
-        (SOLID, 0.29, 0.15),
+        (SOLID, 0.29, 0.09),
         # by a driven heat current: Fan, github.com/brucefan1983/Molecular-Dynamics-Simulation
         pytest.param(CRYSTAL, 1.5, 0.5, marks=pytest.mark.slow),
     ],
@@ -313,6 +319,7 @@ def test_lennard_jones_argon(tmp_path, capsys, state, kappa, largest_error):
     assert main(["transport", str(tmp_path / "log.lammps")]) == 0
     printed = capsys.readouterr()
     value, error = (float(printed.out.split()[k]) for k in (2, 4))
-    assert error < largest_error and abs(value - kappa) < 4 * error
+    assert 0.6 < value / kappa < 1.5
+    assert error < largest_error and abs(value - kappa) < 3.5 * error
     solid = state is not FLUID
     assert ("viscosity" in printed.out) != solid and ("it is a solid" in printed.err) == solid

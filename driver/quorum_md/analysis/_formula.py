@@ -74,6 +74,11 @@ class Formula:
             raise QuorumError(f"formula: {self.text!r} has no result in it, only plain numbers")
         return result
 
+    def number(self, value_of: Callable[[Reference], float]) -> float:
+        """Compute the formula with a plain number for each reference."""
+        with np.errstate(all="ignore"):
+            return float(self._compute(value_of))
+
     def _compiled(self, node: ast.expr) -> Callable[[Any], Any]:
         """The value of a node, as a function of what `compute` is given."""
         match node:

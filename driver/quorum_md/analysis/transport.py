@@ -2,9 +2,9 @@
 
 import hashlib
 import math
-import re
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import combinations, product
 from typing import Any
 
 import numpy as np
@@ -14,19 +14,19 @@ from ..averages._origin import Origin
 from ..averages._result import PlainResult, from_members
 from ..averages.currents import zero_frequency
 from ..averages.timeseries import block_means
+from ..averages.verdict import Reason, worst
+from ..checks import at_least
 from ..errors import QuorumError, warn
-from ..runs.lammps.log import ThermoTable, read_log, with_scripts
-from ..runs.lammps.script import NOT_CANONICAL, Script
-from ..tables import PathLike, number
-from ..units import BOLTZMANN_EV_K, EV_A3_BAR, EV_A3_GPA, LAMMPS_UNITS
+from ..runs.lammps.log import ThermoTable
+from ..tables import PathLike
+from ..units import BOLTZMANN_EV_K, EV_A3_GPA
+from . import _currents
+from ._current_checks import faults_of_currents, faults_of_runs, is_liquid
+from ._currents import Sample, runs_at_constant_energy
+from ._heat_flux import NotUnderstood
+from ._species import Species, species_in
 
 CONDUCTIVITY, VISCOSITY = "thermal conductivity", "viscosity (of a liquid)"
-_FEWEST_ROWS = 100
-_FEWEST_TIMES = 50  # relaxation times
-_MOST_ALIASED = 0.2  # power at the highest frequencies over S(0); one relaxation is then 8 % off
-_FEWEST_ORDINATES = 8  # points of a spectrum at low frequencies
-_GAP = 0.4  # largest power of a solid's temperature at low frequencies, over that of its vibrations
-_MOST_DRIFT = 0.05  # of the temperature, from the start of a run to its end
 _BLOCKS = 500  # blocks whose means give the correlation of currents at frequency zero
 
 
@@ -37,9 +37,11 @@ class Coefficient:
     # Pairs of value and sampling error. A conductivity has four: the mean over the axes, x, y and
     # z. Empty if the runs have no such coefficient, or do not print what it needs.
     values: list[tuple[float, float]]
-    notes: list[str]  # sentences for the user
+    notes: list[str]  # sentences for the user; without values, the last says why
     temperature_K: float = math.nan
     doubts: Sequence[str] = ()  # those of the notes that speak against the values
+    verdict: str = "ok"
+    _samples: Sequence[Sample] = field(default=(), repr=False, compare=False)  # the runs that count
 
 
 @dataclass(frozen=True, eq=False)
@@ -60,93 +62,115 @@ def transport_of(
     *,
     flux: str | None = None,
     timestep_fs: float | None = None,
+    n_species: int | None = None,
 ) -> dict[str, Transport]:
     """Thermal conductivity, also along each axis, and viscosity, as far as the logs have them.
 
     Args:
         logs: runs at constant energy with one potential. Without any, the mean of the members.
         members: for each member of a committee, the logs of runs that it drove.
-        flux, timestep_fs: as in `measure`.
+        flux, timestep_fs, n_species: as in `measure`.
 
     Raises:
-        QuorumError: as `measure`; no coefficient in the logs.
+        QuorumError: as `measure`; no coefficient in the logs; one run for two members.
     """
     if not (logs or members):
         raise QuorumError("transport: got no log; expected one of LAMMPS, or several")
     driving, *others = (runs_at_constant_energy(files) for files in (logs, *members))
     results: dict[str, Transport] = {}
-    notes: list[str] = []
+    notes, absent = list[str](), list[str]()
     for name, unit in {CONDUCTIVITY: "W/(m K)", VISCOSITY: "mPa s"}.items():
         mean, *by_member = (
-            measure(runs, name, flux, timestep_fs) if runs else Coefficient([], [])
+            measure(runs, name, flux, timestep_fs, n_species) if runs else Coefficient([], [])
             for runs in (driving, *others)
         )
         notes += [note for coefficient in (mean, *by_member) for note in coefficient.notes]
         known = [coefficient for coefficient in by_member if coefficient.values]
         if not (mean.values or known):
+            absent += [x.notes[-1] for x in (mean, *by_member) if x.notes]
             continue
         if len(known) < len(by_member):
             notes.append(f"{name}: some members do not print what it needs; no model error")
             known = [] if mean.values else known
+        elif len(known) == 1:
+            notes.append("--member: one member gives no model error; repeat it for each member")
+        doubts = list(_between_members(mean, known))
+        notes += doubts
         labels = name, *(f"{name} along {axis}" for axis in "xyz")
-        digests = _digests([run for runs in (driving, *others) for run in runs])
         for k, label in enumerate(labels[: len(mean.values or known[0].values)]):
-            results[label] = _with_members(mean, known, k, Origin(label, unit, runs=digests))
+            origin = Origin(label, unit, _models(mean, known), runs=_digests([mean, *known]))
+            results[label] = _with_members(mean, known, k, origin, doubts)
     if not results:
         needed = "prints neither a heat flux nor Pxy, Pxz, Pyz beside Temp and Volume; add them"
-        raise QuorumError(notes[0] if notes else f"{(driving or others[0])[0].path}: {needed}")
+        raise QuorumError(absent[0] if absent else f"{(driving or others[0])[0].path}: {needed}")
     for note in dict.fromkeys(notes):
         warn(note)
     return results
 
 
-def _digests(runs: Sequence[ThermoTable]) -> tuple[str, ...]:
-    """A mark of each run, from its last row."""
-    return tuple(hashlib.sha256(run.values[-1].tobytes()).hexdigest()[:16] for run in runs)
+def _between_members(mean: Coefficient, members: Sequence[Coefficient]) -> Iterator[str]:
+    """Doubts about runs of members that differ in more or in less than their potentials.
+
+    Raises `QuorumError` if two members have the same run.
+    """
+    for first, second in combinations(members, 2):
+        for pair in product(first._samples, second._samples):
+            if any(_currents.start_within(*x) is not None for x in (pair, pair[::-1])):
+                raise QuorumError(
+                    f"--member {pair[1].table.path}: is the same run as {pair[0].table.path} of "
+                    "another member; give each member the runs that it drove"
+                )
+        ours, theirs = first._samples[-1].table, second._samples[-1].table
+        if ours.script.models and ours.script.models.keys() == theirs.script.models.keys():
+            yield (
+                f"--member {theirs.path}: has the model file of {ours.path}, so that the model "
+                "error is too small; write a file for each by `quorum import --member`"
+            )
+    measured = [x for x in (mean, *members) if x.values]
+    kelvins = np.array([x.temperature_K for x in measured])
+    if not _currents.of_one_temperature(kelvins, measured[0]._samples[0].table.n_atoms):
+        yield (
+            f"--member: the runs are at {kelvins.min():.4g} to {kelvins.max():.4g} K, which adds "
+            "to the model error; run all at one temperature"
+        )
+
+
+def _models(mean: Coefficient, members: Sequence[Coefficient]) -> dict[str, str]:
+    """Model files of the committee by SHA-256; none if the logs name only those of members."""
+
+    def files(coefficient: Coefficient) -> dict[str, str]:
+        return {k: v for x in coefficient._samples for k, v in x.table.script.models.items()}
+
+    is_member = any(files(member).keys() == files(mean).keys() for member in members)
+    return {} if is_member else files(mean)
+
+
+def _digests(coefficients: Sequence[Coefficient]) -> tuple[str, ...]:
+    """A mark of each run that counts, from its last row."""
+    rows = [sample.table.values[-1] for x in coefficients for sample in x._samples]
+    return tuple(dict.fromkeys(hashlib.sha256(row.tobytes()).hexdigest()[:16] for row in rows))
 
 
 def _with_members(
-    mean: Coefficient, members: Sequence[Coefficient], k: int, origin: Origin
+    mean: Coefficient, members: Sequence[Coefficient], k: int, origin: Origin, doubts: list[str]
 ) -> Transport:
-    """Value `k` of a coefficient, with the model error from runs of the members."""
+    """Value `k` of a coefficient, with the model error from runs of the members.
+
+    `doubts` are those that arise only between the members.
+    """
     values, errors = np.reshape([member.values[k] for member in members], (-1, 2)).T
     if mean.values:
         value, error = mean.values[k]
     else:
         value, error = float(values.mean()), float(np.sqrt((errors**2).sum()) / len(errors))
     measured = [x for x in (mean, *members) if x.values]
-    doubts = list(dict.fromkeys(doubt for x in measured for doubt in x.doubts))
+    reasons = list(dict.fromkeys([*(doubt for x in measured for doubt in x.doubts), *doubts]))
     noise = np.sqrt((errors**2).mean()) if len(errors) else np.nan  # the runs are independent
-    verdict = "doubtful" if doubts else "ok"
+    verdict = worst("doubtful" if doubts else "ok", *(x.verdict for x in measured))
     result = from_members(
-        value, error, values, noise, verdict=verdict, reasons=doubts, origin=origin
+        value, error, values, noise, verdict=verdict, reasons=reasons, origin=origin
     )
     return Transport(**vars(result), temperature_K=measured[0].temperature_K)
-
-
-def runs_at_constant_energy(logs: Sequence[PathLike]) -> list[ThermoTable]:
-    """The runs with `fix nve` alone; raises `QuorumError` for a log without one of 100 rows."""
-    runs: list[ThermoTable] = []
-    for log in logs:
-        before, formulas = len(runs), dict[str, float | str]()
-        for table in with_scripts([read_log(log)]):
-            for command, *words in table.commands:
-                if command == "variable" and words[1:2] == ["equal"]:
-                    formulas[f"v_{words[0]}"] = re.sub("[\"'() ]", "", "".join(words[2:]))
-            fixes = table.script.fixes.values()
-            driven = any(fix.is_thermostat or fix.style in NOT_CANONICAL for fix in fixes)
-            free = "nve" in {fix.style for fix in fixes} and not driven
-            if free and table.command == "run" and len(table.values) >= _FEWEST_ROWS:
-                # the script has no formulas of the variables that are columns
-                variables = table.script.variables | formulas
-                runs.append(replace(table, script=replace(table.script, variables=variables)))
-        if len(runs) == before:
-            raise QuorumError(
-                f"{log}: no 100 rows at constant energy; equilibrate, then run with fix nve alone"
-            )
-        if runs[-1].script.units not in LAMMPS_UNITS:
-            raise QuorumError(f"{log}: does not say units metal or real; give the whole log")
-    return runs
 
 
 def coefficient(
@@ -160,72 +184,120 @@ def coefficient(
 
 
 def measure(
-    runs: Sequence[ThermoTable], name: str, flux: str | None, timestep_fs: float | None
+    runs: Sequence[ThermoTable],
+    name: str,
+    flux: str | None,
+    timestep_fs: float | None,
+    n_species: int | None = None,
 ) -> Coefficient:
     """κ = S(0) Δt/(2 V k T²) in W/(m K), or η = V S(0) Δt/(2 k T) in mPa s.
 
     Args:
         runs: tables of `runs_at_constant_energy`, with one potential and one state. The last run
-            of a log counts, and earlier ones that are like it.
+            of a log counts, and earlier ones that are like it. Repeated rows count once.
         name: `CONDUCTIVITY`, from the heat flux, or `VISCOSITY`, from Pxy, Pxz and Pyz.
         flux: "c_ID" of compute heat/flux, or "v_J" for v_Jx, v_Jy and v_Jz; None: search the log.
         timestep_fs: time step of the runs; None: that in the logs.
+        n_species: number of species that can diffuse past each other; None: as the logs say.
 
     Raises:
-        QuorumError: no such flux, no time step, rows that are not equally spaced, several states.
+        QuorumError: no such flux, no time step, rows that are not equally spaced, several states
+            or potentials.
     """
     heat = name == CONDUCTIVITY
-    samples = [sample for run in runs if (sample := _sample(run, heat, flux, timestep_fs))]
-    if not samples or {sample.table.path for sample in samples} != {run.path for run in runs}:
+    if n_species is not None:
+        at_least("--species", n_species)
+    samples, notes = _samples_of(runs, name, flux, timestep_fs)
+    if not samples:
+        return Coefficient([], notes)
+    first, currents = samples[0], [sample.current for sample in samples]
+    faults = [
+        *dict.fromkeys(fault for x in samples for fault in x.faults),
+        *faults_of_runs(samples),
+    ]
+
+    def without_values(why: str) -> Coefficient:
+        return Coefficient(
+            [], [*notes, *(text for _, text in faults), f"{first.table.path}: {why}"]
+        )
+
+    liquid = is_liquid([sample.temperature_K for sample in samples])
+    if not heat and liquid is False:
+        why = "no viscosity, as its atoms only vibrate: by its kinetic energy it is a solid"
+        return without_values(why)
+    if heat and liquid is not False:
+        species = Species(n_species, True) if n_species else species_in(first.table)
+        velocities = [sample.velocities for sample in samples]
+        n_groups = {x.shape[2] for x in velocities}
+        if species.most > 1 and len(n_groups) == 1 and min(n_groups) >= species.most - 1:
+            currents = _without_diffusion(currents, velocities)
+        elif species.most > 1 and liquid and species.is_certain:
+            return without_values(
+                f"no {name}, as {species.most} kinds of atoms diffuse, which carries heat too; "
+                "print the velocity of all kinds but one (see docs/how-to/transport.md), or give "
+                "--species 1 if they form one kind of molecule"
+            )
+        elif species.most > 1:
+            faults.append(_of_mixture(species))
+    if heat:
+        levels, times = _along_axes(currents)
+    else:
+        level, error, times = zero_frequency(currents)
+        levels = [(level, level * error)]
+    found = faults_of_currents(currents, levels[0][0], times, first.step_fs, heat)
+    faults += [(verdict, f"{name}: {text}") for verdict, text in found]
+    kT_eV = BOLTZMANN_EV_K * float(np.mean([x.temperature_K.mean() for x in samples]))
+    # 1 eV/(fs Å K) = 1.602e6 W/(m K); 1 eV fs/Å³ = 1.602e-4 Pa s
+    unit = BOLTZMANN_EV_K / kT_eV**2 * 1e4 if heat else 1e-3 / kT_eV
+    factor = unit * EV_A3_GPA * first.step_fs / 2
+    values = [(factor * level, factor * error) for level, error in levels]
+    doubts, verdict = [text for _, text in faults], worst("ok", *(level for level, _ in faults))
+    return Coefficient(values, notes + doubts, kT_eV / BOLTZMANN_EV_K, doubts, verdict, samples)
+
+
+def _samples_of(
+    runs: Sequence[ThermoTable], name: str, flux: str | None, timestep_fs: float | None
+) -> tuple[list[Sample], list[str]]:
+    """The runs that count for a coefficient, with their currents; and notes on the others."""
+    heat, samples, problems = name == CONDUCTIVITY, [], {}
+    for run in runs:
+        try:
+            samples += filter(None, [_currents.sample_of(run, heat, flux, timestep_fs)])
+        except NotUnderstood as problem:
+            problems[run.path] = f"{run.path}: no {name}, as {problem}"
+    printed = {sample.table.path for sample in samples}
+    if lacking := next((run for run in runs if run.path not in printed), None):
         if heat and flux:
-            raise QuorumError(f"{runs[0].where}: has no {flux}, Temp and Volume; see its header")
-        return Coefficient([], [])
-    samples = _of_one_state(samples)
+            absent = f"{lacking.where}: has no {flux}, Temp and Volume; see its header"
+            raise QuorumError(problems.get(lacking.path, absent))
+        if samples:
+            absent = f"{lacking.path}: no {name}, as only other logs print what it needs"
+            problems.setdefault(lacking.path, f"{absent}; leave this one out")
+        return [], [*problems.values()][:1]
+    if not samples:
+        return [], []
+    samples = _currents.of_one_state(samples)
     used = {sample.table.where for sample in samples}
     notes = [
         f"{run.where}: left out, as its columns, rows or state are not those of the last run"
         for run in runs
         if run.where not in used
     ]
-    n_remarks = len(notes)  # all later notes are doubts
-    notes += [note for sample in samples if (note := _drift(sample))][:1]
-    first, currents = samples[0], [sample.current for sample in samples]
-    liquid = _is_liquid([sample.temperature_K for sample in samples])
-    if not heat and liquid is False:
-        why = "no viscosity, as its atoms only vibrate: by its kinetic energy it is a solid"
-        return Coefficient([], [*notes, f"{first.table.path}: {why}"])
-    n_kinds = _n_kinds(first.table.script)
-    if heat and liquid and n_kinds > 1:
-        if min(sample.velocities.shape[2] for sample in samples) < n_kinds - 1:
-            why = (
-                f"no thermal conductivity, as {n_kinds} kinds of atoms diffuse, which carries heat "
-                "too; print the velocity of all kinds but one (see docs/how-to/averages.md)"
-            )
-            return Coefficient([], [*notes, f"{first.table.path}: {why}"])
-        currents = _without_diffusion(currents, [sample.velocities for sample in samples])
-    if heat:
-        levels, times = _along_axes(currents)
+    samples, repeats = _currents.without_repeats(samples)
+    return samples, [*notes, *repeats, *filter(None, [samples[-1].note])]
+
+
+def _of_mixture(species: Species) -> Reason:
+    """The doubt about a conductivity of which it is not known if diffusion is part of it."""
+    if species.is_certain:
+        unknown, remedy = "the runs do not show if they diffuse", "--species 1 for a solid"
     else:
-        level, error, times = zero_frequency(currents)
-        levels = [(level, level * error)]
-    if times < _FEWEST_TIMES:
-        notes.append(
-            f"{name}: the runs hold {times:.0f} relaxation times, fewer than {_FEWEST_TIMES}, so "
-            "that it may be too small by more than its error; run longer"
-        )
-    # aliasing: rare rows add about as much to S(0) as there is at the highest frequencies
-    ends = [np.abs(np.fft.rfft(x, axis=0)[-1 - len(x) // 20 :]) ** 2 / len(x) for x in currents]
-    if np.concatenate(ends).mean() > _MOST_ALIASED * levels[0][0]:
-        notes.append(
-            f"{name}: comes out too large, as the current changes faster than rows are printed "
-            f"(every {first.step_fs:g} fs); print them more often"
-        )
-    kT_eV = BOLTZMANN_EV_K * float(np.mean([x.temperature_K.mean() for x in samples]))
-    # 1 eV/(fs Å K) = 1.602e6 W/(m K); 1 eV fs/Å³ = 1.602e-4 Pa s
-    unit = BOLTZMANN_EV_K / kT_eV**2 * 1e4 if heat else 1e-3 / kT_eV
-    factor = unit * EV_A3_GPA * first.step_fs / 2
-    values = [(factor * level, factor * error) for level, error in levels]
-    return Coefficient(values, notes, kT_eV / BOLTZMANN_EV_K, notes[n_remarks:])
+        unknown, remedy = "the log does not say if all have atoms", "--species 1 for a pure liquid"
+    return (
+        "doubtful",
+        f"{CONDUCTIVITY}: there are {species.most} kinds of atoms, whose diffusion would carry "
+        f"heat too, and {unknown}; print the velocity of all kinds but one, or give {remedy}",
+    )
 
 
 def _along_axes(currents: Sequence[Array]) -> tuple[list[tuple[float, float]], float]:
@@ -254,173 +326,6 @@ def _long_blocks(series: Sequence[Array]) -> Array:
     """Means over blocks of all runs. A block is long compared with the memory of a current."""
     length = max(1, min(sum(map(len, series)) // _BLOCKS, *map(len, series)))
     return np.concatenate([block_means(values, length) for values in series])
-
-
-# --- Currents in a log ----------------------------------------------------------------------------
-
-
-@dataclass(frozen=True, eq=False)
-class _Sample:
-    """A run with the current that a coefficient needs."""
-
-    table: ThermoTable
-    step_fs: float  # time between rows; NaN if it varies
-    volume_A3: float
-    temperature_K: Array  # (n,)
-    current: Array  # (n, 3) heat flux over √V in eV/(fs √Å), or shear stress times √V in eV/√Å³
-    velocities: Array  # (n, 3, G) of the centres of mass of G groups of atoms, in any unit
-
-
-def _sample(
-    table: ThermoTable, heat: bool, flux: str | None, timestep_fs: float | None
-) -> _Sample | None:
-    """The current of a run; None if it does not print one."""
-    if not {"Temp", "Volume"} <= {*table.names}:
-        return None
-    script, volume_A3 = table.script, float(table.column("Volume").mean())
-    if heat:
-        columns, to_total = _heat_flux(table, flux, volume_A3)
-        factor = to_total * script.factors.energy_eV / script.factors.time_fs / volume_A3**0.5
-    else:
-        columns = ["Pxy", "Pxz", "Pyz"]
-        factor = script.factors.pressure_bar / EV_A3_BAR * volume_A3**0.5
-    if not columns or not {*columns} <= {*table.names}:
-        return None
-    if timestep_fs is None and script.timestep is None:
-        raise QuorumError(f"{table.where}: does not say its time step; give --timestep")
-    step_fs = timestep_fs or (script.timestep or 0.0) * script.factors.time_fs
-    # LAMMPS prints the first and the last step, whatever thermo says
-    stride = int(np.median(np.diff(table.steps)))
-    rows = (table.steps - table.steps[len(table.steps) // 2]) % stride == 0
-    even = rows[1:-1].all() and (np.diff(table.steps[rows]) == stride).all()
-    groups = [np.column_stack([table.column(x)[rows] for x in xyz]) for xyz in _velocities(table)]
-    return _Sample(
-        table,
-        stride * step_fs if even else np.nan,
-        volume_A3,
-        table.column("Temp")[rows],
-        factor * np.column_stack([table.column(name)[rows] for name in columns]),
-        np.stack(groups, axis=-1) if groups else np.empty((int(rows.sum()), 3, 0)),
-    )
-
-
-# Formulas of variables, without parentheses: a component of the heat flux, perhaps divided by the
-# volume, and the velocity of a group of atoms.
-_FLUX = re.compile(r"c_\w+\[[123]\](?:/(.+))?")
-_VELOCITY = re.compile(r"vcm(\w+),([xyz])")
-
-
-def _heat_flux(table: ThermoTable, flux: str | None, volume_A3: float) -> tuple[list[str], float]:
-    """Columns of the heat flux along x, y and z, and the factor that makes them sums over atoms."""
-    script, names = table.script, {*table.names}
-    computes = [f"c_{key}" for key, words in script.computes.items() if words[0] == "heat/flux"]
-    for vector in [flux] if flux else [*computes, "c_flux"]:
-        columns = [f"{vector}[{k}]" for k in (1, 2, 3)]
-        if {*columns} <= names:
-            # `thermo_modify norm yes` prints it per atom
-            return columns, table.n_atoms if script.norm and table.n_atoms else 1
-    columns = [f"{flux or 'v_J'}{axis}" for axis in "xyz"]
-    # as in LAMMPS's own example, if the log has no formula
-    formula = _FLUX.fullmatch(str(script.variables.get(columns[0], "c_flux[1]/vol")))
-    if not {*columns} <= names or not formula:
-        return [], 1.0
-    divisor = str(script.variables.get(formula[1], formula[1] or 1))
-    return columns, volume_A3 if divisor == "vol" else number(divisor)
-
-
-def _velocities(table: ThermoTable) -> list[list[str]]:
-    """Columns with the velocity of the centre of mass of a group along x, y and z."""
-    groups: dict[str, dict[str, str]] = {}
-    for name in table.names:
-        if match := _VELOCITY.fullmatch(str(table.script.variables.get(name, ""))):
-            groups.setdefault(match[1], {})[match[2]] = name
-    return [[group[axis] for axis in "xyz"] for group in groups.values() if len(group) == 3]
-
-
-def _n_kinds(script: Script) -> int:
-    """Number of kinds of atoms that pair_coeff names; 1 if bonds join them into molecules."""
-    if script.others:
-        return 1
-    types, elements = set[str](), set[str]()
-    for first, second, *others in script.pair[1:]:
-        types |= {word for word in (first, second) if "*" not in word}
-        elements |= {word for word in others if re.fullmatch("[A-Z][a-z]?", word)}
-    return max(1, len(types), len(elements))
-
-
-def _of_one_state(samples: list[_Sample]) -> list[_Sample]:
-    """The last run of every log, and the earlier ones that are like it."""
-    last = {sample.table.path: sample for sample in samples}
-    for sample in last.values():
-        if np.isnan(sample.step_fs):
-            raise QuorumError(f"{sample.table.where}: rows are not equally spaced; print them so")
-    if not _alike(list(last.values())):
-        raise QuorumError(
-            f"{samples[0].table.path}: the runs given differ in temperature, volume or the time "
-            "between rows; give those of one state"
-        )
-    return [sample for sample in samples if _alike([sample, last[sample.table.path]])]
-
-
-def _alike(samples: Sequence[_Sample]) -> bool:
-    """True if runs are in the same state and have the same time between rows.
-
-    At constant energy the mean temperature of a run differs from that of the thermostat before it
-    by about T √(k/C), with a heat capacity C of more than 2 k per atom; so does the volume, by up
-    to a hundredth, if the pressure was constant.
-    """
-    from scipy.special import chdtrc
-
-    kelvins = np.array([sample.temperature_K.mean() for sample in samples])
-    volumes, steps = np.array([(sample.volume_A3, sample.step_fs) for sample in samples]).T
-    if np.ptp(volumes) > 0.03 * volumes.mean() or not np.ptp(steps) <= 1e-9 * steps.mean():
-        return False
-    n_atoms = samples[0].table.n_atoms or np.inf
-    chi2 = 2 * n_atoms * float(((kelvins / kelvins.mean() - 1) ** 2).sum())
-    return np.ptp(kelvins) <= 0.1 * kelvins.mean() or chdtrc(len(samples) - 1, chi2) > 1e-3
-
-
-def _trend(values: Array) -> Array:
-    """The straight line that fits a series best."""
-    rows = np.arange(len(values))
-    return np.asarray(np.polyval(np.polyfit(rows, values, 1), rows), dtype=float)
-
-
-def _drift(sample: _Sample) -> str:
-    """A warning if a run heats or cools by more than its temperature fluctuates; else empty."""
-    trend_K = _trend(sample.temperature_K)
-    limit_K = max(_MOST_DRIFT * trend_K.mean(), 2 * np.std(sample.temperature_K - trend_K))
-    if not abs(trend_K[-1] - trend_K[0]) > limit_K:
-        return ""
-    return (
-        f"{sample.table.path}: its temperature drifts from {trend_K[0]:.4g} to {trend_K[-1]:.4g} "
-        "K; shorten the time step, or equilibrate longer"
-    )
-
-
-def _is_liquid(temperatures: Sequence[Array]) -> bool | None:
-    """Tell a liquid (True) from a solid at constant energy; None if the runs are too short.
-
-    The kinetic energy of a solid changes as fast as its atoms vibrate: its power spectrum has a gap
-    at low frequencies, where less than a tenth is left. In a liquid it also follows the structure.
-    """
-    frequencies, powers = [], []
-    for values in temperatures:
-        frequencies.append(np.fft.rfftfreq(len(values))[1:])
-        powers.append(np.abs(np.fft.rfft(values - _trend(values))[1:]) ** 2 / len(values))
-    frequency, power = np.concatenate(frequencies), np.concatenate(powers)
-    if not power.all() or not all(map(np.ptp, temperatures)):
-        return None
-    typical = frequency @ power / power.sum()
-    low, middle, high = (
-        power[(begin < frequency) & (frequency < end)]
-        for begin, end in ((0, typical / 8), (typical / 2, 1.5 * typical), (0.45, 1))
-    )
-    # if rows are too far apart, aliasing puts vibrations at any frequency
-    if len(low) < _FEWEST_ORDINATES or high.mean() > 0.6 * middle.mean():
-        return None
-    # means of the logarithm, which a drift of the temperature hardly changes
-    return bool(np.log(low).mean() > np.log(middle).mean() + np.log(_GAP))
 
 
 def _without_diffusion(currents: Sequence[Array], velocities: Sequence[Array]) -> list[Array]:

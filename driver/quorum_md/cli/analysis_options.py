@@ -210,7 +210,7 @@ def add_free_energy(parser: Parser, add: Add) -> None:
 
 def add_transport(parser: Parser, add: Add) -> None:
     """Print vol, temp, pxy, pxz, pyz and c_flux[*] every 10 to 20 fs, in runs at constant energy.
-    Other runs are left out. A model error needs runs with single members:
+    See docs/how-to/transport.md. A model error needs runs with single members:
     quorum import mine.pt --member 3 -o three.pt writes the file of one.
     Examples:
       quorum transport log.lammps
@@ -222,6 +222,8 @@ def add_transport(parser: Parser, add: Add) -> None:
     add("--member", nargs="+", action="append", default=[], metavar="LOG", help=member)
     flux = "heat flux in thermo_style: a compute, or v_J for v_Jx v_Jy v_Jz [as the log says]"
     add("--flux", metavar="c_ID", help=flux)
+    species = "number of species that can diffuse past each other [as the log says]"
+    add("--species", type=int, metavar="N", help=species)
     add_shared(add, "--timestep", "--json")
     add_figure(add, "draw the thermal conductivity: .png, .pdf or .svg")
 

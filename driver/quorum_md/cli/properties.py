@@ -102,7 +102,9 @@ def _melting(melting: MeltingPoint) -> tuple[list[str], dict[str, Any]]:
 
 def run_transport(args: argparse.Namespace) -> None:
     """Measure all coefficients that the logs have; print or write them."""
-    results = transport_of(args.logs, args.member, flux=args.flux, timestep_fs=args.timestep)
+    results = transport_of(
+        args.logs, args.member, flux=args.flux, timestep_fs=args.timestep, n_species=args.species
+    )
     if args.plot is not None:
         save(conductivity_figure(results), args.plot)
     if write_report(args.json, {name: result.numbers() for name, result in results.items()}):
