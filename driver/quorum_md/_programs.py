@@ -1,0 +1,55 @@
+"""Child programs: where they are found, and how they end."""
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+
+def search_path() -> str:
+    """PATH with this environment's programs first, so that mpiexec matches the MPI library.
+
+    For the system's Python, PATH is unchanged: a cluster's programs should come before /usr/bin.
+    """
+    given = os.environ.get("PATH", os.defpath)
+    return given if sys.prefix == "/usr" else f"{sys.prefix}/bin{os.pathsep}{given}"
+
+
+def environment() -> dict[str, str]:
+    """Environment for the programs that are installed beside this package."""
+    return {"OMP_NUM_THREADS": "1", **os.environ, "PATH": search_path()}
+
+
+def signal_group(leader: int, signum: int) -> None:
+    """Send a signal to the processes of a group, if there are some."""
+    with suppress(ProcessLookupError, PermissionError):
+        os.killpg(leader, signum)
+
+
+class ProcessGroup(subprocess.Popen[bytes]):
+    """A program with all that it starts: pip's `lmp` and `mpiexec` are only starters.
+
+    Signals reach the whole group. It also ends if this process is killed: a guard waits for the
+    end of a pipe that only this process holds.
+    """
+
+    def __init__(self, words: Sequence[str], **options: Any) -> None:
+        super().__init__(words, start_new_session=True, **options)
+        guard = ["/bin/sh", "-c", f"read -r _; kill -s TERM -- -{self.pid}"]
+        self._guard = subprocess.Popen(
+            guard, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, start_new_session=True
+        )
+
+    def send_signal(self, sig: int) -> None:
+        """Send a signal to all processes of the group."""
+        signal_group(self.pid, sig)
+
+    def end(self, signum: int = signal.SIGTERM) -> None:
+        """End what is left of the group, and wait for its first process."""
+        self.send_signal(signum)
+        self.wait()
+        self._guard.kill()
+        self._guard.communicate()

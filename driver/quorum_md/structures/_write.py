@@ -1,0 +1,18 @@
+"""Writer of structures."""
+
+import io
+from collections.abc import Sequence
+
+from ase import Atoms
+
+from ..files import write_atomically
+from ..text import PathLike
+
+
+def write_frames(path: PathLike, frames: Sequence[Atoms]) -> None:
+    """Write structures with their results as extended XYZ, all of them or none."""
+    from ase.io import write  # slow to import
+
+    text = io.StringIO()
+    write(text, list(frames), format="extxyz")
+    write_atomically(path, text.getvalue())
