@@ -1,9 +1,10 @@
 """How `quorum learn` computes energies, forces and stress of a structure.
 
-Put your DFT code in place of EMT: any calculator of ASE. With `k_points` in learn.toml, cells of
-all shapes have the same k-points, so that their energies can be compared:
-    from gpaw import GPAW, PW
-    return GPAW(mode=PW(400), xc="PBE", kpts=atoms.info["kpts"], txt="gpaw.txt")
+Put your DFT code in place of EMT: any calculator of ASE. `quorum new learn --code espresso` writes
+this file for Quantum ESPRESSO; likewise vasp, cp2k, gpaw and aims.
+
+With `k_points` in learn.toml, cells of all shapes have the same k-points in `atoms.info["kpts"]`,
+in units of their reciprocal vectors. GPAW takes them as they are; Vasp needs reciprocal=True.
 """
 
 from ase.calculators.emt import EMT

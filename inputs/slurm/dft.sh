@@ -1,6 +1,7 @@
 #!/bin/bash
 # One DFT calculation of `quorum learn`, with [dft] command = "sbatch --wait dft.sh {input} {output}".
-# Copy it beside learn.toml. $1 is the structure, $2 the file for its results, both extended XYZ.
+# `quorum new learn --code …` writes it beside learn.toml, with label.py.
+# $1 is the structure, $2 the file for its results, both extended XYZ.
 
 #SBATCH --job-name=dft               # as squeue shows it
 #SBATCH --ntasks=1                   # MPI ranks of the DFT code
@@ -10,6 +11,7 @@
 
 # your cluster: load its modules, and name the environment of the DFT code
 # module load gpaw
+# export PATH=/path/of/environment/bin:$PATH
 
 export OMP_NUM_THREADS="${SLURM_CPUS_PER_TASK:-1}"  # as many as Slurm gives
-python3 ../../../label.py "$1" "$2"  # yours, beside learn.toml: reads $1, writes $2
+python3 ../../../label.py "$1" "$2"  # beside learn.toml; it takes the calculator of dft.py

@@ -1,10 +1,13 @@
 """Runs of a crystal by both engines: their averages, their parts, and where they are halted."""
 
+from contextlib import nullcontext
+
 import numpy as np
 import pytest
 from ase.build import bulk
 
 from alarm_tools import range_of, with_range
+from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin
 from quorum_md.learning.averaged import ENGINES
 from quorum_md.learning.input import Dynamics
@@ -84,3 +87,26 @@ def test_observables_of_motion_have_a_global_thermostat(tmp_path, monkeypatch, n
     (script,), (xml,) = tmp_path.glob("lammps/*.in"), tmp_path.glob("i-pi/*.xml")
     assert ("all langevin 900" if damps else "all temp/csvr 900") in script.read_text()
     assert read_ipi_input(xml).systems[0].damped == damps
+
+
+@pytest.mark.parametrize(
+    "said, code, fails_at_once, has_left",
+    [
+        ("ERROR on proc 0: Too many neighbor bins", 1, False, True),
+        ("Segmentation fault", 139, False, True),
+        ("ERROR: Unrecognized pair style", 1, True, False),
+        ("ERROR: Error while writing dump", 1, False, False),
+        ("", 137, False, False),
+    ],
+)
+def test_a_run_that_fails_only_with_steps_has_exploded(
+    tmp_path, monkeypatch, said, code, fails_at_once, has_left
+):
+    passes = "false" if fails_at_once else "grep -q '^run  *0' $2"
+    (tmp_path / "lmp").write_text(f"#!/bin/sh\n{passes} && exit\necho {said}\nexit {code}\n")
+    (tmp_path / "lmp").chmod(0o755)
+    monkeypatch.setattr("quorum_md._programs.search_path", lambda: f"{tmp_path}:/usr/bin:/bin")
+    run = run_of("lammps", tmp_path)
+    with nullcontext() if has_left else pytest.raises(QuorumError, match="LAMMPS failed"):
+        run.go_on(1000)
+    assert run.has_left == has_left and not run.n_parts

@@ -12,7 +12,6 @@ from ase.build import bulk
 from ase.io import read, write
 
 from quorum_md import learning
-from quorum_md.errors import QuorumError
 from quorum_md.learning.cells import (
     disordered,
     k_points,
@@ -21,8 +20,7 @@ from quorum_md.learning.cells import (
     small_cells,
 )
 from quorum_md.learning.input import read_learn
-from quorum_md.learning.labels import Labels, NeedsPerson, settings_of
-from quorum_md.learning.rounds import Rounds
+from quorum_md.learning.labels import Labels, NeedsPerson
 from quorum_md.pinning.crystal import nearest_distance
 
 DFT = Path(__file__).with_name("pair_dft.py")
@@ -159,17 +157,6 @@ def test_earlier_results_are_taken_and_not_computed_again(folder):
     assert [x.get_potential_energy() for x in again[:6]] == [
         x.get_potential_energy() for x in first
     ]
-
-
-def test_settings_that_changed_are_refused(folder):
-    (folder / "learn").mkdir()
-    file = labels_in(folder).file
-    Rounds(file, settings_of(file)).save()
-    Rounds(file, settings_of(file))
-    with open(folder / "pair_dft.py", "a") as script:
-        script.write("# with another cutoff\n")
-    with pytest.raises(QuorumError, match=r"pair_dft\.py: has changed since the first results"):
-        Rounds(file, settings_of(file))
 
 
 def test_a_calculator_of_ase_in_another_python(folder):

@@ -2,35 +2,58 @@
 
 import argparse
 import signal
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
 
+from ..errors import QuorumError
 from ..files import STOPPED
 from .simulations import tell
 
 
 def run_learn(args: argparse.Namespace) -> int:
-    """Run the loop, or show what it has found."""
+    """Run the loop, check its input, or show what it has found."""
+    from ..learning import _report
     from ..learning.input import read_learn
-    from ..learning.labels import settings_of
-    from ..learning.rounds import read_rounds
-
-    file = read_learn(args.input)
-    if args.check:
-        average = file.settings.average
-        kelvins = ", ".join(f"{kelvin:g}" for kelvin in average.temperatures_K)
-        print(f"{args.input}: {average.observable} at {kelvins} K to ± {average.error:g}")
-        return 0
-    if args.status:
-        rounds = read_rounds(file, settings_of(file))
-        for number in range(len(rounds.rounds)):
-            print(*rounds.lines(number), sep="\n")
-        print(rounds.sentence())
-        return 0 if rounds.is_done else STOPPED
     from ..learning.loop import learn
 
-    for signum in (signal.SIGTERM, signal.SIGUSR1):
-        signal.signal(signum, signal.default_int_handler)  # as Ctrl-C, so that DFT codes end too
+    with_dft = getattr(args, "dft", False)
+    if with_dft and not args.check:
+        raise QuorumError("--dft: is a part of --check; give both")
     try:
-        return learn(args.input, tell=tell)
+        with _signals_as_ctrl_c():
+            if args.check:
+                return _report.check(read_learn(args.input), tell, with_dft)
+            if args.status:
+                return _report.status(read_learn(args.input), tell)
+            return learn(args.input, tell=tell)
     except KeyboardInterrupt:
         tell(f"interrupted; `quorum learn {args.input}` goes on")
         return STOPPED
+
+
+@contextmanager
+def _signals_as_ctrl_c() -> Iterator[None]:
+    """Let the signals of a batch system raise KeyboardInterrupt, so that DFT codes end too."""
+    numbers = [signal.SIGTERM, signal.SIGUSR1]
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as under nohup
+        numbers.append(signal.SIGHUP)
+    before = {number: signal.signal(number, signal.default_int_handler) for number in numbers}
+    hook, main = sys.unraisablehook, threading.get_ident()
+
+    def repeat(lost: Any) -> None:
+        """Python drops an exception that is raised within a finaliser."""
+        if lost.exc_type is not KeyboardInterrupt:
+            hook(lost)
+            return
+        threading.Timer(0.05, signal.pthread_kill, (main, signal.SIGTERM)).start()
+
+    sys.unraisablehook = repeat
+    try:
+        yield
+    finally:
+        sys.unraisablehook = hook
+        for number, handler in before.items():
+            signal.signal(number, handler)

@@ -118,6 +118,7 @@ KINDS = {
     "i-pi-remd": ("replica exchange", "ipi/remd.xml ipi/start.xyz"),
     "i-pi-pin": ("bias on an order parameter", "ipi/pin.xml ipi/start.xyz plumed/bcc.dat"),
 }
+_CODES = ("espresso", "vasp", "cp2k", "gpaw", "aims")  # each has a file in inputs/runs/dft
 
 
 def add_new(parser: Parser, add: Add) -> None:
@@ -128,6 +129,7 @@ def add_new(parser: Parser, add: Add) -> None:
     width = max(map(len, KINDS))
     parser.add_argument("kind", choices=KINDS, metavar="KIND", help="kind of run, see below")
     parser.add_argument("folder", nargs="?", default=".", help="where to write [here]")
+    add("--code", choices=_CODES, help="DFT code for the kind learn [a quick potential]")
     kinds = "".join(f"  {name:{width}}  {what}\n" for name, (what, _) in KINDS.items())
     parser.epilog = f"{kinds}\n{parser.epilog}"
 
@@ -175,12 +177,14 @@ def add_learn(parser: Parser, add: Add) -> None:
     """`quorum new learn` writes learn.toml and dft.py. Start again to go on, also after a kill.
     Exit codes: 0 the average is known, 3 the budget is spent, 4 a person is needed.
     Examples:
+      quorum learn learn.toml --check --dft
       quorum learn learn.toml
       quorum learn learn.toml --status
     """
     add("input", metavar="learn.toml", help="structure, DFT, and the average to compute")
     add("--status", action="store_true", help="show all rounds and what is next, run nothing")
-    add("--check", action="store_true", help="check learn.toml, run nothing")
+    add("--check", action="store_true", help="check all that can be known, run nothing")
+    add("--dft", action="store_true", help="with --check: time one calculation of DFT")
 
 
 def add_fit(parser: Parser, add: Add) -> None:

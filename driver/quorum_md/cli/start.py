@@ -12,6 +12,7 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
+from .._programs import environment, search_path
 from .._version import __version__
 from ..errors import QuorumError
 from ..files import write_atomically, writing
@@ -29,11 +30,13 @@ _COMMANDS = {
     "ipi/": "quorum i-pi",
 }
 _PLACE = "# export PATH=/path/of/environment/bin:$PATH"  # in job scripts
+_ONLY_MESHES = ("aims",)  # DFT codes that take no list of k-points
 
 
 def run_new(args: argparse.Namespace) -> None:
     """Write the files, and say how to run them."""
-    first, *others = write_inputs(args.kind, args.folder)
+    code = getattr(args, "code", None) or ""
+    first, *others = write_inputs(args.kind, args.folder, code)
     print(first, *others, sep="\n")
     inside = "" if args.folder == "." else f"cd {shlex.quote(args.folder)} && "
     command = next(c for start, c in _COMMANDS.items() if KINDS[args.kind][1].startswith(start))
@@ -45,22 +48,36 @@ def run_new(args: argparse.Namespace) -> None:
         print("\nOnce per machine:  quorum lammps build", end="")
     if match := re.search(r"\bTime: +(.+)", first.read_text("utf-8")):
         print(f"\nTime:  {match[1]}", end="")
+    if code:
+        print(f"\nPut your paths and settings into dft.py, then:  {inside}{command} {first.name} "
+              "--check --dft", end="")  # fmt: skip
     print(f"\nRun it:  {inside}{command} {first.name}")
 
 
-def write_inputs(kind: str, folder: str) -> list[Path]:
-    """Copy the files of a kind into a folder; raises QuorumError if one of them exists there."""
+def write_inputs(kind: str, folder: str, code: str = "") -> list[Path]:
+    """Copy the files of a kind into a folder; raises QuorumError if one of them exists there.
+
+    `code` names the DFT code of the kind "learn".
+    """
+    if code and kind != "learn":
+        raise QuorumError(f"--code: is for the kind learn, not {kind}; leave it out")
     package = Path(__file__).resolve().parents[1]
     inputs = next(p for p in (package / "inputs", package.parents[1] / "inputs") if p.is_dir())
     files = {Path(folder, Path(name).name): inputs / name for name in KINDS[kind][1].split()}
+    if code:
+        names = {"dft.py": f"runs/dft/{code}.py", "learn.toml": "runs/dft/learn.toml"}
+        names |= {"label.py": "runs/dft/label.py", "dft.sh": "slurm/dft.sh"}
+        files |= {Path(folder, name): inputs / source for name, source in names.items()}
     if existing := [str(file) for file in files if file.exists()]:
         raise QuorumError(f"{', '.join(existing)}: exists already; give another folder")
-    environment = f"export PATH={shlex.quote(f'{sys.prefix}/bin')}:$PATH"
+    export = f"export PATH={shlex.quote(f'{sys.prefix}/bin')}:$PATH"
     with writing(folder), ExitStack() as undo:
         Path(folder).mkdir(parents=True, exist_ok=True)
         for file, source in files.items():
             text = source.read_text("utf-8").replace("../plumed/", "")
-            write_atomically(file, text.replace(_PLACE, environment))
+            if code in _ONLY_MESHES:
+                text = text.replace("# only_meshes = true", "only_meshes = true  ")
+            write_atomically(file, text.replace(_PLACE, export))
             undo.callback(file.unlink)  # all of the files, or none
         undo.pop_all()
     return list(files)
@@ -108,20 +125,10 @@ def run_doctor(args: argparse.Namespace) -> int:
     return failed
 
 
-def _search_path() -> str:
-    """PATH with this environment's programs first, so that mpiexec matches the MPI library.
-
-    For the system's Python, PATH is unchanged: a cluster's programs should come before /usr/bin.
-    """
-    given = os.environ.get("PATH", os.defpath)
-    return given if sys.prefix == "/usr" else f"{sys.prefix}/bin{os.pathsep}{given}"
-
-
 def _run(command: list[str], folder: str, cure: str) -> str:
     """Output of a command; raises QuorumError with its last line if it fails."""
-    env = {"OMP_NUM_THREADS": "1", **os.environ, "PATH": _search_path()}
     child = subprocess.run(
-        command, cwd=folder, env=env, capture_output=True, text=True, timeout=120
+        command, cwd=folder, env=environment(), capture_output=True, text=True, timeout=120
     )
     if child.returncode != 0:
         lines = [line.strip() for line in (child.stdout + child.stderr).splitlines()]
@@ -159,7 +166,7 @@ def _mpi() -> str:
     output = _run(["mpiexec", "-n", "2", sys.executable, "-c", RANKS], ".", cure)
     if "".join(output.split()) != "22":
         raise QuorumError(f"mpiexec starts single processes, not 2 ranks; {cure}")
-    tested, typed = (shutil.which("mpiexec", path=path) for path in (_search_path(), None))
+    tested, typed = (shutil.which("mpiexec", path=path) for path in (search_path(), None))
     other = typed and tested and not os.path.samefile(typed, tested)
     return "mpiexec starts 2 ranks" + (f"; PATH has {typed} first: use {tested}" if other else "")
 

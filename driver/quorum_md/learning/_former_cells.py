@@ -8,6 +8,7 @@ from ase import Atoms
 
 from ..neighbours import NeighborList
 from ..pinning.crystal import nearest_distance
+from ._dft.inputs import bare
 from .cells import MELT_STRAINS, scaled
 
 _FREE_A = 10.0  # distance of a free atom from its images
@@ -33,10 +34,12 @@ def with_close_pairs(atoms: Atoms, nearest_A: float, rng: np.random.Generator) -
 
 def free_atoms(cell: Atoms) -> list[Atoms]:
     """Each element of a cell as one atom by itself: where melts must not want to go."""
-    return [
-        Atoms([element], [[0.0, 0.0, 0.0]], cell=[_FREE_A] * 3, pbc=True)
-        for element in sorted(set(cell.symbols))
-    ]
+    singles = []
+    for element in sorted(set(cell.symbols)):
+        atom = bare(cell[[cell.get_chemical_symbols().index(element)]])  # with its moment
+        atom.positions, atom.cell, atom.pbc = [[0.0, 0.0, 0.0]], [_FREE_A] * 3, True
+        singles.append(atom)
+    return singles
 
 
 def random_packings(cells: list[Atoms], n_wanted: int, rng: np.random.Generator) -> list[Atoms]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 from abc import ABC, abstractmethod
@@ -21,6 +22,7 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_masses, atomic_numbers
 
+from .._programs import ProcessGroup, environment
 from ..analysis import average
 from ..analysis._trajectories import needs_positions
 from ..errors import QuorumError
@@ -29,6 +31,7 @@ from ..lammps.scripts import path_word
 from ..observables import MOVING, RECIPES
 from ..runs import ipi, lammps
 from ..runs.run import Run
+from ..structures._write import write_frames
 from ..units import EV_A3_BAR, EV_A3_GPA
 from .input import Dynamics
 from .rounds import Value
@@ -36,22 +39,24 @@ from .snapshots import Conditions
 
 VOLUME_MAX = 0.1  # largest relative change of the volume
 _LEFT = "left.txt"  # marks a run that has left what the committee knows
-_LEFT_REASON = "the run left what the committee knows"
+_LEFT_REASON = "the run reached structures far from the training data"
 _WATCH_S = 3.0  # time between two looks at the output of i-PI
-# in a log of LAMMPS: the run was halted, or atoms flew apart before
-_HALTED = re.compile("Fix halt condition|Lost atoms|Out of range atoms|Non-numeric")
+_HALTED = "Fix halt condition"  # in the output of LAMMPS
+# failures that say nothing about the dynamics: of the disk, and by a signal from outside
+_OF_DISK = re.compile("No space left|quota exceeded|Cannot open|[Ee]rror while writing|I/O error")
+_FROM_OUTSIDE = {
+    x for n in (signal.SIGKILL, signal.SIGTERM, signal.SIGINT) for x in (-n, 128 + n, 256 - n)
+}
 
 
 def start(
     words: Sequence[str], folder: Path, output: str, ranks: int = 1
 ) -> subprocess.Popen[bytes]:
     """Start a program of this environment in a folder; it prints into the file `output` there."""
-    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
-    environment = {"OMP_NUM_THREADS": "1", **os.environ, "PATH": path}
     words = [*(["mpiexec", "-n", str(ranks)] if ranks > 1 else []), *words]
     with writing(folder / output, CONTINUE), open(folder / output, "wb") as file:
-        return subprocess.Popen(
-            words, cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=file, stderr=file
+        return ProcessGroup(
+            words, cwd=folder, env=environment(), stdin=subprocess.DEVNULL, stdout=file, stderr=file
         )
 
 
@@ -60,8 +65,21 @@ def finish(process: subprocess.Popen[bytes]) -> int:
     try:
         return process.wait()
     finally:
-        process.terminate()
-        process.wait()  # for its checkpoint
+        _end(process, signal.SIGTERM)  # and wait for its checkpoint
+
+
+def _end(process: subprocess.Popen[bytes], signum: int) -> None:
+    """End a program with all that it has started, and wait for it."""
+    if isinstance(process, ProcessGroup):
+        process.end(signum)
+    else:
+        process.send_signal(signum)
+        process.wait()
+
+
+def _is_from_outside(code: int, output: Path) -> bool:
+    """True if a program has failed for its disk, or was killed."""
+    return code in _FROM_OUTSIDE or bool(_OF_DISK.search(output.read_text(errors="replace")))
 
 
 def first_error(path: Path) -> str:
@@ -202,6 +220,19 @@ class LammpsRun(AveragedRun):
     """An `AveragedRun` by LAMMPS, which `fix halt` ends."""
 
     def _run(self, part: Path, steps: int) -> bool:
+        code, output = self._lammps(part, steps), part.with_suffix(".txt")
+        if _HALTED in output.read_text(errors="replace"):
+            return False
+        if code:
+            # LAMMPS has many words for a run that explodes, but such a run passes without steps
+            if _is_from_outside(code, output) or self._lammps(self.folder / "trial", 0):
+                raise QuorumError(f"{part}.in: LAMMPS failed: {first_error(output)}")
+            return False
+        output.unlink()  # the log has the same
+        return True
+
+    def _lammps(self, part: Path, steps: int) -> int:
+        """Run PART.in from the last state, and return the exit code; LAMMPS prints to PART.txt."""
         done, elements = self.parts, sorted(set(self.crystal.symbols))
         conditions, seed = self.conditions, self.dynamics.seed + 1 + len(done)
         kelvin, members = conditions.temperature_K, range(1, conditions.n_members + 1)
@@ -232,14 +263,7 @@ class LammpsRun(AveragedRun):
         )
         write_atomically(part.with_suffix(".in"), script)
         words = ["lmp", "-in", f"{part.name}.in", "-log", f"{part.name}.log"]
-        output = part.with_suffix(".txt")
-        code = finish(start(words, self.folder, output.name, self.dynamics.ranks))
-        if _HALTED.search(output.read_text(errors="replace")):
-            return False
-        if code:
-            raise QuorumError(f"{part}.in: LAMMPS failed: {first_error(output)}")
-        output.unlink()  # the log has the same
-        return True
+        return finish(start(words, self.folder, f"{part.name}.txt", self.dynamics.ranks))
 
     def _read(self) -> list[Run]:
         return [lammps.load_run([part.with_suffix(".log") for part in self.parts])]
@@ -302,8 +326,9 @@ class IpiRun(AveragedRun):
                 if code is not None:
                     break
         finally:
-            process.kill()
-            process.wait()
+            _end(process, signal.SIGKILL)
+        if code and not _is_from_outside(code, output) and self._has_moved(part):
+            return False  # it has exploded between two frames
         if code:
             raise QuorumError(f"{path}: i-PI failed: {first_error(output)}")
         (self.folder / "RESTART").replace(part.with_suffix(".state"))
@@ -317,7 +342,7 @@ class IpiRun(AveragedRun):
         else:
             atoms = self.crystal.copy()  # i-PI wants the first edge along x, the second in xy
             atoms.set_cell(atoms.cell.standard_form()[0], scale_atoms=True)
-            ase.io.write(self.folder / "start.xyz", atoms, format="extxyz")
+            write_frames(self.folder / "start.xyz", [atoms])
             first = "<file mode='ase'> start.xyz </file> "
             first += f"<velocities mode='thermal' units='kelvin'> {2 * kelvin:g} </velocities>"
         return _INPUT.format(
@@ -333,6 +358,12 @@ class IpiRun(AveragedRun):
             barostat="isotropic" if self._shape == "iso" else "flexible",
             fixed="<hfix> [ offdiagonal ] </hfix>" * (self._shape == "aniso"),
         )
+
+    def _has_moved(self, part: Path) -> bool:
+        """True if i-PI has written a frame after the first, so that its input is sound."""
+        path = part.with_suffix(".out")
+        lines = path.read_text().splitlines() if path.exists() else []
+        return sum(not line.startswith("#") for line in lines) > 1
 
     def _is_outside(self, path: Path) -> bool:
         """True if a frame that this input has written so far is beyond the limits."""

@@ -8,10 +8,12 @@ The Python of a DFT code may have nothing but ASE, so this imports nothing else.
 
 import importlib.util
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import ase.io
+import numpy as np
 from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 
@@ -30,12 +32,17 @@ def load(place: str) -> Any:
 
 def calculate(atoms: Atoms, calculator: Any) -> Atoms:
     """A copy of the structure with its results; raises RuntimeError if they have not converged."""
-    atoms.calc = calculator
-    results = {"energy": atoms.get_potential_energy(), "forces": atoms.get_forces()}
+    _check_k_points(calculator)
+    atoms.calc, results = calculator, {}
+    # the stress comes first: some calculators run again for each property that was not asked for
     if "stress" in getattr(calculator, "implemented_properties", ()) and atoms.pbc.all():
-        results["stress"] = atoms.get_stress()
+        with suppress(NotImplementedError, AttributeError):  # its settings may give none
+            results["stress"] = atoms.get_stress()
+    results["forces"], results["energy"] = atoms.get_forces(), atoms.get_potential_energy()
     if "free_energy" in calculator.results:  # forces are its derivatives
         results["free_energy"] = calculator.results["free_energy"]
+    if atoms.get_initial_magnetic_moments().any():
+        results |= _moments(calculator)
     converged = getattr(calculator, "converged", True)
     if not (converged() if callable(converged) else converged in (True, None)):
         raise RuntimeError("the calculation has not converged")
@@ -44,10 +51,40 @@ def calculate(atoms: Atoms, calculator: Any) -> Atoms:
     return labelled
 
 
-def main(place: str, source: str, target: str) -> None:
-    """Calculate the structure of one file, and write it with its results into another."""
+def _moments(calculator: Any) -> dict[str, Any]:
+    """The magnetic moments that a calculation has found, of the atoms or else of the cell."""
+    known = {name: calculator.results.get(name) for name in ("magmoms", "magmom")}
+    if np.any(known["magmom"]) and not np.any(known["magmoms"]):  # VASP without LORBIT
+        del known["magmoms"]
+    return {name: values for name, values in known.items() if values is not None}
+
+
+def _check_k_points(calculator: Any) -> None:
+    """Raise ValueError if VASP would take a list of k-points as Cartesian."""
+    given = getattr(calculator, "input_params", {})
+    if np.ndim(given.get("kpts", ())) == 2 and given.get("reciprocal") is False:
+        raise ValueError(
+            "the k-points are in units of the reciprocal vectors; give reciprocal=True"
+        )
+
+
+def main(place: str, source: str = "", target: str = "") -> None:
+    """Calculate the structure of one file, and write it with its results into another.
+
+    Without files, the function is only loaded.
+    """
+    function = load(place)
+    if not source:
+        return
     atoms = ase.io.read(source)
-    ase.io.write(target, calculate(atoms, load(place)(atoms)), format="extxyz")
+    try:
+        calculator = function(atoms)
+    except KeyError as error:
+        if error.args[0] in ("kpts", "k_weighted", "k_mesh"):
+            cure = "only_meshes = true" if "kpts" in atoms.info else "k_points"
+            raise ValueError(f"atoms.info has no {error}; give {cure} in [dft]") from error
+        raise
+    ase.io.write(target, calculate(atoms, calculator), format="extxyz")
 
 
 if __name__ == "__main__":

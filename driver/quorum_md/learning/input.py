@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import shlex
 from dataclasses import dataclass, field
 from typing import Annotated
 
@@ -45,12 +46,19 @@ class Dft:
     at_once: int = 1  # calculations that run side by side
     calculations: int = 150  # most calculations in all
     results: FilePath = ""  # file of earlier results with the same settings, which count
+    stress: bool = True  # fit to the stress too, if DFT gives it
+    only_meshes: bool = False  # only cells whose k-points are a mesh, for codes that take no list
+    keep_wave_functions: bool = False  # else they are removed after each calculation
 
     def __post_init__(self) -> None:
         expect(bool(self.command) != bool(self.calculator), "command", self.command, "one of "
                "command and calculator")  # fmt: skip
         good = not self.command or all(x in self.command for x in ("{input}", "{output}"))
         expect(good, "command", self.command, "{input} and {output} in it")
+        try:
+            shlex.split(self.command)
+        except ValueError:
+            expect(False, "command", self.command, "quotes that are closed")
         good = not self.calculator or ":" in self.calculator
         expect(good, "calculator", self.calculator, "FILE.py:FUNCTION")
         good = len(self.k_points) in (0, 3) and all(n > 0 for n in self.k_points)
@@ -70,9 +78,9 @@ class Average:
 
     # any of `quorum reweight`: volume, heat_capacity, lattice_parameter:diamond; or melting_point
     observable: str
-    temperatures_K: tuple[float, ...]  # of the runs; for a melting point one, a guess of it
+    temperatures_K: tuple[float, ...]  # temperatures of the runs; of a melting point a guess
     error: float  # largest sampling error and model error, in the unit of the observable
-    pressure_GPa: float = 0.0  # of the runs
+    pressure_GPa: float = 0.0  # pressure of the runs
 
     def __post_init__(self) -> None:
         kelvin = self.temperatures_K
@@ -110,10 +118,10 @@ class Dynamics:
     """The runs at constant temperature and pressure."""
 
     engine: Annotated[str, either(ENGINES)] = "lammps"  # program: lammps or i-pi
-    steps: int = 10_000  # of the first run at each temperature; it is continued where needed
+    steps: int = 10_000  # length of the first run at each temperature; more where needed
     timestep_fs: float = 2.0  # time step
     ranks: int = 1  # MPI ranks of LAMMPS; for a melting point, runs side by side
-    seed: int = 1  # of structures, velocities and fits
+    seed: int = 1  # seed of structures, velocities and fits
 
     def __post_init__(self) -> None:
         one_of("engine", self.engine, ENGINES)

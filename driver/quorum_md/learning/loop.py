@@ -5,6 +5,8 @@ All that is done is in files, and is not done again: a loop that was stopped or 
     learn/rounds.json         what each round found; errors.png shows it
     learn/labels.extxyz       all DFT results; dft/ has the calculations
     learn/round-03/model.pt   the committee of a round, and a folder for each of its runs
+
+`_folder` says what each of these depends on.
 """
 
 from __future__ import annotations
@@ -18,7 +20,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-import ase.io
 import numpy as np
 from ase import Atoms
 from numpy.random import Generator
@@ -28,36 +29,29 @@ from ..errors import QuorumError, QuorumWarning, progress
 from ..files import CONTINUE, STOPPED, lock, read_json, write_json, writing
 from ..lammps import plugin
 from ..models import Potential, load_potential
+from ..structures._write import write_frames
 from ..structures.read import read_frames
-from ..units import EV_A3_GPA
+from ._dft.labeller import OtherSettings
+from ._folder import Folder
+from ._plan import BOX_ATOMS, Plan, check_programs, make_plan
+from ._volume import relaxed
 from .averaged import ENGINES, AveragedRun
-from .cells import (
-    STRAINS,
-    disordered,
-    k_points,
-    large_cell,
-    near_structures,
-    scaled,
-    small_cells,
-)
+from .cells import STRAINS, disordered, near_structures
 from .input import LearnFile, read_learn
-from .labels import K_POINTS, Labels, NeedsPerson, OutOfTime, is_held_out, settings_of
+from .labels import Labels, NeedsPerson, OutOfTime, is_held_out
 from .melting import MeltingRun, early_melting_point, shift_by_dft
-from .rounds import Round, Rounds, Value, model_of
+from .rounds import Round, Value, model_of
 from .snapshots import CRYSTAL, HALTED, MELT, STRAINED_MELT, Conditions, snapshot
 
 WANTED, MELTS, CHECKED = "wanted.extxyz", "melts.extxyz", "checked.extxyz"
 MET, PERSON = 0, 4  # exit codes, beside STOPPED for a budget that is spent
-_MOST_SCALED = 5  # times that the crystal is sought at other volumes
 _N_NEAR = 5  # first disordered cells, by which units are checked
 _N_FIRST = 9  # further ones for the first fit
 _N_STRAINED = 16  # melts of random densities, from which the second fit learns their volume
-_RUN_ATOMS, _BOX_ATOMS = 64, 500  # smallest numbers in runs of a crystal, and beside its melt
 # A melting point is run once its model error is at most so many times the one that is wanted: for
 # the first time, which tells the temperature for the data, and then again.
 _FIRST_RUN, _NEXT_RUN = 3.0, 1.2
 _SPREAD_MAX = 3.0  # largest spread of the members in a run, over the largest one in the data
-_MELT_ATOMS = 16  # smallest number in a cell of a melt
 _HELD_OUT = 16  # structures by which the spread of the members is judged, at least
 # new structures of a round: their kind, and whether they are held out of the fits
 _KINDS = [(CRYSTAL, k % 4 == 0) for k in range(12)]
@@ -91,107 +85,84 @@ def learn(
         person is needed. Starting again goes on.
     """
     file = read_learn(path)
+    plan = make_plan(file)
+    if not Folder(file).is_done:
+        check_programs(file)
     with writing(file.folder, CONTINUE):
         file.folder.mkdir(parents=True, exist_ok=True)
     with lock(file.folder / ".lock"):
-        return _Loop(file, executor, tell).run()
+        return _Loop(file, plan, executor, tell).run()
+
+
+def _least_calculations(folder: Folder) -> int:
+    """Further calculations that a loop needs at least: for two rounds and the last check."""
+    rounds, is_melting_point = folder.rounds, folder.file.settings.average.is_melting_point
+    n_round = len(_MELTING_KINDS if is_melting_point else _KINDS)
+    if rounds.is_met:
+        return 0 if rounds.is_done else _N_CHECKED
+    if len(rounds.rounds) > 1 and not rounds.rounds[-1].values:  # a new observable may need none
+        return 0
+    n_first = len(STRAINS) + _N_NEAR + _N_FIRST + _HELD_OUT + n_round
+    n_first += _N_STRAINED if is_melting_point else 0
+    n_kept = 0 if folder.begins_anew else len(folder.labels.frames)
+    n_known = rounds.rounds[-1].n_calculations if rounds.rounds else max(n_first, n_kept)
+    return max(0, n_known + n_round - n_kept) + _N_CHECKED
 
 
 class _Loop:
     def __init__(
-        self, file: LearnFile, executor: Executor | None, tell: Callable[[str], None]
+        self, file: LearnFile, plan: Plan, executor: Executor | None, tell: Callable[[str], None]
     ) -> None:
         self.file, self.settings, self.tell = file, file.settings, tell
+        self.plan = plan  # at the volume of DFT, once it is known
         self.end = time.monotonic() + duration_s("time_limit", file.settings.output.time_limit)
-        self.state = Rounds(file, settings_of(file))
-        self.labels = Labels(file, executor, self.end)
-        cell = read_frames(file.place(self.settings.structure.file))[0]
-        cell = Atoms(cell.numbers, cell.positions, cell=cell.cell, pbc=True)
-        most = self.settings.dft.atoms
-        if len(cell) > most:
-            raise file.error(
-                "dft", f"atoms: got {most}, but the cell has {len(cell)}; give as many"
-            )
-        self.cells = self._sampled(cell, small_cells(cell, most))
-        self.crystal = large_cell(cell, self.settings.structure.atoms or _RUN_ATOMS)
-        if self.settings.average.is_melting_point and len(self.cells[0]) < _MELT_ATOMS:
-            problem = f"atoms: got {most}, but a melt needs cells of {_MELT_ATOMS} atoms or more"
-            raise file.error("dft", problem)
-        self.cell = cell  # at the volume of DFT, once it is known
-        checked = self.settings.dft.check_atoms
-        self.checked = self.cells[0]
-        if checked:
-            (self.checked,) = self._sampled(cell, [large_cell(cell, checked)])
+        self.folder = Folder(file, executor, self.end, tell)
+        self.state = self.folder.rounds
 
-    def _sampled(self, cell: Atoms, supercells: list[Atoms]) -> list[Atoms]:
-        """Supercells that can have the k-points of the input, with these in `info`."""
-        mesh = self.settings.dft.k_points
-        if not mesh:
-            return supercells
-        fitting = []
-        for supercell in supercells:
-            if (points := k_points(cell, mesh, supercell)) is not None:
-                supercell.info[K_POINTS] = points
-                fitting.append(supercell)
-        if not fitting:
-            problem = f"k_points: no cell of {len(supercells[0])} atoms can have those of {[*mesh]}"
-            raise self.file.error("dft", f"{problem}; give multiples of 4")
-        return fitting
+    @property
+    def labels(self) -> Labels:
+        return self.folder.labels
 
     def run(self) -> int:
         """Rounds until the average is known twice running and checked, or no more can be done."""
-        if self.settings.run.engine == "lammps" and not plugin.is_built():
-            self.tell("building pair_style quorum for LAMMPS, once per machine")
-            plugin.build()
-        self.state.save()
         code = MET
         try:
-            self._relax()
+            self.folder.take_over()
+            if not self.state.is_done:
+                self._begin()
             while not self.state.is_done:
                 number = len(self.state.rounds)
-                if self.state.is_met and math.isnan(self.state.rounds[-1].check):
+                if incomplete := self._incomplete():
+                    self._complete(number := incomplete)
+                elif self.state.is_met and math.isnan(self.state.rounds[-1].check):
                     self._check(number)
-                elif number and self.labels.n_left <= 0:  # earlier results are enough for a round
-                    raise OutOfTime
                 else:
                     self.state.add(self._round(number))
-                self.tell("\n".join(self.state.lines(len(self.state.rounds) - 1)))
+                    number += 1
+                self.tell("\n".join(self.state.lines(number - 1)))
         except OutOfTime:
             code = STOPPED
         except NeedsPerson as error:
             self.tell(f"needs a person: {error}")
             return PERSON
         finally:
-            if self.state.rounds:
+            if any(entry.values for entry in self.state.rounds):
                 self.state.draw()
-        self.tell(self.state.sentence())
+        self.tell(self.folder.sentence())
         return code
 
-    def _relax(self) -> None:
-        """Scale all cells to the volume that DFT gives the perfect crystal at this pressure."""
-        crystal, pressure_eV_A3 = self.cells[0], self.settings.average.pressure_GPa / EV_A3_GPA
-        factor = 1.0  # of lengths
-        for _ in range(_MOST_SCALED):
-            wanted = [scaled(crystal, factor * (1 + strain)) for strain in STRAINS]
-            results = sorted(self.labels.compute(wanted), key=Atoms.get_volume)
-            volumes_A3 = np.array([atoms.get_volume() for atoms in results])
-            energies_eV = np.array([atoms.get_potential_energy() for atoms in results])
-            factors = (volumes_A3 / crystal.get_volume()) ** (1 / 3)
-            enthalpies_eV = energies_eV + pressure_eV_A3 * volumes_A3
-            lowest = int(np.argmin(enthalpies_eV))
-            factor = factors[lowest]
-            if 0 < lowest < len(results) - 1:
-                near = slice(lowest - 1, lowest + 2)
-                curvature, slope, _ = np.polyfit(factors[near] - factor, enthalpies_eV[near], 2)
-                factor -= slope / (2 * curvature)
-                self.cells = [scaled(cell, factor) for cell in self.cells]
-                self.crystal, self.cell = (scaled(x, factor) for x in (self.crystal, self.cell))
-                self.checked = scaled(self.checked, factor)
-                return
-        raise NeedsPerson(
-            f"{self.file.folder}: DFT gives the crystal no volume of lowest energy between lengths "
-            f"{factors[0] - 1:+.0%} and {factors[-1] - 1:+.0%}; check the cell and its units"
-        )
+    def _begin(self) -> None:
+        """Make ready for rounds: the engine, earlier results, and the volume of the crystal."""
+        if self.settings.run.engine == "lammps" and not plugin.is_built():
+            self.tell("building pair_style quorum for LAMMPS, once per machine")
+            plugin.build()
+        if self.labels.n_left > 0:  # new results will stand beside the earlier ones
+            try:
+                name = f"results: {self.settings.dft.results}"
+                self.folder.labeller.confirm_earlier(self.labels.given, name)
+            except OtherSettings as error:
+                raise self.file.error("dft", str(error)) from error
+        self.plan = relaxed(self.plan, self.folder)
 
     # --- A round ----------------------------------------------------------------------------------
 
@@ -207,20 +178,26 @@ class _Loop:
         """New structures for DFT, a committee fitted to all of them, and its averages."""
         model = model_of(self.file.folder, number + 1)
         folder = model.parent
+        n_before = self.state.rounds[-1].n_calculations if number else 0
+        has_begun = (folder / WANTED).exists() and self.labels.n_done > n_before
+        if number and self.labels.n_left <= 0 and not has_begun:
+            raise OutOfTime
         with writing(folder, CONTINUE):
             folder.mkdir(exist_ok=True)
         if number == 0:
             self._first_structures(folder)
         else:
-            before = model_of(self.file.folder, number)
-            self._label(folder / WANTED, before, self._next_kinds(), self._rng(1000 + number))
+            before, rng = model_of(self.file.folder, number), self._rng(1000 + number)
+            wanted = self._wanted(folder / WANTED, before, self._next_kinds(), rng)
+            # a round that may be the last leaves calculations for the check
+            is_last = self.state.rounds[-1].is_met(self.settings.average)
+            n_spared = (
+                _N_CHECKED if is_last and (has_begun or self.labels.n_left > _N_CHECKED) else 0
+            )
+            if not model.with_suffix(".json").exists():
+                self.labels.compute(wanted, -n_spared)
         fit = self._fit(model, number)["held_out"][0]
         potential = load_potential(model)
-        conditions, given = self._conditions(potential), self.settings.average.temperatures_K
-        values = [
-            replace(self._value(model, potential, state), temperature_K=given_K)
-            for given_K, state in zip(given, conditions, strict=True)
-        ]
         entry = Round(
             n_calculations=self.labels.n_done,
             n_failed=self.labels.n_failed,
@@ -228,33 +205,77 @@ class _Loop:
             rms_z=fit["rms_z"],
             energy_rmse_meV=fit["energy_rmse_meV"],
             force_rmse_eV_A=fit["force_rmse_eV_A"],
-            values=values,
+            values=self._values(model, potential),
         )
         last = [*self.state.rounds, entry][-_MOST_LEFT:]
-        if len(last) == _MOST_LEFT and all(v.is_unknown for x in last for v in x.values):
+        if len(last) == _MOST_LEFT and all(map(_has_left, last)):
             raise NeedsPerson(
-                f"{folder}: {values[-1].reasons[0]}, as in the {_MOST_LEFT - 1} rounds before; is "
-                "the crystal stable at these temperatures, with this time step?"
+                f"{folder}: {entry.values[-1].reasons[0]}, as in the {_MOST_LEFT - 1} rounds "
+                "before; is the crystal stable at these temperatures, with this time step?"
             )
         return entry
 
+    def _values(self, model: Path, potential: Potential) -> list[Value]:
+        """The averages by a committee at all temperatures of the input."""
+        conditions, given = self._conditions(potential), self.settings.average.temperatures_K
+        return [
+            replace(self._value(model, potential, state), temperature_K=given_K)
+            for given_K, state in zip(given, conditions, strict=True)
+        ]
+
+    def _incomplete(self) -> int:
+        """Number of a round that counts for the end, but lacks an average; 0 if none does."""
+        average, rounds = self.settings.average, self.state.rounds
+        for number in range(len(rounds), 0, -1)[:2]:
+            entry = rounds[number - 1]
+            if set(average.temperatures_K) - {value.temperature_K for value in entry.values}:
+                return number
+            if not entry.is_met(average):
+                break
+        return 0
+
+    def _complete(self, number: int) -> None:
+        """Take a new observable, or new temperatures, with the committee of a round."""
+        model, entry = model_of(self.file.folder, number), self.state.rounds[number - 1]
+        kelvins = self.settings.average.temperatures_K
+        if not all((model.parent / f"{kelvin:g}K").exists() for kelvin in kelvins):
+            entry.check = math.nan  # it was made at other temperatures
+            (model.parent / CHECKED).unlink(missing_ok=True)
+            self.state.save()
+        entry.values = self._values(model, load_potential(model))
+        self.state.save()
+
     def _first_structures(self, folder: Path) -> None:
-        """DFT results for the first round, as far as those of an earlier run are not enough."""
-        given, is_melting_point = self.labels.given, self.settings.average.is_melting_point
+        """DFT results for the first round, as far as earlier ones are not enough."""
+        earlier = [*self.labels.frames[: self.state._n_earlier], *self.labels.given]
+        alike = (x for x in earlier if set(x.numbers) == set(self.plan.cell.numbers))
+        given = [*{atoms.info["calculation"]: atoms for atoms in alike}.values()]
+        is_melting_point, cells = self.settings.average.is_melting_point, self.plan.cells
         rng = self._rng(0)
         if len(given) < len(STRAINS) + _N_NEAR + _N_FIRST:
-            self.labels.compute(near_structures(self.cells[0], _N_NEAR, rng))
-            self.labels.compute(disordered(self.cells, _N_FIRST, rng))
+            self.labels._compute_all(near_structures(cells[0], _N_NEAR, rng))
+            self.labels._compute_all(disordered(cells, _N_FIRST, rng))
         kinds = {atoms.info.get("config_type") for atoms in given}
         if is_melting_point and not kinds & {MELT, STRAINED_MELT}:
-            self._fit(first := folder / "crystals.pt", 0)  # whose melts are those of its fence
-            self._label(folder / MELTS, first, [(STRAINED_MELT, False)] * _N_STRAINED, rng)
+            # the melts of this fit are those of its fence
+            self._first_batch(
+                folder / MELTS, "crystals.pt", [(STRAINED_MELT, False)] * _N_STRAINED, rng
+            )
         n_missing = _HELD_OUT - sum(map(is_held_out, given))
         if n_missing > 0:
-            self._fit(start := folder / "start.pt", 0)
             phases = (CRYSTAL, MELT) if is_melting_point else (CRYSTAL,)
             held_out = [(phases[k % len(phases)], True) for k in range(n_missing)]
-            self._label(folder / WANTED, start, held_out + self._next_kinds(False), self._rng(1000))
+            wanted = held_out + self._next_kinds(False)
+            self._first_batch(folder / WANTED, "start.pt", wanted, self._rng(1000))
+
+    def _first_batch(
+        self, path: Path, name: str, kinds: Sequence[tuple[str, bool]], rng: Generator
+    ) -> None:
+        """Fit a committee of this name to what is there, and calculate structures of its runs."""
+        if not path.exists() and self.labels.n_left <= 0:
+            raise OutOfTime
+        self._fit(model := path.with_name(name), 0)
+        self.labels._compute_all(self._wanted(path, model, kinds, rng))
 
     def _next_kinds(self, held_out: bool = True) -> list[tuple[str, bool]]:
         """Kind of each new structure of a round, and whether it is held out of the fits."""
@@ -282,10 +303,10 @@ class _Loop:
         atoms.info = cell.info | atoms.info
         return atoms
 
-    def _label(
+    def _wanted(
         self, path: Path, model: Path, kinds: Sequence[tuple[str, bool]], rng: Generator
-    ) -> None:
-        """Compute DFT results of structures from short runs of small cells; `path` keeps these.
+    ) -> list[Atoms]:
+        """Structures for DFT from short runs of small cells; `path` keeps them.
 
         `kinds` has the kind of each structure, and whether it is held out of the fits.
         """
@@ -297,13 +318,13 @@ class _Loop:
                     self._in_time()
                     state = conditions[int(rng.integers(len(conditions)))]
                     kelvin = state.temperature_K * rng.uniform(1.0, _HOTTER)
-                    cell = self.cells[int(rng.integers(len(self.cells)))]
+                    cell = self.plan.cells[int(rng.integers(len(self.plan.cells)))]
                     state = replace(state, temperature_K=kelvin)
                     structures.append(self._snapshot(potential, cell, state, kind, rng))
                     structures[-1].info["held_out"] = held_out
                     bar.update()
-            _write(path, structures)
-        self.labels.compute(read_frames(path))
+            write_frames(path, structures)
+        return read_frames(path)
 
     def _melting_points_K(self) -> list[float]:
         """The melting points that the rounds have found so far."""
@@ -360,7 +381,7 @@ class _Loop:
         if not average.is_melting_point:
             place, kind = folder / f"{state.temperature_K:g}K", ENGINES[dynamics.engine]
             return self._converged(
-                kind(place, model, self.crystal, state, dynamics, average.observable)
+                kind(place, model, self.plan.crystal, state, dynamics, self.plan.observable)
             )
         frames, structure = self.labels.frames, self.settings.structure
         early = early_melting_point(frames, potential, state.temperature_K)
@@ -370,10 +391,10 @@ class _Loop:
         run = MeltingRun(
             folder / "melting",
             model,
-            self.cell,
+            self.plan.cell,
             state,
             dynamics,
-            n_atoms=structure.atoms or _BOX_ATOMS,
+            n_atoms=structure.atoms or BOX_ATOMS,
             interface=structure.interface,
             end=self.end,
             shift_eV=shift_by_dft(frames, potential, state.temperature_K),
@@ -415,12 +436,13 @@ class _Loop:
             for k in range(_N_CHECKED):
                 kind = MELT if self.settings.average.is_melting_point and k else CRYSTAL
                 state = conditions[k % len(conditions)]
-                structures.append(self._snapshot(potential, self.checked, state, kind, rng))
+                structures.append(self._snapshot(potential, self.plan.checked, state, kind, rng))
                 structures[-1].info["held_out"] = True
-            _write(path, structures)
-        results = self.labels.compute(read_frames(path), extra=_N_CHECKED)
+            write_frames(path, structures)
+        results = self.labels._compute_all(read_frames(path))
         entry = self.state.rounds[-1]
-        entry.check = deviation(potential, results)
+        # a check whose calculations have failed is not passed: another round follows
+        entry.check = deviation(potential, results) if len(results) > 1 else math.inf
         entry.n_calculations = self.labels.n_done
         self.state.save()
 
@@ -452,9 +474,6 @@ def deviation(potential: Potential, labelled: Sequence[Atoms]) -> float:
     return float(np.sqrt(np.mean(np.square(np.divide(errors, spreads)))))
 
 
-def _write(path: Path, structures: Sequence[Atoms]) -> None:
-    """Write structures, all of them or none."""
-    with writing(path, CONTINUE):
-        part = path.with_name(f".{path.name}")
-        ase.io.write(part, list(structures), format="extxyz")
-        part.replace(path)
+def _has_left(entry: Round) -> bool:
+    """True if all runs of a round have left what its committee knows."""
+    return bool(entry.values) and all(value.is_unknown for value in entry.values)

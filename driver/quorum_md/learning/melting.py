@@ -10,7 +10,6 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import ase.io
 import numpy as np
 from ase import Atoms
 
@@ -18,13 +17,15 @@ from ..averages.expansion import upper_bound
 from ..averages.free_energy import BEYOND
 from ..averages.verdict import worst
 from ..errors import QuorumError
-from ..files import CONTINUE, STOPPED, read_json, write_atomically, write_json, writing
+from ..files import CONTINUE, STOPPED, write_atomically, write_json, writing
 from ..pinning import analyse
 from ..pinning.crystal import build_box
 from ..pinning.input import read_pin
 from ..pinning.jobs import JOB, SERIES, Job, read_job
 from ..pinning.surroundings import INPUT, write_input
+from ..structures._write import write_frames
 from ..units import thermal_energy_eV
+from ._formats import read_versioned, versioned
 from .averaged import finish, first_error, lammps_potential, start
 from .cells import MELT_STRAINS
 from .input import Dynamics
@@ -93,6 +94,7 @@ _NEAR = 0.04  # a melting point that is further from the temperature of the runs
 _FARTHEST = 0.15  # largest move of the runs, as a part of their temperature
 _MOST_MOVES = 5
 _SHORTEST_BULK = 5000  # steps
+_FORMAT = "quorum-md melting part"
 _PIN = """# The melting point of the committee of this round; go on with `quorum pin run pin.toml`
 
 [crystal]
@@ -162,7 +164,7 @@ class MeltingRun:
     def value(self) -> Value:
         """The melting point by the newest part, with the temperature of its runs."""
         path = self.folder / f"part-{self.n_parts:02d}.json"
-        return Value(**read_json(path, f"remove {self.folder}"))
+        return Value(**read_versioned(path, _FORMAT, f"remove {self.folder}"))
 
     def go_on(self, steps: int) -> None:
         """Double the length of the runs, or begin them; raises `OutOfTime` at the time limit."""
@@ -173,7 +175,7 @@ class MeltingRun:
             if abs(next_K - kelvin) <= _NEAR * kelvin:
                 break
             kelvin = round(kelvin * np.clip(next_K / kelvin, 1 - _FARTHEST, 1 + _FARTHEST))
-        write_json(self.folder / f"part-{n_parts + 1:02d}.json", asdict(value))
+        write_json(self.folder / f"part-{n_parts + 1:02d}.json", versioned(_FORMAT, asdict(value)))
 
     def _run(self, kelvin: float, steps: int) -> tuple[Value, float]:
         """Run around a temperature; returns the melting point, and the temperature to run at."""
@@ -239,7 +241,7 @@ class MeltingRun:
         )
         write_atomically(folder / "pin.toml", text)
         if not (folder / INPUT).exists():
-            ase.io.write(folder / "crystal.xyz", self.crystal, format="extxyz")
+            write_frames(folder / "crystal.xyz", [self.crystal])
             write_input(build_box(read_pin(str(folder / "pin.toml"))).atoms, folder)
 
     def _wrong_phase(self, bulk: Sequence[Job]) -> tuple[str, float]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from itertools import pairwise
 from pathlib import Path
 from statistics import stdev
@@ -13,10 +13,12 @@ from ..averages.explain import rounded
 from ..errors import QuorumError
 from ..figures import GREY, colors, legend, new_panels, save, style
 from ..figures.draw import mark_verdicts
-from ..files import read_json, write_json
-from .input import MEMBERS_MIN, Average, LearnFile
+from ..files import write_json
+from ._formats import read_versioned, versioned
+from .input import MELTING_POINT, MEMBERS_MIN, Average, LearnFile
 
 ROUNDS, FIGURE = "rounds.json", "errors.png"
+_FORMAT = "quorum-md rounds"
 CHECK_MAX = 2.5  # rms error of the last check over the spread of the members
 
 
@@ -71,34 +73,51 @@ class Round:
 
 
 class Rounds:
-    """All rounds of a folder."""
+    """The rounds of a folder, as far as they belong to the input; `_folder` has the rules."""
 
     def __init__(self, file: LearnFile, dft: dict[str, str]) -> None:
-        """Read them, if there are some; `dft` tells the settings of DFT, which have to stay."""
+        """Read them, if there are some; `dft` tells the settings of DFT, which are noted."""
         self.average, self.dft, self.file = file.settings.average, dft, file
         self.path, self.rounds = file.folder / ROUNDS, list[Round]()
-        if not self.path.exists():
-            return
-        content = read_json(self.path, "put it back, or give another folder")
-        before = content["dft"]
-        if changed := [key for key in before | dft if before.get(key) != dft.get(key)]:
-            raise file.error(
-                "dft",
-                f"{changed[0]}: has changed since the first results; put it back, or give another "
-                "folder in [output]",
-            )
-        if content["average"] != self._target():
-            raise file.error(
-                "average",
-                "the observable or the pressure has changed since the first round; put it back, or "
-                "give another folder in [output]",
-            )
-        for entry in content["rounds"]:
-            values = [Value(**value) for value in entry.pop("values")]
-            self.rounds.append(Round(**entry, values=values))
+        self._stored = stored = self._read() if self.path.exists() else {}
+        self._crystal = stored.get("crystal")
+        self._n_earlier = stored.get("n_earlier", 0)  # DFT results before the first round
+        now, before = self._runs(), stored.get("runs", {})
+        self._other_runs = [key for key in before if before[key] != now.get(key)]
+        self._has_other_observable = bool(stored) and stored["average"] != self._target()
+        for entry in stored["rounds"] if stored and not self._other_runs else ():
+            values = [Value(**value) for value in entry["values"]]
+            if self._has_other_observable:
+                values = []
+            elif self.average.is_melting_point:  # its temperature is only a guess
+                values = [replace(values[0], temperature_K=self.average.temperatures_K[0])]
+            self.rounds.append(Round(**entry | {"values": values}))
+
+    def _read(self) -> dict[str, Any]:
+        """The content of rounds.json in its newest version."""
+        content = read_versioned(self.path, _FORMAT, "put it back, or give another folder")
+        if "runs" not in content:  # version 0 has no crystal either
+            average = content["average"]
+            content["runs"] = {
+                "observable": average["observable"] == MELTING_POINT,
+                "pressure_GPa": average["pressure_GPa"],
+            }
+        return content
 
     def _target(self) -> dict[str, Any]:
         return {"observable": self.average.observable, "pressure_GPa": self.average.pressure_GPa}
+
+    def _runs(self) -> dict[str, Any]:
+        """The keys of the input on which the runs of all rounds depend."""
+        structure, run = self.file.settings.structure, self.file.settings.run
+        return {
+            "observable": self.average.is_melting_point,  # other observables share their runs
+            "pressure_GPa": self.average.pressure_GPa,
+            "atoms": structure.atoms,
+            "interface": structure.interface if self.average.is_melting_point else "",
+            "timestep_fs": run.timestep_fs,
+            "engine": run.engine,
+        }
 
     def add(self, entry: Round) -> None:
         """Keep a round."""
@@ -108,7 +127,9 @@ class Rounds:
     def save(self) -> None:
         """Write rounds.json."""
         rounds = [asdict(entry) for entry in self.rounds]
-        write_json(self.path, {"dft": self.dft, "average": self._target(), "rounds": rounds})
+        content: dict[str, Any] = {"dft": self.dft, "average": self._target(), "runs": self._runs()}
+        content |= {"crystal": self._crystal, "n_earlier": self._n_earlier, "rounds": rounds}
+        write_json(self.path, versioned(_FORMAT, content))
 
     @property
     def is_met(self) -> bool:
@@ -159,16 +180,18 @@ class Rounds:
         point = self.average.is_melting_point
         return "melting point" if point else f"{value.temperature_K:g} K"
 
-    def sentence(self) -> str:
-        """Where the work stands, and what is next."""
-        average, n_done = self.average, self.rounds[-1].n_calculations if self.rounds else 0
+    def sentence(self, n_done: int | None = None) -> str:
+        """Where the work stands after `n_done` calculations, or after those of the last round."""
+        average, most = self.average, self.file.settings.dft.calculations
+        if n_done is None:
+            n_done = self.rounds[-1].n_calculations if self.rounds else 0
         aim = f"{average.observable} to ± {average.error:g}"
         if self.is_done:
             return (
                 f"reached: {aim}; the potential is {model_of(self.file.folder, len(self.rounds))}"
             )
-        if n_done >= self.file.settings.dft.calculations:
-            return f"not reached: {aim}; all DFT calculations are spent, allow more in [dft]"
+        if n_done >= most:
+            return f"not reached: {aim}; all {most} DFT calculations are spent, allow more in [dft]"
         return f"not reached yet: {aim}; `quorum learn {Path(self.file.path).name}` goes on"
 
     def draw(self) -> None:

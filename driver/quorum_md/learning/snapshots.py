@@ -11,6 +11,7 @@ from ase import Atoms, units
 from ase.md.langevin import Langevin
 
 from ..units import EV_A3_GPA
+from ._dft.inputs import bare
 from .cells import MELT_STRAINS, deformed, scaled
 
 if TYPE_CHECKING:
@@ -154,5 +155,4 @@ def snapshot(
                 break
     except _LeftKnown:
         kind = HALTED
-    last = run.last
-    return Atoms(last.numbers, last.positions, cell=last.cell, pbc=True, info={"config_type": kind})
+    return bare(run.last, config_type=kind)

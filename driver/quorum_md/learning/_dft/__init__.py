@@ -1,0 +1,10 @@
+"""DFT results for structures, with any code. Nothing here knows the loop or learn.toml.
+
+- `code`: the user's command or calculator
+- `settings`: the files on which its results depend
+- `inputs`: the structure with its magnetic moments, charges and k-points
+- `jobs`: processes, side by side; `slurm` has their batch jobs, `outputs` their files
+- `match`: a result in the order and cell of its input; `moments` judges its magnetic state
+- `store`: results and failures in a folder
+- `labeller`: all of these together, within a `Budget`
+"""

@@ -1,0 +1,317 @@
+"""Results for structures: from the store if it has them, else from the DFT code.
+
+Results belong to the settings of DFT. If a file of these has changed, a kept structure is computed
+again, and the comparison decides whether the old and the new results may stand together.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Collection, Generator, Sequence
+from concurrent.futures import Executor
+from contextlib import closing
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import numpy as np
+from ase import Atoms
+from ase.calculators.singlepoint import SinglePointCalculator
+
+from ...errors import QuorumError, few, progress, warn
+from ...structures.consistency import check_units
+from ...units import EV_A3_GPA
+from . import moments
+from .code import Code
+from .inputs import MOMENTS, bare, name_of, stated
+from .jobs import INPUT, UNFINISHED, Job, side_by_side
+from .settings import Settings, has_grown, read_settings
+from .store import FAILED, NAME, Store
+
+_MOST_FAILURES, _FEW_FAILURES = 0.2, 4  # part of all calculations that may fail, or these
+# largest differences of two results with the same settings: well below the errors of any fit
+_SAME_MEV, _SAME_EV_A, _SAME_GPA = 0.2, 0.005, 0.05
+_MOVED_EV_A = 0.05  # smaller forces are those of a perfect crystal
+
+
+class NeedsPerson(QuorumError):
+    """The loop cannot go on by itself."""
+
+
+class OutOfTime(Exception):
+    """The time limit or the number of calculations is reached."""
+
+
+class OtherSettings(QuorumError):
+    """The settings of DFT give other results than those that are kept."""
+
+
+@dataclass(frozen=True)
+class Budget:
+    """Most calculations in a folder, and the time limit on the clock `time.monotonic`."""
+
+    calculations: float = math.inf
+    end: float = math.inf
+
+    def left_s(self) -> float | None:
+        """Seconds until the time limit; None if there is none."""
+        return None if math.isinf(self.end) else max(0.0, self.end - time.monotonic())
+
+
+@dataclass
+class Labeller:
+    """A DFT code that fills a store."""
+
+    code: Code
+    store: Store
+    budget: Budget = Budget()
+    at_once: int = 1
+    executor: Executor | None = None  # in place of `at_once` threads
+    ignored: Collection[Path] = ()  # files that scripts may name, but that are no settings
+    tell: Callable[[str], None] = warn
+    # the input for a result of another run, with its k-points; None if that cannot be known
+    as_input: Callable[[Atoms], Atoms | None] = bare
+    stress: bool = True  # else results are handed out without it
+
+    def __post_init__(self) -> None:
+        self._has_begun = self._has_warned = False
+        self._n_running = 0  # calculations that are begun or queued, and not yet in the store
+
+    @property
+    def frames(self) -> list[Atoms]:
+        """All structures with results, in the order of their calculation."""
+        return [atoms if self.stress else _without_stress(atoms) for atoms in self.store.frames]
+
+    @property
+    def n_left(self) -> float:
+        """Calculations that the budget still allows."""
+        return self.budget.calculations - self.store.n_done
+
+    def label(self, structures: Sequence[Atoms], extra: int = 0) -> list[Atoms]:
+        """Results of structures, without those that fail or exceed the budget plus `extra`.
+
+        Raises `OutOfTime` at the time limit, `OtherSettings`, and `NeedsPerson` if too many
+        calculations fail or units cannot be right.
+        """
+        store, wanted = self.store, {name_of(atoms): atoms for atoms in structures}
+        self.confirm()
+        for name in set(store.failures) & set(wanted):  # a mended script tries them again
+            if store.stamp_of(name)[1:] not in ([], [self._settings().comments]):
+                store.forget(name)
+        while (missing := self.missing(structures)) and self.n_left + extra > 0:
+            names = missing[: int(min(len(missing), self.n_left + extra))]
+            self._n_running = len(names)
+            try:
+                with closing(self._run({name: wanted[name] for name in names})) as ended:
+                    for name, problem in ended:
+                        self._take(name, problem, names)
+                        self._n_running -= 1
+            finally:
+                self._n_running = 0
+        # neighbours in the list are compared, so the order is not that in which jobs happen to end
+        order = {name: k for k, name in enumerate(wanted)}
+        frames = sorted(self.frames, key=lambda atoms: order.get(atoms.info[NAME], -1))
+        try:
+            check_units(frames, str(store.path))
+        except QuorumError as error:
+            self.reject()
+            raise NeedsPerson(str(error)) from error
+        return [atoms for atoms in frames if atoms.info[NAME] in wanted]
+
+    def missing(self, structures: Sequence[Atoms]) -> list[str]:
+        """Names of the calculations of these structures that have neither ended nor failed."""
+        done = self.store.names | set(self.store.failures)
+        return [name for name in dict.fromkeys(map(name_of, structures)) if name not in done]
+
+    def reject(self, is_rejected: bool = True) -> None:
+        """Note that the results so far are of no use, so that other settings may replace them."""
+        if self.store.record.is_rejected != is_rejected:
+            self.store.record.is_rejected = is_rejected
+            self.store.save_record()
+
+    def calculate(self, atoms: Atoms, name: str) -> Atoms:
+        """The result of a structure, which is not kept; raises `NeedsPerson` if there is none."""
+        self.store.forget(name)
+        ((_, problem),) = self._run({name: atoms})
+        try:
+            if problem:
+                raise QuorumError(problem)
+            return self.store.result_of(name)
+        except (QuorumError, OSError) as error:
+            folder = self.store.calculations / name
+            raise NeedsPerson(f"{folder}: DFT failed because: {error}; mend it") from error
+
+    def _run(self, structures: dict[str, Atoms]) -> Generator[tuple[str, str], None, None]:
+        """Calculate structures side by side, and yield the name and the problem of each."""
+        settings, jobs = self._settings(), []
+        stamp = f"{settings.digest} {settings.comments}"
+        for name, atoms in structures.items():
+            folder = self.store.prepare(name, atoms)
+            words = self.code.words(folder / INPUT, folder / UNFINISHED)
+            jobs.append(Job(words, folder, stamp, self.code.keep_wave_functions))
+        ended = side_by_side(jobs, self.executor, self.at_once, self.budget.left_s)
+        try:
+            with closing(ended), progress(len(jobs), "DFT", "structures") as bar:
+                for job, problem in ended:
+                    yield job.folder.name, problem
+                    bar.update()
+        except TimeoutError:
+            raise OutOfTime from None
+
+    def _take(self, name: str, problem: str, batch: Sequence[str]) -> None:
+        """Keep the result of a calculation, or the reason why there is none."""
+        store = self.store
+        try:
+            self.confirm()
+        except (QuorumError, OutOfTime):  # nobody knows which settings the batch has read
+            for other in set(batch) - store.names:
+                store.distrust(other)
+            raise
+        if any(digest not in store.record.digests for digest in store.stamp_of(name)[:1]):
+            store.forget(name)  # it began with settings that are gone
+            return
+        try:
+            if problem:
+                raise QuorumError(problem)
+            result = store.result_of(name)
+            if reason := moments.other_state(result, store.frames):
+                self.tell(f"{store.calculations / name}: left out, as {reason}")
+                raise QuorumError(reason)
+        except (QuorumError, OSError) as error:
+            store.fail(name, str(error))
+            if self._fails_too_often():
+                raise NeedsPerson(
+                    f"{store.calculations / name}: {len(store.failures)} of {store.n_done} DFT "
+                    f"calculations failed, this one because: {error}; mend it and start again, "
+                    f"which repeats those with {FAILED}"
+                ) from error
+            return
+        if MOMENTS in stated(result) and moments.moments_of(result) is None:
+            if not self._has_warned:
+                self.tell(
+                    f"{store.calculations / name}: the output has no magnetic moments, so that a "
+                    "collapsed or flipped state would pass; let DFT write `magmoms`"
+                )
+            self._has_warned = True
+        store.add([result])
+
+    def _fails_too_often(self) -> bool:
+        store = self.store
+        allowed = max(_FEW_FAILURES, _MOST_FAILURES * store.n_done) if store.own else 1
+        return len(store.failures) > allowed
+
+    # --- Settings ---------------------------------------------------------------------------------
+
+    def read_settings(self) -> Settings:
+        """The settings of DFT as the files have them now."""
+        ignored = [self.store.folder, *self.ignored]
+        return read_settings(self.code, self.store.calculations / "name", ignored)
+
+    def _settings(self) -> Settings:
+        """The settings without data files that have appeared since: calculations write those."""
+        now, kept = self.read_settings(), self.store.record.settings
+        if kept is None or now.scripts != kept.scripts or now.command != kept.command:
+            return now
+        return replace(now, data={name: x for name, x in now.data.items() if name in kept.data})
+
+    def changes(self) -> list[str]:
+        """Names of the files that have changed since the results were made or compared."""
+        kept = self.store.record.settings
+        return self._settings().changes(kept) if kept else []
+
+    def confirm(self) -> None:
+        """Make sure that the settings of DFT are those of the results; raises `OtherSettings`."""
+        store, record = self.store, self.store.record
+        has_begun, self._has_begun = self._has_begun, True
+        if not has_begun and (self._fails_too_often() or not store.frames):
+            for name in store.failures:
+                store.forget(name)
+        now, kept = self._settings(), record.settings
+        if kept and now.digest == kept.digest:
+            return
+        changes = now.changes(kept) if kept else []
+        logs = []
+        if kept and has_begun:
+            data = [name for name in changes if name in kept.data and name in now.data]
+            logs = [name for name in data if has_grown(self.code.root / name, kept.data[name])]
+            logs = logs if store.frames else data
+        if not store.frames and (not logs or logs != changes):
+            record.digests.clear()
+        elif logs != changes and now.digest not in record.digests:
+            self._compare_kept(few(name for name in changes if name not in logs))
+            logs += self.read_settings().changes(now)  # the calculation has written them
+        record.settings = replace(now, data={k: x for k, x in now.data.items() if k not in logs})
+        record.digests = [*dict.fromkeys([*record.digests, now.digest, record.settings.digest])]
+        store.save_record()
+
+    def _compare_kept(self, changed: str) -> None:
+        """Raise `OtherSettings` unless the changed files give a kept result again."""
+        self.tell(f"{changed}: has changed; computing a kept structure again, to compare")
+        differences = self._compare(self.store.own or self.store.frames)
+        if differences != "":
+            found = f"and with it {differences}" if differences else "and none can be compared"
+            raise OtherSettings(
+                f"{changed}: has changed since the first results, {found}; put it back, or give "
+                "another folder"
+            )
+        self.tell(f"{changed}: the result is the same")
+
+    def confirm_earlier(self, frames: Sequence[Atoms], where: str) -> None:
+        """Make sure, once, that results of another run agree with the settings of DFT."""
+        record, names = self.store.record, {atoms.info[NAME] for atoms in frames}
+        own = {atoms.info[NAME] for atoms in self.store.own}
+        frames = [atoms for atoms in frames if atoms.info[NAME] not in own]
+        if not frames or names & set(record.compared):
+            return
+        self.tell(f"{where}: computing one of these structures again, to compare")
+        if differences := self._compare(frames):
+            raise OtherSettings(
+                f"{where}: the settings of DFT change {differences}; use the settings that made "
+                "these results, or leave them out"
+            )
+        if differences is None:
+            self.tell(
+                f"{where}: none is a supercell of this crystal; their settings are not checked"
+            )
+        record.compared.append(frames[0].info[NAME])
+        self.store.save_record()
+
+    def _compare(self, frames: Sequence[Atoms]) -> str | None:
+        """Calculate one of these results again, and say how it differs; None if none can be.
+
+        It is a small one with forces, which show settings that energy and stress do not.
+        """
+        own = {atoms.info[NAME] for atoms in self.store.own}
+        for kept in sorted(frames, key=lambda x: (abs(x.get_forces()).max() < _MOVED_EV_A, len(x))):
+            name = kept.info[NAME]
+            if (asked := self.store.input_of(name) if name in own else self.as_input(kept)) is None:
+                continue
+            if self.n_left <= self._n_running:
+                raise OutOfTime
+            result = self.calculate(asked, f"again-{self._settings().digest[:10]}")
+            self.store.record.n_compared += 1
+            self.store.save_record()
+            return _differences(result, kept)
+        return None
+
+
+def _without_stress(atoms: Atoms) -> Atoms:
+    copy, results = atoms.copy(), atoms.calc.results
+    copy.calc = SinglePointCalculator(copy, **{k: x for k, x in results.items() if k != "stress"})
+    return copy
+
+
+def _differences(result: Atoms, kept: Atoms) -> str:
+    """The quantities in which two results of one structure differ, as text."""
+    new, old = result.calc.results, kept.calc.results
+    sizes = {  # factor to the unit, largest difference, unit
+        "energy": (1e3 / len(kept), _SAME_MEV, "meV per atom"),
+        "forces": (1.0, _SAME_EV_A, "eV/Å"),
+        "stress": (EV_A3_GPA, _SAME_GPA, "GPa"),
+    }
+    texts = []
+    for name, (factor, most, unit) in sizes.items():
+        if name in new and name in old:
+            off = factor * np.max(np.abs(new[name] - old[name]))
+            texts += [f"the {name} by {off:.3g} {unit}"] if off > most else []
+    return ", ".join(texts)

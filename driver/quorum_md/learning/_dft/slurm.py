@@ -1,0 +1,65 @@
+"""Batch jobs of a calculation. They outlive the `sbatch --wait` that has submitted them."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+
+SUBMITTED = re.compile(r"^Submitted batch job (\d+).*", re.MULTILINE)
+COMPLETED = "COMPLETED"
+_ENDED = {COMPLETED, "CANCELLED", "FAILED", "TIMEOUT", "NODE_FAIL", "OUT_OF_MEMORY", "BOOT_FAIL"}
+_ENDED |= {"DEADLINE", "PREEMPTED", "REVOKED"}
+_UNKNOWN = "UNKNOWN"  # Slurm does not answer: the job may still run
+_ANSWER_S = 60.0
+
+
+def _ask(*words: str) -> str | None:
+    """Output of a command of Slurm; None if it fails."""
+    # variables such as SQUEUE_PARTITION would hide jobs
+    plain = {k: x for k, x in os.environ.items() if not k.startswith(("SQUEUE_", "SCANCEL_"))}
+    with suppress(OSError, subprocess.SubprocessError):
+        return subprocess.run(
+            words, env=plain, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+            errors="replace", timeout=_ANSWER_S, check=True, start_new_session=True,
+        ).stdout  # fmt: skip
+    return None
+
+
+def jobs_of(folder: Path, printed: str) -> dict[str, str]:
+    """State of the user's jobs that work in a folder or are named in a command's output, by their
+    number, the newest last."""
+    if not shutil.which("squeue"):
+        return {}
+    named = SUBMITTED.findall(printed)
+    queue = _ask("squeue", "-h", "-u", str(os.getuid()), "-t", "all", "-o", "%A|%T|%Z")
+    if queue is None:
+        return dict.fromkeys(named, _UNKNOWN)
+    rows = [line.split("|", 2) for line in queue.splitlines() if line.count("|") >= 2]
+    places = str(folder), os.path.realpath(folder)
+    jobs = {number: state for number, state, place in rows if number in named or place in places}
+    for number in set(named) - set(jobs):  # ended long ago; not every cluster keeps accounts
+        if states := (_ask("sacct", "-n", "-X", "-P", "-j", number, "-o", "State") or "").split():
+            jobs[number] = states[0]
+    return {number: jobs[number] for number in sorted(jobs, key=int)}
+
+
+def active(jobs: dict[str, str]) -> list[str]:
+    """Numbers of the jobs that wait or run."""
+    return [number for number, state in jobs.items() if state not in _ENDED]
+
+
+def cancel(jobs: dict[str, str]) -> None:
+    """Cancel the jobs that wait or run."""
+    if numbers := active(jobs):
+        _ask("scancel", *numbers)
+
+
+def output_files(number: str) -> list[Path]:
+    """Files with the output and the errors of a job, as long as Slurm remembers it."""
+    text = _ask("scontrol", "show", "job", number) or ""
+    names = re.findall(r"^\s*Std(?:Out|Err)=(.+)", text, re.MULTILINE)
+    return [Path(name.replace("%j", number)) for name in dict.fromkeys(names)]

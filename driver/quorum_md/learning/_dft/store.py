@@ -1,0 +1,167 @@
+"""Results of DFT in a folder. Each is kept as soon as it is there, and is never computed twice.
+
+labels.extxyz       all results
+dft/NAME/           a calculation: input.extxyz, and output.extxyz or failed.txt with the reason
+dft/settings.json   the settings of DFT to which the results belong
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from ase import Atoms
+
+from ...errors import QuorumError
+from ...files import CONTINUE, write_atomically, write_json, writing
+from ...structures._write import write_frames
+from ...structures.labels import take_results
+from ...structures.read import read_frames
+from .._formats import read_versioned, versioned
+from . import moments
+from .inputs import bare, for_dft, name_of, without_k_points
+from .jobs import INPUT, OUTPUT, STAMP, UNFINISHED
+from .match import matched
+from .settings import Settings
+
+LABELS, CALCULATIONS, FAILED = "labels.extxyz", "dft", "failed.txt"
+NAME = "calculation"  # key in `info`
+_RECORD, _FORMAT = "settings.json", "quorum-md dft"
+_LABEL = re.compile("energ|force|stress|virial", re.IGNORECASE)
+
+
+@dataclass
+class Record:
+    """The settings of DFT to which the results of a folder belong."""
+
+    settings: Settings | None = None  # the newest ones
+    digests: list[str] = field(default_factory=list)  # of all settings that give these results
+    n_compared: int = 0  # calculations that were repeated to find that out
+    compared: list[str] = field(default_factory=list)  # names of agreeing results of other runs
+    is_rejected: bool = False  # the results are of no use: other settings begin anew
+
+
+class Store:
+    """All results and failures of a folder."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.calculations = folder, folder / CALCULATIONS
+        self.path = folder / LABELS
+        self.frames = _read_kept(self.path) if self.path.exists() else []  # the oldest first
+        self.record = Record()
+        if (path := self.calculations / _RECORD).exists():
+            content = read_versioned(path, _FORMAT, "remove it")
+            settings = content.pop("settings")
+            self.record = Record(settings and Settings(**settings), **content)
+
+    def save_record(self) -> None:
+        """Write settings.json."""
+        with writing(self.calculations, CONTINUE):
+            self.calculations.mkdir(parents=True, exist_ok=True)
+        write_json(self.calculations / _RECORD, versioned(_FORMAT, asdict(self.record)))
+
+    @property
+    def names(self) -> set[str]:
+        """Names of the calculations with results."""
+        return {atoms.info[NAME] for atoms in self.frames}
+
+    @property
+    def failures(self) -> list[str]:
+        """Names of the calculations without a result."""
+        return [path.parent.name for path in self.calculations.glob(f"c*/{FAILED}")]
+
+    @property
+    def n_done(self) -> int:
+        """All calculations, with those that failed or were repeated."""
+        return len(self.frames) + len(self.failures) + self.record.n_compared
+
+    @property
+    def own(self) -> list[Atoms]:
+        """Results that were calculated in this folder, as far as their inputs are still there."""
+        return [x for x in self.frames if (self.calculations / x.info[NAME] / INPUT).exists()]
+
+    def prepare(self, name: str, atoms: Atoms) -> Path:
+        """The folder of a calculation, with its input."""
+        folder = self.calculations / name
+        with writing(folder, CONTINUE):
+            folder.mkdir(parents=True, exist_ok=True)
+        write_frames(folder / INPUT, [for_dft(atoms)])
+        return folder
+
+    def input_of(self, name: str) -> Atoms:
+        """The structure that a calculation got."""
+        return read_frames(self.calculations / name / INPUT)[0]
+
+    def stamp_of(self, name: str) -> list[str]:
+        """Words that the job of a calculation has left about its settings; none if it has not."""
+        path = self.calculations / name / STAMP
+        return path.read_text().split() if path.exists() else []
+
+    def result_of(self, name: str) -> Atoms:
+        """The input of a calculation with its results; raises `QuorumError` if they are useless."""
+        path, asked = self.calculations / name / OUTPUT, self.input_of(name)
+        (result,) = _with_results(read_frames(path, "-1"), path)
+        if "forces" not in result.calc.results:
+            raise QuorumError("the output has no forces")
+        if not all(np.isfinite(values).all() for values in result.calc.results.values()):
+            raise QuorumError("the output has numbers that are not finite")
+        if not np.any(result.calc.results.get("stress", 1)):  # zeros in place of none
+            del result.calc.results["stress"]
+        return matched(bare(asked, **without_k_points(asked.info) | {NAME: name}), result)
+
+    def add(self, frames: Sequence[Atoms]) -> None:
+        """Keep results."""
+        self.frames += frames
+        write_frames(self.path, self.frames)
+
+    def fail(self, name: str, reason: str) -> None:
+        """Keep the reason why a calculation has no result."""
+        write_atomically(self.calculations / name / FAILED, f"{reason}\n")
+
+    def forget(self, name: str) -> None:
+        """Forget the failure or the output of a calculation, so that it is made again."""
+        folder = self.calculations / name
+        with writing(folder, CONTINUE):
+            for file in (OUTPUT, UNFINISHED, FAILED):
+                (folder / file).unlink(missing_ok=True)
+
+    def distrust(self, name: str) -> None:
+        """Note that the settings of a calculation are not known, so that it is made again."""
+        write_atomically(self.calculations / name / STAMP, "unknown")
+
+
+def read_results(path: Path) -> list[Atoms]:
+    """Structures with DFT results by ASE's names alone, each with the name of its calculation."""
+    return _named(_with_results(read_frames(path), path))
+
+
+def _read_kept(path: Path) -> list[Atoms]:
+    """The results of a store. Their units are not judged here: rejected ones must open too."""
+    frames = read_frames(path)
+    for k, atoms in enumerate(frames):
+        if atoms.calc is None or not {"energy", "forces"} <= atoms.calc.results.keys():
+            raise QuorumError(f"{path}: structure {k} has no energy or no forces; remove it")
+    return _named(frames)
+
+
+def _named(frames: list[Atoms]) -> list[Atoms]:
+    """Structures with the name of their calculation, and without other names for results."""
+    for atoms in frames:
+        for place in (atoms.info, atoms.arrays):
+            for key in [key for key in place if _LABEL.search(key) and not key.endswith("_unit")]:
+                del place[key]
+        atoms.info.setdefault(NAME, name_of(atoms))
+    return frames
+
+
+def _with_results(frames: list[Atoms], path: Path) -> list[Atoms]:
+    """Structures whose results are energy, forces and stress in eV and Å, and magnetic moments."""
+    before: list[dict[str, Any]] = [atoms.calc.results if atoms.calc else {} for atoms in frames]
+    take_results(frames, path)
+    for atoms, results in zip(frames, before, strict=True):
+        atoms.calc.results |= {name: results[name] for name in moments.RESULTS if name in results}
+    return frames

@@ -1,0 +1,137 @@
+"""The cells of a loop, and all checks that need no calculation."""
+
+from __future__ import annotations
+
+import math
+import os
+import shutil
+import tempfile
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from ase import Atoms
+
+from .._programs import search_path
+from ..errors import QuorumError
+from ..lammps import plugin
+from ..native import installed_version
+from ._crystal import read_cell
+from ._dft.inputs import K_POINTS, mesh_of
+from ._observable import resolved_observable
+from .cells import k_points, large_cell, scaled, small_cells
+from .input import MELTING_POINT, LearnFile
+from .labels import _code_of
+from .melting import MeltingRun
+from .snapshots import Conditions
+
+RUN_ATOMS, BOX_ATOMS = 64, 500  # smallest numbers in runs of a crystal, and beside its melt
+_MELT_ATOMS = 16  # smallest number in a cell of a melt
+_MOST_RUN_ATOMS, _MOST_DFT_ATOMS = 1_000_000, 2000
+_MOST_K_POINTS = 100_000
+
+
+@dataclass(frozen=True)
+class Plan:
+    """The cells that a loop works with. Those for DFT have their k-points in `info`."""
+
+    cell: Atoms  # of the user
+    cells: list[Atoms]  # for DFT, the nearest to a cube first
+    checked: Atoms  # for the last check
+    crystal: Atoms  # for the runs
+    observable: str  # as `analysis.average` takes it
+
+    def scaled(self, factor: float) -> Plan:
+        """The plan with all lengths multiplied by a factor."""
+        cell, checked, crystal = (
+            scaled(x, factor) for x in (self.cell, self.checked, self.crystal)
+        )
+        cells = [scaled(x, factor) for x in self.cells]
+        return replace(self, cell=cell, cells=cells, checked=checked, crystal=crystal)
+
+
+def make_plan(file: LearnFile) -> Plan:
+    """The cells of learn.toml; raises `QuorumError` if they or the observable cannot be used."""
+    cell, dft, structure = read_cell(file), file.settings.dft, file.settings.structure
+    for table, key, number, most in (
+        ("structure", "atoms", structure.atoms, _MOST_RUN_ATOMS),
+        ("dft", "atoms", dft.atoms, _MOST_DFT_ATOMS),
+        ("dft", "check_atoms", dft.check_atoms, _MOST_DFT_ATOMS),
+        ("dft", "k_points", math.prod(dft.k_points), _MOST_K_POINTS),
+    ):
+        if number > most:
+            raise file.error(table, f"{key}: got {number}, expected {most} at most")
+    if len(cell) > dft.atoms:
+        problem = f"atoms: got {dft.atoms}, but the cell has {len(cell)}; give as many"
+        raise file.error("dft", problem)
+    cells = _sampled(file, cell, small_cells(cell, dft.atoms))
+    if len(cells[0]) < 2:
+        raise file.error("dft", "atoms: got 1, expected 2 or more: one atom has no forces")
+    checked = cells[0]
+    if dft.check_atoms:
+        (checked,) = _sampled(file, cell, [large_cell(cell, dft.check_atoms)])
+    plain = Atoms(cell.numbers, cell.positions, cell=cell.cell, pbc=True)
+    crystal, observable = large_cell(plain, structure.atoms or RUN_ATOMS), MELTING_POINT
+    if not file.settings.average.is_melting_point:
+        observable = resolved_observable(file, crystal)
+    elif len(cells[0]) < _MELT_ATOMS:
+        problem = f"atoms: got {dft.atoms}, but a melt needs cells of {_MELT_ATOMS} atoms or more"
+        raise file.error("dft", problem)
+    else:
+        _check_box(file, plain)
+    return Plan(cell, cells, checked, crystal, observable)
+
+
+def _sampled(file: LearnFile, cell: Atoms, supercells: list[Atoms]) -> list[Atoms]:
+    """Supercells that can have the k-points of the input, with these in `info`."""
+    dft, fitting = file.settings.dft, []
+    if not dft.k_points:
+        return supercells
+    for supercell in supercells:
+        points = k_points(cell, dft.k_points, supercell)
+        if points is not None and (not dft.only_meshes or mesh_of(points)):
+            supercell.info[K_POINTS] = points
+            fitting.append(supercell)
+    if not fitting:
+        problem = f"no cell of {len(supercells[0])} atoms can have those of {[*dft.k_points]}"
+        n_cells = len(supercells[0]) // len(cell)
+        cure = f"give multiples of {n_cells}"
+        if dft.only_meshes:
+            problem, cure = f"{problem} as a mesh", f"{cure}, or another number of atoms"
+        raise file.error("dft", f"k_points: {problem}; {cure}")
+    return fitting
+
+
+def _check_box(file: LearnFile, cell: Atoms) -> None:
+    """Build the box of crystal and melt once, in a folder that is thrown away."""
+    structure, kelvin = file.settings.structure, file.settings.average.temperatures_K[0]
+    with tempfile.TemporaryDirectory() as name:
+        (model := Path(name, "model.pt")).touch()
+        sizes = structure.atoms or BOX_ATOMS, structure.interface, math.inf, (0.0, 0.0)
+        state = Conditions(kelvin, file.settings.average.pressure_GPa, 1.0, 1)
+        run = MeltingRun(Path(name, "melting"), model, cell, state, file.settings.run, *sizes)
+        try:
+            run._prepare(folder := run.folder / "box", kelvin, file.settings.run.steps)
+        except QuorumError as error:
+            problem = str(error).removeprefix(f"{folder / 'pin.toml'}: ").partition("]: ")
+            raise file.error("structure", problem[2] or problem[0]) from error
+
+
+def check_programs(file: LearnFile) -> None:
+    """Raise `QuorumError` if DFT, the engine or the folder of the output cannot be used."""
+    run = file.settings.run
+    try:
+        _code_of(file).check(file.folder / "dft" / "name")
+    except QuorumError as error:
+        raise file.error("dft", str(error)) from error
+    if run.engine == "i-pi" and not installed_version("ipi"):
+        raise file.error("run", "engine: i-PI is not installed; run `pip install 'quorum-md[ipi]'`")
+    needed = {"lmp": run.engine == "lammps", "mpiexec": run.ranks > 1}
+    for program in (name for name, is_needed in needed.items() if is_needed):
+        if not shutil.which(program, path=search_path()):
+            cure = "run `pip install 'quorum-md[lammps,mpi]'`"
+            raise file.error("run", f"{program} is not installed; {cure}")
+    if run.engine == "lammps" and not plugin.is_built():
+        plugin.toolchain()  # says what its build lacks
+    folder = next(path for path in (file.folder, *file.folder.parents) if path.exists())
+    if not (folder.is_dir() and os.access(folder, os.W_OK)):
+        raise file.error("output", f"folder: {folder} is no folder to write to; give another")

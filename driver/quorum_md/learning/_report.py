@@ -1,0 +1,122 @@
+"""`quorum learn` with --check, --dft and --status: reports that begin no round."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+import numpy as np
+
+from ..errors import QuorumError, few
+from ..files import STOPPED
+from ..lammps import plugin
+from ._dft import moments
+from ._dft.inputs import K_POINTS, MOMENTS, mesh_of, stated
+from ._dft.labeller import NeedsPerson
+from ._folder import Folder
+from ._plan import Plan, check_programs, make_plan
+from .cells import near_structures
+from .input import LearnFile
+from .loop import MET, PERSON, _least_calculations
+from .rounds import read_rounds
+
+Tell = Callable[[str], None]
+_TRIAL = "trial"  # name of the calculation of --dft
+
+
+def status(file: LearnFile, tell: Tell) -> int:
+    """Show all rounds, and what is next; returns the exit code."""
+    folder = Folder(file)
+    rounds = read_rounds(file, folder.rounds.dft)
+    for number in range(len(rounds.rounds)):
+        tell("\n".join(rounds.lines(number)))
+    tell(folder.sentence())
+    return MET if folder.is_done else STOPPED
+
+
+def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
+    """Check all that can be known before a calculation, or after one; returns the exit code."""
+    plan, folder = make_plan(file), Folder(file)
+    average, dft, labeller = file.settings.average, file.settings.dft, folder.labeller
+    check_programs(file)
+    try:
+        labeller.code.check_import()
+    except QuorumError as error:
+        raise file.error("dft", str(error)) from error
+    kelvins = ", ".join(f"{kelvin:g}" for kelvin in average.temperatures_K)
+    tell(f"{file.path}: {average.observable} at {kelvins} K to ± {average.error:g}")
+    tell(f"crystal: {_cell(plan)}")
+    settings = labeller.read_settings()
+    names = ", ".join(settings.scripts | settings.data) or "no file"
+    tell(f"DFT: {_calculations(plan)}; its settings are in {names}")
+    if folder.labels.frames and (changes := labeller.changes()):
+        tell(f"{few(changes)}: has changed; the next start compares one result")
+    if file.settings.run.engine == "lammps" and not plugin.is_built():
+        tell("LAMMPS: the first start builds pair_style quorum")
+    n_done = 0 if folder.begins_anew else folder.labels.n_done
+    n_least, n_most = _least_calculations(folder), dft.calculations - n_done
+    if with_dft:
+        try:
+            seconds = _try_dft(folder, plan, tell)
+        except NeedsPerson as error:
+            tell(f"needs a person: {error}")
+            return PERSON
+        times = [_duration(np.ceil(n / dft.at_once) * seconds) for n in (n_least, max(0, n_most))]
+        tell(
+            f"time of DFT, {dft.at_once} at once: {times[0]} for the {n_least} calculations that "
+            f"are needed at least, {times[1]} for all that are allowed"
+        )
+    if n_least > max(0, n_most):
+        tell(
+            f"budget: {dft.calculations} calculations cannot reach the average; allow "
+            f"{n_done + n_least} or more in [dft]"
+        )
+        return STOPPED
+    tell(f"budget: {n_done} of {dft.calculations} calculations are done, {n_least} more at least")
+    return MET
+
+
+def _cell(plan: Plan) -> str:
+    arrays = stated(plan.cell)
+    parts = [plan.cell.get_chemical_formula()]
+    parts += [f"{name} {few(f'{x:g}' for x in xs.ravel())}" for name, xs in arrays.items()]
+    return ", ".join(parts if MOMENTS in arrays else [*parts, "no magnetic moments"])
+
+
+def _calculations(plan: Plan) -> str:
+    shapes = "one shape" if len(plan.cells) == 1 else f"{len(plan.cells)} shapes"
+    text = f"cells of {len(plan.cells[0])} atoms in {shapes}"
+    if K_POINTS not in plan.cells[0].info:
+        return text
+    n_meshes = sum(mesh_of(cell.info[K_POINTS]) is not None for cell in plan.cells)
+    return f"{text}, {len(plan.cells[0].info[K_POINTS])} k-points (a mesh in {n_meshes})"
+
+
+def _try_dft(folder: Folder, plan: Plan, tell: Tell) -> float:
+    """Calculate a cell with displaced atoms, as most are; returns its seconds.
+
+    The result is not kept with the others, so that the settings may still change.
+    """
+    atoms = near_structures(plan.cells[0], 3, np.random.default_rng(0))[-1]
+    trial = folder.labeller.store.calculations / _TRIAL
+    tell(f"one calculation runs in {trial}")
+    began = time.monotonic()
+    result = folder.labeller.calculate(atoms, _TRIAL)
+    seconds = time.monotonic() - began
+    if reason := moments.other_state(result, []):
+        raise NeedsPerson(f"{trial}: {reason}")
+    parts = [f"{result.get_potential_energy() / len(result):.4f} eV per atom", "forces"]
+    parts.append("stress" if "stress" in result.calc.results else "no stress")
+    if (values := moments.moments_of(result)) is not None:
+        parts.append(f"moments from {values.min():.2f} to {values.max():.2f} μB")
+    elif MOMENTS in stated(result):
+        parts.append("no magnetic moments, so that a collapsed state would pass")
+    tell(f"it took {_duration(seconds)}: {', '.join(parts)}")
+    return seconds
+
+
+def _duration(seconds: float) -> str:
+    for unit, size in (("days", 86400), ("h", 3600), ("min", 60)):
+        if seconds >= 2 * size:
+            return f"{seconds / size:.1f} {unit}"
+    return f"{seconds:.1f} s"

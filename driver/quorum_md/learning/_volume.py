@@ -1,0 +1,117 @@
+"""The volume of the perfect crystal by the energies of DFT, compared with its stress."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from ase import Atoms
+from numpy.polynomial import Polynomial
+
+from ..units import EV_A3_GPA
+from ._dft.labeller import NeedsPerson
+from ._folder import Folder
+from ._observable import allowed_strain
+from ._plan import Plan
+from .cells import STRAINS, scaled
+
+_MOST_SCALED = 5  # times that the crystal is sought at other volumes
+_LEAST_RESULTS = 5  # for the comparison with the stress
+_SIGNIFICANT = 3.0  # standard errors
+# Energies and stress may disagree on lengths by the error that is asked for, or by this part if the
+# observable is no length. So many times as much ends the loop.
+_STRAIN_ALLOWED, _STRAIN_REFUSED = 0.002, 3.0
+
+
+def relaxed(plan: Plan, folder: Folder) -> Plan:
+    """The plan at the volume that DFT gives the perfect crystal at the pressure of the runs.
+
+    Raises `NeedsPerson`, and rejects the results, if they show that DFT or the cell is wrong.
+    """
+    crystal, factor = plan.cells[0], 1.0  # of lengths
+    pressure_eV_A3 = folder.file.settings.average.pressure_GPa / EV_A3_GPA
+    for _ in range(_MOST_SCALED):
+        results = folder.labels._compute_all([scaled(crystal, factor * (1 + x)) for x in STRAINS])
+        if len(results) < 3:
+            raise NeedsPerson(
+                f"{folder.labels.folder}: {len(results)} of {len(STRAINS)} perfect crystals have "
+                "a result; mend what failed.txt says, remove these folders, and start again"
+            )
+        volume_A3, is_between = lowest_enthalpy(results, pressure_eV_A3)
+        factor = (volume_A3 / crystal.get_volume()) ** (1 / 3)
+        if is_between:
+            plan = plan.scaled(factor)
+            problem = _low_cutoff(disagreement(results, volume_A3), plan, folder)
+            break
+    else:
+        problem = (
+            "DFT gives the crystal no volume of lowest energy up to lengths of "
+            f"{factor - 1:+.0%}; check the cell and its units"
+        )
+    folder.labeller.reject(bool(problem))
+    if problem:
+        raise NeedsPerson(f"{folder.file.folder}: {problem}")
+    return plan
+
+
+def _low_cutoff(found: Disagreement | None, plan: Plan, folder: Folder) -> str:
+    """The sentence on a disagreement that ends the loop, or ""; a smaller one is a warning."""
+    if found is None or not found.is_significant:
+        return ""
+    error = folder.file.settings.average.error
+    allowed = allowed_strain(plan.observable, error, plan.crystal) or _STRAIN_ALLOWED
+    text = (
+        f"energies and stress of DFT differ by {abs(found.tension_eV_A3) * EV_A3_GPA:.2g} GPa, "
+        f"which is {abs(found.strain):.2%} of lengths, where {allowed:.2%} is allowed; raise the "
+        "cutoff of DFT"
+    )
+    if abs(found.strain) > _STRAIN_REFUSED * allowed and not folder.rounds.rounds:
+        return f"{text}, or set stress = false in [dft]"
+    if abs(found.strain) > allowed:
+        folder.tell(f"warning: {text} in another folder, or set stress = false in [dft]")
+    return ""
+
+
+def lowest_enthalpy(results: Sequence[Atoms], pressure_eV_A3: float) -> tuple[float, bool]:
+    """Volume of lowest enthalpy in Å³, and True if that lies between those of the results."""
+    results = sorted(results, key=Atoms.get_volume)
+    volumes_A3 = np.array([atoms.get_volume() for atoms in results])
+    enthalpies_eV = [x.get_potential_energy() for x in results] + pressure_eV_A3 * volumes_A3
+    lowest = int(np.argmin(enthalpies_eV))
+    if not 0 < lowest < len(results) - 1:
+        return float(volumes_A3[lowest]), False
+    near, lengths_A = slice(lowest - 1, lowest + 2), np.cbrt(volumes_A3)
+    curvature, slope, _ = np.polyfit(lengths_A[near] - lengths_A[lowest], enthalpies_eV[near], 2)
+    return float(lengths_A[lowest] - slope / (2 * curvature)) ** 3, True
+
+
+@dataclass(frozen=True)
+class Disagreement:
+    """Stress of DFT against the slope of its energies. Too few plane waves make it a tension."""
+
+    tension_eV_A3: float  # mean stress less dE/dV
+    error_eV_A3: float  # its standard error, from the scatter of the energies
+    strain: float  # change of lengths that this tension makes
+
+    @property
+    def is_significant(self) -> bool:
+        """The scatter of the energies does not explain it."""
+        return abs(self.tension_eV_A3) > _SIGNIFICANT * self.error_eV_A3
+
+
+def disagreement(results: Sequence[Atoms], volume_A3: float) -> Disagreement | None:
+    """Compare energies and stress of one crystal at volumes around this one; None without stress.
+
+    The integral of the stress over the volume differs from the energy by a straight line, whose
+    slope is the tension.
+    """
+    results = [atoms for atoms in results if "stress" in atoms.calc.results]
+    if len(results) < _LEAST_RESULTS:
+        return None
+    volumes_A3 = np.array([atoms.get_volume() for atoms in results])
+    stress = Polynomial.fit(volumes_A3, [atoms.get_stress()[:3].mean() for atoms in results], 3)
+    rest_eV = stress.integ()(volumes_A3) - [atoms.get_potential_energy() for atoms in results]
+    (tension, _), covariance = np.polyfit(volumes_A3 - volume_A3, rest_eV, 1, cov=True)
+    bulk_modulus = abs(volume_A3 * stress.deriv()(volume_A3))
+    return Disagreement(tension, np.sqrt(covariance[0, 0]), tension / (3 * bulk_modulus))

@@ -1,0 +1,30 @@
+"""DFT for `quorum learn` with VASP. Put in your command and settings, and set VASP_PP_PATH."""
+
+from ase.calculators.vasp import Vasp
+
+COMMAND = "vasp_std"  # or "srun vasp_std"
+SETTINGS = {
+    "xc": "PBE",
+    "encut": 520,  # eV
+    "prec": "Accurate",
+    "ediff": 1e-6,
+    "ismear": 1,  # 0 for insulators; not -5, whose forces are not those of its energy
+    "sigma": 0.2,
+    "lreal": False,
+    "isif": 2,  # stress
+    "lorbit": 11,  # magnetic moments of the atoms
+    "lwave": False,
+    "lcharg": False,
+}
+
+
+def calculator(atoms):
+    """A calculator for one structure. Initial magnetic moments turn spin on."""
+    if "k_mesh" in atoms.info:
+        k_points = {"kpts": tuple(atoms.info["k_mesh"]), "gamma": True}
+    else:  # in units of the reciprocal vectors; only k and −k are taken as alike
+        k_points = {"kpts": atoms.info["k_weighted"], "reciprocal": True, "isym": 0}
+    charge = round(float(atoms.get_initial_charges().sum()), 6)
+    vasp = Vasp(command=COMMAND, charge=charge or None, **k_points, **SETTINGS)
+    vasp.float_params.setdefault("nelect", None)  # without it, ASE 3.30 fails on a charge
+    return vasp
