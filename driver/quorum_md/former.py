@@ -169,6 +169,9 @@ RENAMED = {  # current module: former names in it, and their current names
     "swaps": {"Bias": "BiasChange"},
     "tables": {"Steps": "Integers"},
     "structures.formats": {"Header": "FrameHeader"},
+    "structures.consistency": {"check_units": "check_label_units"},
+    "structures.frames": {"check_cell": "check_periodic"},
+    "structures.label_units": {"unit_of": "label_unit"},
 }
 KEYWORDS = {  # current module: functions and dataclasses in it, with former and current keywords
     "averages.expansion": {"MemberAverages.__init__": {"doubt": "error_variance"}},

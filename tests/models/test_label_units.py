@@ -9,8 +9,8 @@ from ase.calculators.emt import EMT
 from ase.calculators.singlepoint import SinglePointCalculator
 
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.structures.consistency import _near_structures, _pair_potential, check_units
-from quorum_md.structures.label_units import unit_of
+from quorum_md.structures.consistency import _near_structures, _pair_potential, check_label_units
+from quorum_md.structures.label_units import label_unit
 from quorum_md.structures.labels import take_results
 from quorum_md.structures.read import read_frames
 from quorum_md.units import BOHR_A, EV_A3_GPA, HARTREE_EV, KCAL_MOL_EV
@@ -48,7 +48,7 @@ def labelled(kind, n=30, seed=0):
 @pytest.mark.parametrize("n", [3, 6, 30])
 def test_units_that_agree_are_silent(kind, n):
     for seed in range(5):
-        check_units(labelled(kind, n, seed), "a")
+        check_label_units(labelled(kind, n, seed), "a")
 
 
 def test_work_between_near_structures_is_the_difference_of_their_energies():
@@ -108,9 +108,9 @@ def spoiled(frames, factors):
 def test_wrong_units_are_named(kind, factors, words, cure):
     frames = labelled(kind)
     if not {*factors} & {*frames[0].calc.results}:
-        return check_units(spoiled(frames, factors), "a")
+        return check_label_units(spoiled(frames, factors), "a")
     with pytest.raises(QuorumError, match="; state the right unit") as caught:
-        check_units(spoiled(frames, factors), "a.xyz")
+        check_label_units(spoiled(frames, factors), "a.xyz")
     assert words in str(caught.value)
     assert str(caught.value).startswith("a.xyz: ") and len(str(caught.value)) < 260
 
@@ -144,7 +144,7 @@ def test_the_usual_mistake_is_named_first():
         atoms.calc = SinglePointCalculator(atoms, energy=results["energy"] / 8, forces=forces)
         atoms.info["formula_units"] = 2  # which states no unit
     with pytest.raises(QuorumError, match=r"as with energies per atom.* as energy_unit=eV/atom"):
-        check_units(frames, "a")
+        check_label_units(frames, "a")
 
 
 def test_units_that_are_stated_wrongly_are_pointed_out(tmp_path):
@@ -164,13 +164,13 @@ def test_molecules_with_all_energies_in_another_unit(unit):
     frames = []
     for name, energy in energies.items():
         atoms = molecule(name)
-        results = {"energy": energy * HARTREE_EV / unit_of(unit, "energy").size}
+        results = {"energy": energy * HARTREE_EV / label_unit(unit, "energy").size}
         atoms.calc = SinglePointCalculator(atoms, **results)
         frames.append(atoms)
     if unit == "eV":
-        return check_units(frames, "a")
+        return check_label_units(frames, "a")
     with pytest.raises(QuorumError, match=f"all electrons in {unit}, expected eV"):
-        check_units(frames, "a")
+        check_label_units(frames, "a")
 
 
 @pytest.mark.parametrize(
@@ -185,7 +185,7 @@ def test_molecules_with_all_energies_in_another_unit(unit):
     ],
 )
 def test_names_of_units(text, quantity, size):
-    assert unit_of(text, quantity).size == pytest.approx(size)
+    assert label_unit(text, quantity).size == pytest.approx(size)
 
 
 @pytest.mark.parametrize(
@@ -193,4 +193,4 @@ def test_names_of_units(text, quantity, size):
 )
 def test_units_of_something_else(text, quantity):
     with pytest.raises(QuorumError, match=f"unit of {quantity}: got '{text}', expected one as"):
-        unit_of(text, quantity)
+        label_unit(text, quantity)

@@ -12,7 +12,7 @@ from ase.build import bulk
 from ase.calculators.singlepoint import SinglePointCalculator
 
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.structures.consistency import check_units
+from quorum_md.structures.consistency import check_label_units
 from quorum_md.structures.labels import groups_of, take_results
 from quorum_md.structures.read import read_frames
 
@@ -205,7 +205,66 @@ def test_energies_that_do_not_grow_with_the_structure(given):
         atoms.calc = SinglePointCalculator(atoms, energy=energy)
         frames.append(atoms)
     if given == "total":
-        check_units(frames, "data")
+        check_label_units(frames, "data")
     else:
         with pytest.raises(QuorumError, match="do not grow .*energy_unit=eV/atom"):
-            check_units(frames, "data")
+            check_label_units(frames, "data")
+
+
+@pytest.mark.parametrize("other", ["prefactor_energy", "energy_preferred", "tddft_energy"])
+def test_ref_within_a_word_names_no_reference(other):
+    atoms = bulk("Nb", "bcc", 3.3)
+    atoms.info |= {other: 1.0, "energy": -170.5}
+    assert take_results([atoms], "a") == ("energy",)
+    assert atoms.get_potential_energy() == -170.5
+
+
+@pytest.mark.parametrize("other", ["refit_energy", "dftb_energy"])
+def test_a_word_that_begins_like_a_reference_is_not_guessed(other):
+    atoms = bulk("Nb", "bcc", 3.3)
+    atoms.info |= {other: 1.0, "energy": -170.5}
+    with pytest.raises(QuorumError, match="give --energy-key"):
+        take_results([atoms], "a")
+
+
+@pytest.mark.parametrize(
+    ("weights", "left"),
+    [
+        ({"config_stress_weight": 0.0}, {"energy", "forces"}),
+        ({"config_virials_weight": 0}, {"energy", "forces"}),
+        ({"config_stress_weight": 1, "config_virials_weight": 0}, {"energy", "forces", "stress"}),
+        ({"config_forces_weight": 0.0, "config_weight": 3}, {"energy", "stress"}),
+        ({"config_energy_weight": 0.0}, {"forces", "stress"}),
+        ({"Weight": 0.0}, set()),
+    ],
+)
+def test_labels_of_weight_zero_are_absent(weights, left):
+    atoms = bulk("Nb", "bcc", 3.3)
+    atoms.info |= {"REF_energy": 0.0, "REF_stress": np.zeros(6)} | weights
+    atoms.arrays["REF_forces"] = np.zeros((1, 3))
+    assert {*weights} <= {*take_results([atoms], "a", needs_energy=False)}
+    assert {*atoms.calc.results} == left
+
+
+def test_energies_of_weight_zero_judge_no_model(data):
+    frames = read_frames(data)
+    frames[1].info["config_energy_weight"] = 0.0
+    with pytest.warns(QuorumWarning, match=r"weight 0 in 1 of 3 structures \(1\)"):
+        take_results(frames, "a")
+    assert [atoms.get_potential_energy() for atoms in frames] == [-10, -12]
+
+
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        ("config_weight", -1),
+        ("config_forces_weight", "high"),
+        ("stress_order", "xx,yy,zz"),
+        ("length_unit", "inch"),
+    ],
+)
+def test_statements_that_make_no_sense(data, key, value):
+    frames = read_frames(data)
+    frames[2].info[key] = value
+    with pytest.raises(QuorumError, match=f"{key}: got {value}, expected"):
+        take_results(frames, "a")

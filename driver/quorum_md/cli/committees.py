@@ -53,10 +53,10 @@ def run_fit(args: argparse.Namespace) -> None:
     at_most("--threads", args.threads or 1, WORKERS)
     say = partial(print, file=sys.stderr if args.json == "-" else sys.stdout)
 
-    def read(path: str) -> list[Atoms]:
-        frames = read_frames(path)
+    def read(path: str, needs_energy: bool = False) -> list[Atoms]:
+        frames = read_frames(path, elements=args.elements, units=args.units)
         keys = args.energy_key, args.forces_key
-        names = take_results(frames, path, *keys, stress=args.stress)
+        names = take_results(frames, path, *keys, stress=args.stress, needs_energy=needs_energy)
         say(f"{path}: {len(frames)} structures with {', '.join(names)}")
         return frames
 
@@ -69,11 +69,13 @@ def run_fit(args: argparse.Namespace) -> None:
         {f.name: settings[f.name] for f in fields(kind) if f.name in settings}
         for kind in (Training, FitOptions)
     )
-    frames = [atoms for path in args.data for atoms in read(path)]
+    data, added = ([(x, a) for x in paths for a in read(x)] for paths in (args.data, args.add))
+    frames = [atoms for _, atoms in data]
     result = fit_potential(
         frames,
-        held_out=read(args.held_out) if args.held_out else None,
-        added=[atoms for path in args.add for atoms in read(path)],
+        held_out=read(args.held_out, needs_energy=True) if args.held_out else None,
+        added=[atoms for _, atoms in added],
+        files=[path for path, _ in (*data, *added)],
         threads=args.threads,
         shown=True,
         kept_state=state,
@@ -97,13 +99,16 @@ def run_fit(args: argparse.Namespace) -> None:
         sanity = examine(saved, frames, elements=saved.species, seconds=_SANITY_S)
         say(sanity.conclusion())
         report["sanity"] = sanity.numbers()
+    for doubt in result.doubts:
+        say(f"doubtful: {doubt}")
     write_report(args.json, report)
 
 
 def _fit_property(args: argparse.Namespace, out: Path) -> None:
     if args.features is None:
         raise QuorumError("--property: needs --features, a potential of quorum fit for these atoms")
-    frames = [atoms for path in (*args.data, *args.add) for atoms in read_frames(path)]
+    stated = {"elements": args.elements, "units": args.units}
+    frames = [atoms for path in (*args.data, *args.add) for atoms in read_frames(path, **stated)]
     options = {"n_members": args.n_members, "seed": args.seed, "axis": args.axis}
     fit = fit_property(args.features, frames, args.property, **options)
     save(fit.model, out)

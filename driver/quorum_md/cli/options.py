@@ -217,6 +217,9 @@ def add_fit(parser: Parser, add: Add) -> None:
     add = parser.add_argument_group("details of the fit").add_argument
     add_shared(add, "--energy-key")
     add("--forces-key", metavar="KEY", help="name of the forces")
+    types = "element of each type, for a .cfg of MTP or DeePMD data without type_map.raw"
+    add("--elements", action=Elements, nargs="+", metavar="X", help=types)
+    add("--units", metavar="U", help="units of an input.data of n2p2: metal (eV, Å) or atomic")
     add("--learning-rate", type=float, default=0.01, help="[0.01]; a tenth with --fine-tune")
     weight = (
         "weight of squared energy errors per atom, (eV/atom)⁻², against squared force "

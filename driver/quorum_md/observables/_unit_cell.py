@@ -8,7 +8,7 @@ import numpy as np
 from ..arrays import Array
 from ..checks import expect
 from ..errors import QuorumError
-from ..structures.frames import Frames, check_cell
+from ..structures.frames import Frames, check_periodic
 from ._crystal import Crystal, UnitCells, crystal_named, flips, lattice_or_file
 from .frames import Axis, PerFrame
 
@@ -65,7 +65,7 @@ def _parameters(
     first: Frames, name: str, crystal: str | None, repeat: int | Sequence[int] | None
 ) -> PerFrame:
     """All numbers of `UNITS`, or the one that is named."""
-    check_cell(first, name)
+    check_periodic(first, name)
     if (crystal is None) == (repeat is None):
         raise QuorumError(
             f"{name}: expected the crystal or its repeats; write {name}:hcp, {name}:cell.xyz with "

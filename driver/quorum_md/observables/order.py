@@ -12,7 +12,7 @@ from ..arrays import Array, Integers
 from ..checks import expect
 from ..errors import QuorumError, warn
 from ..neighbours import perpendicular_widths
-from ..structures.frames import Frames, check_cell
+from ..structures.frames import Frames, check_periodic
 from ..structures.trajectory import first_structure
 from ..values import FilePath, either
 from .frames import Axis, Bonds, PerFrame, nearest_neighbours, neighbours_within
@@ -61,7 +61,7 @@ def short_range_order(
             place of `lattice`.
         sites: count on the sites of an ideal structure: "first" (the first frame) or a file.
     """
-    check_cell(first, "short-range order")
+    check_periodic(first, "short-range order")
     if len(first.elements) < 2:
         raise QuorumError(f"short-range order: has only {first.elements[0]}, expected two elements")
     assignment = None if sites is None else _Sites(first, sites)

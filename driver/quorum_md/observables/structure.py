@@ -13,7 +13,7 @@ from ..arrays import Array, Integers
 from ..checks import expect, one_of
 from ..errors import QuorumError
 from ..neighbours import complete_cells, perpendicular_widths
-from ..structures.frames import Frames, check_cell
+from ..structures.frames import Frames, check_periodic
 from ..units import DALTON_A3_G_CM3
 from ..values import either, meant
 from ._crystal import CUBIC, UnitCells, crystal_named, lattice_or_file
@@ -34,14 +34,14 @@ _CUBE = 1e-3  # largest relative deviation from a cube of a cell that is called 
 
 def volume(first: Frames, *, per_atom: bool = False) -> PerFrame:
     """Volume in Å³: (F,)."""
-    check_cell(first, "volume")
+    check_periodic(first, "volume")
     divisor = first.n_atoms if per_atom else 1
     return PerFrame(lambda frames: frames.volumes_A3 / divisor, "Å³")
 
 
 def density(first: Frames) -> PerFrame:
     """Mass density in g/cm³: (F,)."""
-    check_cell(first, "density")
+    check_periodic(first, "density")
     return PerFrame(
         lambda frames: DALTON_A3_G_CM3 * frames.masses_Da.sum(axis=1) / frames.volumes_A3, "g/cm³"
     )
@@ -57,7 +57,7 @@ def lattice_parameter(
             frame is compared with it. Or
         atoms_per_cell: the atoms in the cubic cell, without that comparison.
     """
-    check_cell(first, "lattice_parameter")
+    check_periodic(first, "lattice_parameter")
     good = atoms_per_cell is None or (atoms_per_cell > 0 and lattice is None)
     expect(good, "atoms_per_cell", atoms_per_cell, "a number above 0, without a lattice")
     if lattice is not None:
@@ -98,7 +98,7 @@ def cell(first: Frames, *, repeat: int | Sequence[int] = 1) -> PerFrame:
     Args:
         repeat: number of unit cells along each vector of the box; the result is for one cell.
     """
-    check_cell(first, "cell")
+    check_periodic(first, "cell")
     divisors = repeats_of(repeat)[:, None]
     axis = parameter_axis([*UNITS][:6])
     return PerFrame(
@@ -243,7 +243,7 @@ def rdf(
         bins: intervals of equal width from 0 to the cutoff.
         normalisation: "pairs" (N_b − δ_ab) or "density" (N_b).
     """
-    check_cell(first, "rdf")
+    check_periodic(first, "rdf")
     if cutoff_A is None:
         half = float(perpendicular_widths(first.cells[:1]).min()) / 2
         cutoff_A = min(_LARGEST_DEFAULT_A, half)

@@ -19,7 +19,8 @@ from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..neighbours import NeighborList, complete_cells, periodic_box, perpendicular_widths
 from ..units import HARTREE_EV
-from .label_units import STATEMENT, unit_of
+from ._lengths import COLLAPSED, length_mistake, usual_distance
+from .label_units import STATEMENT, label_unit
 
 # largest differences between similar structures: rms displacement of the atoms, and strain
 _NEAR_A, _NEAR_STRAIN = 0.3, 0.05
@@ -76,7 +77,7 @@ class Comparison:
 
         both = {self.quantity: self.given, self.source: self.implied}
         for name, unit in units.items():
-            both[name] = unit_of(unit, name).convert(both[name], self.n_atoms, self.volume_A3)
+            both[name] = label_unit(unit, name).convert(both[name], self.n_atoms, self.volume_A3)
         given, implied = both[self.quantity], both[self.source]
         n_independent = len(given)
         if self.kinds is not None:
@@ -98,7 +99,7 @@ class Comparison:
         return float(np.copysign(sizes[0] / sizes[1], correlation))
 
     def mistake(self) -> str:
-        """Sentence on a likely mistake with units; "" if values agree or none explains them."""
+        """Message for a likely mistake with units; "" if values agree or none explains them."""
         ratio = self.ratio()
         if 1 / self.limit < ratio < self.limit:
             return ""
@@ -146,18 +147,20 @@ def _noun(quantity: str, unit: str) -> str:
     if unit == "eV/atom":
         return f"{subject} per atom"
     if quantity == "stress" and unit.endswith("eV"):  # the virial is −V σ
-        return "a virial" + " of the other sign" * (unit == "eV")
+        return "a virial of the other sign" if unit == "eV" else "a virial"
     where = "" if unit in ("-eV/Å", "-eV/Å^3") else f" in {unit.removeprefix('-')}"
-    return f"{subject}{where}{' of the other sign' * (unit[0] == '-')}"
+    return f"{subject}{where} of the other sign" if unit[0] == "-" else f"{subject}{where}"
 
 
-def check_units(frames: Sequence[Atoms], where: str) -> None:
+def check_label_units(frames: Sequence[Atoms], where: str) -> None:
     """Raise QuorumError if energies, forces and stress cannot all be in eV and Å.
 
     If ``info`` states a unit, as ``stress_unit``, it is only a warning.
     """
     stated = any(STATEMENT.search(key) for atoms in frames for key in atoms.info)
-    frames = [atoms for atoms in frames if _is_sound(atoms)]
+    if (distance := usual_distance(frames)) < COLLAPSED:
+        raise QuorumError(f"{where}: {length_mistake(distance)}")
+    frames = [atoms for atoms in frames if "energy" in atoms.calc.results and _is_sound(atoms)]
     unknown = {"energy", "stress"}
     message = ""
     for comparison in (
@@ -173,6 +176,8 @@ def check_units(frames: Sequence[Atoms], where: str) -> None:
         counts = np.array([(a.numbers[:, None] == elements).sum(axis=0) for a in frames], float)
         energies = np.array([a.calc.results["energy"] for a in frames])
         message = _per_atom(counts, energies) or _other_energies(elements, counts, energies)
+    if message and (lengths := length_mistake(distance)):  # they may be the cause
+        message = f"{lengths}; else {message}"
     if message and not stated:
         raise QuorumError(f"{where}: {message}")
     if message:
@@ -203,7 +208,7 @@ def better_unit(energies: Array, others_eV: Array, composition: Array) -> str:
         return float(np.linalg.norm(per_atom - of_elements))
 
     def in_eV(unit: str) -> Array:
-        return unit_of(unit, "energy").convert(energies, n_atoms, 1.0) / n_atoms
+        return label_unit(unit, "energy").convert(energies, n_atoms, 1.0) / n_atoms
 
     def error(unit: str) -> float:
         return size(in_eV(unit) - others_eV / n_atoms)
@@ -225,7 +230,7 @@ def _is_sound(atoms: Atoms) -> bool:
 
 
 def _per_atom(counts: Array, energies: Array) -> str:
-    """Sentence if energies seem to be per atom, because they do not grow with the size; or ""."""
+    """Message for energies that seem to be per atom, as they do not grow with the size; or ""."""
     if len(energies) < 2 * counts.shape[1] + 5:
         return ""
     residuals = [
@@ -238,7 +243,7 @@ def _per_atom(counts: Array, energies: Array) -> str:
 
 
 def _other_energies(elements: Array, counts: Array, energies: Array) -> str:
-    """Sentence if energies are total energies of all electrons in another unit than eV; or "".
+    """Message for total energies of all electrons in another unit than eV; or "".
 
     The energy of a neutral atom is −0.7687 Z^(7/3) + Z²/2 − 0.2699 Z^(5/3) hartree, to 1 % from
     carbon on. This is J. Schwinger's formula, as in B.-G. Englert, arXiv:1907.04751.
@@ -248,7 +253,7 @@ def _other_energies(elements: Array, counts: Array, energies: Array) -> str:
     by_element, _, rank, _ = np.linalg.lstsq(counts, energies)
     accuracy = np.select([elements < 3, elements < 6], [0.25, 0.1], 0.04)
     for unit in ("kcal/mol", "kJ/mol", "hartree"):
-        expected = HARTREE_EV / unit_of(unit, "energy").size
+        expected = HARTREE_EV / label_unit(unit, "energy").size
         matches = abs(whole / expected - 1) < 0.03
         if unit == "hartree":  # energies of valence electrons in eV may be as large
             known = 1 < len(elements) == rank
@@ -340,7 +345,7 @@ def _pair_potential(frames: Sequence[Atoms]) -> Iterator[Comparison]:
     columns = np.concatenate([p.force_columns() for p in pairs[:n_fitted]])
     forces = np.concatenate([a.calc.results["forces"].ravel() for a in chosen[:n_fitted]])
     scale = np.sqrt((columns**2).sum(axis=0)) + 1e-9
-    columns /= scale
+    columns = columns / scale  # they are integers if no atoms are within the cutoff
     square = columns.T @ columns + 1e-3 * np.eye(len(scale))
     weights = np.linalg.solve(square, columns.T @ forces) / scale
 
@@ -378,8 +383,8 @@ class _Pairs:
     """
 
     def __init__(self, atoms: Atoms, elements: Integers):
-        neighbors = NeighborList(cutoff=_CUTOFF_A, full_list=True, n_threads=1)
-        i, j, self._r = neighbors.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "ijD")
+        neighbours = NeighborList(cutoff=_CUTOFF_A, full_list=True, n_threads=1)
+        i, j, self._r = neighbours.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "ijD")
         self._n_atoms, self._first = len(atoms), i.astype(int)
         species = np.searchsorted(elements, atoms.numbers)
         low, high = np.sort([species[self._first], species[j.astype(int)]], axis=0)

@@ -1,16 +1,22 @@
-"""Structures in formats that ASE reads, with checks of their elements and sites."""
+"""Structures in the formats of other programs, with checks of their elements and sites."""
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+import numpy as np
+
 from .._limits import ATOM_TYPES, at_most
 from ..elements import atomic_number, element_of_mass, spelled, symbol
-from ..errors import QuorumError
+from ..errors import QuorumError, warn
 from ..text import PathLike, open_text, plain_file
+from ._convergence import CONVERGED_KEY, converged_steps
+from ._dpdata import dpdata_format, read_with_dpdata
+from ._training_sets import IS_ML_AB, IS_MTP, read_ml_ab, read_mtp
 
 if TYPE_CHECKING:  # some commands do not need ASE
     from ase import Atoms
@@ -19,23 +25,35 @@ _HEAD_CHARACTERS = 1 << 14
 _DATA = re.compile(r"^\s*(\S+\s+\S+\s+xlo\s+xhi|(\S+\s+){3}avec)\b", re.M)  # the box of a data file
 
 
-def read_with_ase(path: PathLike, elements: Sequence[str] | None = None) -> list[Atoms]:
+def read_with_ase(
+    path: PathLike, elements: Sequence[str] | None = None, units: str | None = None
+) -> list[Atoms]:
     """Read all structures of a file with ASE. It may be compressed, and text in any encoding.
 
+    Training data that ASE does not know are read too: see `_dpdata` and `_training_sets`.
+
     Args:
-        elements: element of each atom type, for LAMMPS data files without elements.
+        elements: element of each atom type, for files that have only types.
+        units: units of an input.data of n2p2 or RuNNer: "metal" (eV, Å) or "atomic".
 
     Raises:
         QuorumError: ASE cannot read the file, or the elements of its atoms are not known.
     """
-    is_data = False
+    head = ""
+    with suppress(QuorumError), open_text(path, "") as text:  # a binary file, or a folder
+        head = text.read(_HEAD_CHARACTERS)
+    if kind := dpdata_format(path, head):
+        return read_with_dpdata(path, kind, elements)
+    if IS_MTP.search(head):
+        return read_mtp(path, elements)
+    if IS_ML_AB.search(head):
+        return read_ml_ab(path)
+    is_data = _DATA.search(head) is not None
     try:
-        with suppress(QuorumError), open_text(path, "") as text:  # a binary file
-            is_data = _DATA.search(text.read(_HEAD_CHARACTERS)) is not None
         try:
-            frames = _read(path, is_data, elements)
+            frames = _read(path, is_data, elements, units)
         except UnicodeDecodeError:  # another encoding, which the start of the file did not show
-            frames = _read(path, is_data, elements, recode=True)
+            frames = _read(path, is_data, elements, units, recode=True)
     except QuorumError:
         raise
     # readers of ASE raise almost anything on a malformed file
@@ -53,19 +71,77 @@ def read_with_ase(path: PathLike, elements: Sequence[str] | None = None) -> list
 
 
 def _read(
-    path: PathLike, is_data: bool, elements: Sequence[str] | None, recode: bool = False
+    path: PathLike,
+    is_data: bool,
+    elements: Sequence[str] | None,
+    units: str | None,
+    recode: bool = False,
 ) -> list[Atoms]:
     from ase.io import read  # slow to import, and not always needed
+    from ase.io.formats import filetype
 
     options: dict[str, Any] = {}
     if is_data:
         types = types_of_data(path)
         if elements is not None:
             types = dict(enumerate(map(symbol, elements), 1))
-        options = {"format": "lammps-data", "Z_of_type": _numbers(path, types), "units": "metal"}
+        options = {"Z_of_type": _numbers(path, types), "units": "metal"}
     with plain_file(path, recode) as plain:
-        frames: list[Atoms] = read(plain, ":", parallel=False, **options)
+        plain = os.path.abspath(plain)  # ASE takes a name such as mysql.cif for a server's
+        kind = "lammps-data" if is_data else filetype(plain)
+        if kind in ("db", "json", "aselmdb") and plain.endswith(f".{kind}"):
+            return _read_database(plain)
+        if kind == "runnerdata":
+            return _read_n2p2(plain, path, units)
+        frames: list[Atoms] = read(
+            plain, ":", kind, parallel=False, do_not_split_by_at_sign=True, **options
+        )
+        for atoms, has_converged in zip(frames, converged_steps(plain, kind), strict=False):
+            if not has_converged:
+                atoms.info[CONVERGED_KEY] = False
         return frames
+
+
+def _read_database(path: str) -> list[Atoms]:
+    """Read the rows of an ASE database, with their keys and data in ``info`` and ``arrays``."""
+    from ase.db import connect
+
+    frames = []
+    with connect(path, serial=True) as database:
+        for row in database.select():
+            atoms = row.toatoms()
+            for key, value in {**row.data, **row.key_value_pairs}.items():
+                if isinstance(value, list):
+                    with suppress(ValueError):  # rows of several lengths
+                        value = np.array(value)
+                # three rows may as well be a tensor of the whole structure
+                is_tensor = len(atoms) == 3 and "force" not in key.lower()
+                of_atoms = getattr(value, "shape", ()) == (len(atoms), 3) and not is_tensor
+                (atoms.arrays if of_atoms and not atoms.has(key) else atoms.info)[key] = value
+            frames.append(atoms)
+    return frames
+
+
+def _read_n2p2(plain: str, path: PathLike, units: str | None) -> list[Atoms]:
+    """Read an input.data of n2p2 or RuNNer. It is in the units that its author chose."""
+    from ase.io.runner.reader import Units, read_runnerdata
+
+    from ._lengths import CLOSE, usual_distance
+
+    known = {None: Units.ATOMIC, "atomic": Units.ATOMIC, "metal": Units.ASE}
+    choice = "--units metal for eV and Å, or --units atomic for hartree and bohr"
+    if units not in known:
+        raise QuorumError(f"{path}: units: got {units}; give {choice}")
+    with open(plain, encoding="utf-8") as text:
+        frames = list(read_runnerdata(text, slice(None), input_units=known[units]))
+    if units is None and (distance := usual_distance(frames)) < CLOSE:
+        raise QuorumError(
+            f"{path}: states no units, and in bohr its atoms would be too close ({distance:.2g} "
+            f"times their covalent distance); give {choice}"
+        )
+    if units is None:
+        warn(f"{path}: states no units, and is read in hartree and bohr; give {choice}")
+    return frames
 
 
 def _check_sites(atoms: Atoms, path: PathLike) -> None:

@@ -122,6 +122,12 @@ _PAIR = re.compile(
     r"""(?:"([^"]*)"|([^\s="{}]+))\s*=\s*"""
     r"""(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|\{([^}]*)\}|(\[\[.*?\]\]|\[[^\]]*\])|(\S+))"""
 )
+_COLOUR = re.compile(r"\x1b(?:\[[0-9;?]*[A-Za-z]|\(B)")  # codes of a terminal
+# a cell or columns, with something else than a longer name such as ``super_lattice`` before the key
+_HIDDEN = {
+    "lattice": re.compile(r"(?i)(?<![a-z][_-])lattice\W*=\W*(?:[-+.\deE]+[\s,\[\]]+){8}[-+.\d]"),
+    "properties": re.compile(r"(?i)(?<![a-z][_-])properties\W*=\W*\w+:[SRIL]:\d"),
+}
 _PLAIN = ColumnLayout((("species", "S", 1), ("pos", "R", 3)))
 _IPI = replace(_PLAIN, unwrapped=True)
 _CENTROID = replace(_IPI, centroid=True)
@@ -167,6 +173,8 @@ class XyzFormat:
     def header(self, lines: list[str]) -> FrameHeader:
         """Parse the two lines of a header; raises `BadHeader` or `Unusable`."""
         n_atoms, comment = int(lines[0].strip()[:18]), lines[1]
+        if "\x1b" in comment:
+            comment = _COLOUR.sub("", comment)
         if "CELL" in comment and comment.lstrip().startswith("#"):
             return self._ipi(n_atoms, comment)
         no_cell, aperiodic = (0.0,) * 9, (False,) * 3
@@ -177,6 +185,10 @@ class XyzFormat:
             return FrameHeader(n_atoms, int(match[1]), no_cell, aperiodic, _PLAIN, lost_cell="CP2K")
         pairs = pairs_of(comment)
         known = {key.lower(): value for key, value in pairs.items()}
+        for key, pattern in _HIDDEN.items():
+            if key not in known and (match := pattern.search(comment)):
+                before = comment[max(0, match.start() - 20) : match.start() + len(key) + 1]
+                raise BadHeader(f"got {shown(before, 90)}, expected {key.title()}= as a word")
         cell = _lattice(known["lattice"]) if "lattice" in known else no_cell
         pbc: tuple[bool, ...] = ("lattice" in known,) * 3
         if flags := re.findall(r"\w+", known.get("pbc", "")):

@@ -123,7 +123,7 @@ def frames_of(images: Sequence[Any], steps: Integers) -> Frames:
     )
 
 
-def check_cell(frames: Frames, what: str) -> None:
+def check_periodic(frames: Frames, what: str) -> None:
     """Raise `QuorumError` unless the cell is periodic in all directions and has a volume."""
     if not frames.pbc.all() or not (frames.volumes_A3 > 0).all():
         raise QuorumError(f"{what}: the trajectory is not periodic in all directions")

@@ -28,7 +28,7 @@ class Unit(NamedTuple):
 
 
 @lru_cache(maxsize=256)
-def unit_of(text: str, quantity: str) -> Unit:
+def label_unit(text: str, quantity: str) -> Unit:
     """Find a unit by its name, such as ``hartree/bohr``.
 
     A minus before the name stands for numbers of the other sign: the stress of VASP is in

@@ -2,7 +2,7 @@
 
 import hashlib
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, MutableSequence, Sequence
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -12,9 +12,12 @@ from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 
 from ..arrays import VOIGT, Array
-from ..errors import QuorumError, warn
-from .consistency import check_units
-from .label_units import STATEMENT, unit_of
+from ..errors import QuorumError, few, warn
+from ._convergence import CONVERGED_KEY
+from ._statements import convert_lengths, reordered, stated_order
+from ._weights import weighted_label, weights_of
+from .consistency import check_label_units
+from .label_units import STATEMENT, label_unit
 
 # --- Labels ---------------------------------------------------------------------------------------
 
@@ -26,22 +29,26 @@ def take_results(
     forces_key: str | None = None,
     *,
     stress: bool = True,
+    needs_energy: bool = True,
 ) -> tuple[str, ...]:
     """Find the energies, forces and stress in a file, and make them results of its structures.
 
     The structures get a calculator of ASE with energies in eV, forces in eV/Å and stress in eV/Å³.
-    Numbers in other units are converted if the file states these, see `label_units`.
+    Numbers in other units are converted if the file states these, see `label_units`. A label with
+    the weight 0, as in ``config_stress_weight=0``, is left out.
 
     Args:
-        frames: all structures of the file
+        frames: all structures of the file. Steps of DFT that have not converged are removed from
+            this list, with a warning.
         energy_key, forces_key: names of the energies and forces in the file. None finds them in any
-            letter case, if there is only one choice; names with REF or DFT come first.
-            ``forces_key=""`` leaves out forces and stress.
-        stress: whether to read the stress
+            letter case, if there is only one choice; names with the word REF or DFT come
+            first. ``forces_key=""`` leaves out forces and stress.
+        stress: True to read the stress
+        needs_energy: True to remove structures whose energy has the weight 0, with a warning
 
     Returns:
-        The names of these quantities in the file. Forces and stress have the same source as the
-        energies.
+        The names of these quantities in the file, and of their weights. Forces and stress have the
+        same source as the energies.
 
     Raises:
         QuorumError: there is no energy, or several; an energy is missing or not finite; or
@@ -49,6 +56,9 @@ def take_results(
     """
     given = {key: name for key, name in ((energy_key, "energy"), (forces_key, "forces")) if key}
     units: dict[str, str] = {}
+    indices = _remove_unusable(frames, path, needs_energy)
+    for atoms in frames:
+        convert_lengths(atoms, str(path))
     numbers = [_numbers(atoms, given, units) for atoms in frames]
     names = {key: name for labels in numbers for key in labels if (name := _parse(key))}
     keys = {"energy": [energy_key] if energy_key else _energies(names, numbers, path)}
@@ -65,17 +75,19 @@ def take_results(
                 f"{keys['energy'][0]}; give --forces-key"
             )
     called: dict[str, str] = {}
-    for i, (atoms, labels) in enumerate(zip(frames, numbers, strict=True)):
+    for i, atoms, labels in zip(indices, frames, numbers, strict=True):
         results: dict[str, Any] = {}
+        weights = weights_of(atoms)
         for quantity, candidates in keys.items():
-            if key := _first(candidates, labels):
+            if (key := _first(candidates, labels)) and getattr(weights, quantity) > 0:
                 results[quantity] = labels[key]
                 called.setdefault(quantity, key)
-        if "energy" not in results:
+        if "energy" not in results and weights.energy > 0:
             expected = keys["energy"][0]
             raise QuorumError(f"{path}: structure {i} has no {expected!r} in eV; give --energy-key")
-        results["energy"] = float(results["energy"])
-        if not np.isfinite(results["energy"]):
+        if "energy" in results:
+            results["energy"] = float(results["energy"])
+        if not np.isfinite(results.get("energy", 0.0)):
             raise QuorumError(f"{path}: energy of structure {i} is {results['energy']}; remove it")
         virial = results.pop("virial", None)
         if "stress" not in results and virial is not None and atoms.cell.rank == 3:
@@ -84,10 +96,34 @@ def take_results(
             results["stress"] = np.ravel(results["stress"])[VOIGT]
         atoms.calc = SinglePointCalculator(atoms, **results)
     if forces_key != "":
-        check_units(frames, str(path))
+        check_label_units(frames, str(path))
     if "stress" in called:
         called.pop("virial", None)
-    return tuple(f"{key} in {units[key]}" if key in units else key for key in called.values())
+    found = [f"{key} in {units[key]}" if key in units else key for key in called.values()]
+    weighted = (key for a in frames for key in a.info if weighted_label(str(key)) is not None)
+    return (*found, *dict.fromkeys(weighted))
+
+
+def _remove_unusable(frames: Sequence[Atoms], path: str | Path, needs_energy: bool) -> list[int]:
+    """Remove structures without usable results from a list; return the indices of the others."""
+    reasons: dict[tuple[str, str], list[int]] = {}  # by fault and cure
+    for k, atoms in enumerate(frames):
+        weights = weights_of(atoms, f"{path}: structure {k}")
+        if not atoms.info.get(CONVERGED_KEY, True):
+            fault = "electronic steps have not converged", "compute them with a larger NELM"
+            reasons.setdefault(fault, []).append(k)
+        elif needs_energy and weights.energy == 0:
+            reasons.setdefault(("energies have the weight 0", "give others"), []).append(k)
+    removed = {k for indices in reasons.values() for k in indices}
+    kept = [k for k in range(len(frames)) if k not in removed]
+    for (reason, cure), indices in reasons.items():
+        which = f"{len(indices)} of {len(frames)} structures ({few(map(str, indices))})"
+        if not kept or not isinstance(frames, MutableSequence):
+            raise QuorumError(f"{path}: {reason} in {which}; {cure}")
+        warn(f"{path}: {reason} in {which}, which are left out")
+    if removed and isinstance(frames, MutableSequence):
+        frames[:] = [frames[k] for k in kept]
+    return kept
 
 
 def _has_energy(atoms: Atoms) -> bool:
@@ -109,6 +145,7 @@ _UNITS = {"energy": "eV", "forces": "eV/Å", "stress": "eV/Å^3", "virial": "eV"
 # words in names that do not belong to the source, and words of energies that are not labels
 _VARIANTS = {"tot", "total", "pot", "potential", "free", "corrected", "uncorrected", "final"}
 _OTHER = {"kinetic", "sigma", "weight", "std", "error", "cutoff", "tolerance"}
+_REFERENCE = {"ref", "reference", "dft"}  # words of the source that comes first
 
 
 class _Name(NamedTuple):
@@ -130,7 +167,7 @@ def _parse(key: str) -> _Name | None:
     before, after = key[: word.start()], key[word.end() :]
     unit = after.strip("_- ").replace("per_atom", "eV/atom").replace("_", "/")
     try:
-        unit_of(unit, quantity)
+        label_unit(unit, quantity)
     except QuorumError:
         unit = ""
     parts = re.findall("[A-Z]*[a-z0-9]+|[A-Z]+", before if unit else f"{before} {after}")
@@ -144,8 +181,8 @@ def _numbers(
 ) -> dict[str, Array]:
     """Numbers of a structure that may be labels, by their names, in eV and Å.
 
-    If ``info`` states a unit, the numbers are converted in the structure too, and so is the
-    statement.
+    If ``info`` states a unit or an order of the stress, the numbers are converted in the structure
+    too, and so is the statement.
 
     Args:
         quantities: quantity of each name that the user has given
@@ -159,7 +196,7 @@ def _numbers(
         key, unit = stated["energy"]
         stated.setdefault("virial", (key, unit.removesuffix("/atom")))
     shapes: dict[str, list[tuple[int, ...]]] = {"energy": [()], "forces": [(len(atoms), 3)]}
-    labels = {}
+    labels, order = {}, stated_order(atoms)
     results = atoms.calc.results if atoms.calc is not None else {}
     for place in (atoms.arrays, atoms.info, results):
         for key, value in [*place.items()]:
@@ -171,11 +208,13 @@ def _numbers(
                 continue
             labels[key] = np.asarray(value, dtype=float)
             quantity = quantities.get(key) or (name.quantity if name else "")
+            if order and quantity in ("stress", "virial"):
+                place[key] = labels[key] = reordered(labels[key], order)
             own = name.unit if name else ""
             _, unit = stated.get(quantity, ("", ""))
             if (own or unit) not in ("", _UNITS[quantity]):
                 volume = atoms.get_volume() if atoms.cell.rank == 3 else np.nan
-                converter = unit_of(own or unit, quantity)
+                converter = label_unit(own or unit, quantity)
                 labels[key] = converter.convert(labels[key], len(atoms), volume)
                 units[key] = own or unit
                 if not own:
@@ -198,8 +237,10 @@ def _energies(
     keys = [key for key, name in names.items() if name.quantity == "energy"]
     keys = [key for key in keys if names[key].unit != "eV/atom"] or keys
     sources = dict.fromkeys(names[key].source for key in keys)
-    reference = [source for source in sources if re.search("ref|dft", source)]
-    likely = reference or [source for source in sources if not source] or [*sources]
+    reference = [source for source in sources if _REFERENCE & {*source.split("_")}]
+    # "refpbe" may name the reference and "refit" a model: the user has to choose
+    unclear = [source for source in sources if re.search("(^|_)(ref|dft)", source)]
+    likely = reference or [x for x in sources if not x or x in unclear] or [*sources]
     keys = [key for key in keys if names[key].source in likely]
     free = [key for key in keys if names[key].variant == "free"]
     plain = [key for key in keys if not names[key].variant] or [k for k in keys if k not in free]

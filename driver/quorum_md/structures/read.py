@@ -59,9 +59,10 @@ def iter_frames(
 
     Args:
         path: extended XYZ, xyz of any program, a LAMMPS dump or data file, CIF, or another format
-            that ASE reads. The file may be compressed.
+            that ASE reads; or training data of DeePMD-kit, MTP, VASP, CP2K or ABACUS. A file may be
+            compressed.
         elements: element of each LAMMPS type, if neither the file nor the log beside it has them.
-        units: `units` of the LAMMPS script, likewise.
+        units: `units` of the LAMMPS script, likewise; "metal" or "atomic" for data of n2p2.
         cell: cell for a file without one: three lengths in Å, lengths and angles, or nine numbers;
             empty for atoms in vacuum.
 
@@ -79,7 +80,7 @@ def _frames(trajectory: Trajectory) -> Iterator[RawFrame | Atoms]:
     """All frames. Those that this package reads are not parsed yet, as callers may skip some."""
     trajectory.needs_steps, n_frames = False, 0
     if not (kind := frame_format(trajectory.path)):
-        yield from read_with_ase(trajectory.path, trajectory.elements)
+        yield from read_with_ase(trajectory.path, trajectory.elements, trajectory.units)
         return
     for frame in trajectory.scan(grows=kind == "dump"):
         n_frames += 1

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from ..errors import QuorumError
 from ..text import PathLike, encoding_of, lines_of, open_bytes
+from ._dpdata import dpdata_format
 from .formats import BadHeader, Format, FrameHeader, LammpsFormat, Unusable, XyzFormat, shown
 
 REPAIR = "the file is damaged there, repair or cut it"
@@ -29,6 +30,8 @@ class RawFrame(NamedTuple):
 
 def frame_format(path: PathLike) -> str:
     """Format of a file for `scan`: "xyz", or "dump" for LAMMPS; "" for others, which ASE reads."""
+    if dpdata_format(path):  # a folder
+        return ""
     with open_bytes(path, "a file of structures") as stream:
         head = stream.peek(_HEAD_BYTES)[:_HEAD_BYTES]
     if not head.strip():

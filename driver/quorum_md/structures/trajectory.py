@@ -119,15 +119,16 @@ class Trajectory:
     def facts_beside(self) -> DumpFacts:
         """Units and elements from the log beside a dump, with a note on their source."""
         facts = facts_beside(self.path)
-        known = [f"units {facts.units}"] * bool(facts.units)
-        known += [f"elements {' '.join(facts.elements)}"] * bool(facts.elements)
+        known = [f"units {facts.units}"] if facts.units else []
+        if facts.elements:
+            known.append(f"elements {' '.join(facts.elements)}")
         if known:
             self.note(f"{' and '.join(known)} are from {facts.source}")
         return facts
 
     def _foreign(self) -> Frames:
         """Read all frames with ASE."""
-        images = read_with_ase(self.path, self.elements)
+        images = read_with_ase(self.path, self.elements, self.units)
         if len({len(atoms) for atoms in images}) != 1:
             raise QuorumError(f"{self.path}: expected frames with the same number of atoms")
         steps = [atoms.info.get("step") for atoms in images]

@@ -19,7 +19,7 @@ from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 
 from ...errors import QuorumError, few, progress, warn
-from ...structures.consistency import check_units
+from ...structures.consistency import check_label_units
 from ...units import EV_A3_GPA
 from . import moments
 from .code import Code
@@ -112,7 +112,7 @@ class Labeller:
         order = {name: k for k, name in enumerate(wanted)}
         frames = sorted(self.frames, key=lambda atoms: order.get(atoms.info[NAME], -1))
         try:
-            check_units(frames, str(store.path))
+            check_label_units(frames, str(store.path))
         except QuorumError as error:
             self.reject()
             raise NeedsPerson(str(error)) from error

@@ -160,8 +160,9 @@ def _named(frames: list[Atoms]) -> list[Atoms]:
 
 def _with_results(frames: list[Atoms], path: Path) -> list[Atoms]:
     """Structures whose results are energy, forces and stress in eV and Å, and magnetic moments."""
-    before: list[dict[str, Any]] = [atoms.calc.results if atoms.calc else {} for atoms in frames]
-    take_results(frames, path)
-    for atoms, results in zip(frames, before, strict=True):
+    before: dict[int, Any] = {id(x): x.calc.results if x.calc else {} for x in frames}
+    take_results(frames, path)  # it removes unconverged structures
+    for atoms in frames:
+        results = before[id(atoms)]
         atoms.calc.results |= {name: results[name] for name in moments.RESULTS if name in results}
     return frames

@@ -1,4 +1,4 @@
-"""Which training the state of an interrupted fit belongs to, also if it has the former format.
+"""Match the saved state of an interrupted fit to its training, also if it has the former format.
 
 A state has a digest of its options and data. Format 1 knew neither fence nor weight decay, and had
 another default for the weight of energies. Such a fit is finished as it was begun.
@@ -43,6 +43,8 @@ def kept_training(
         for part in (entry.species, entry.vectors_A, entry.forces_eV_A, entry.virial_eV):
             digest.update(part.tobytes())
         digest.update(np.array([entry.energy_eV, weight]).tobytes())
+        if entry.label_weights != (1, 1, 1):
+            digest.update(np.array(entry.label_weights).tobytes())
     return Kept(Path(path), digest.hexdigest(), 1 if is_former else _FORMAT)
 
 

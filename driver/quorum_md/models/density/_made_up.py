@@ -34,7 +34,7 @@ class Maker:
         self, rough: RoughPotential, sample: Sequence[TrainingStructure], parents: Sequence[Atoms]
     ):
         self.rough, self.sample, self.parents = rough, sample, parents
-        self.neighbors = NeighborList(cutoff=rough.cutoff_A, full_list=True, n_threads=1)
+        self.neighbours = NeighborList(cutoff=rough.cutoff_A, full_list=True, n_threads=1)
         edges, _ = joined(sample)
         n_neighbours = np.quantile(np.bincount(edges.first, minlength=len(edges.species)), 0.75)
         self.contact_A = 2 * float(rough.radii_A[edges.species].mean())
@@ -46,7 +46,8 @@ class Maker:
         """A new structure. No atoms are so close that the nuclear repulsion alone decides."""
         self.rng = rng
         kinds = [self._pair] * 3 + [self._cluster] * 2 + [self._packing] * 3
-        kinds += [self._distorted] * 2 * bool(self.parents)
+        if self.parents:
+            kinds += [self._distorted] * 2
         for _ in range(100):
             atoms = self._one_of(kinds)()
             if len(atoms) > 2 and rng.random() < _COLLIDING:
@@ -60,7 +61,7 @@ class Maker:
 
     def _edges(self, atoms: Atoms) -> Edges:
         box = periodic_box(atoms)
-        i, j, vectors_A = self.neighbors.compute(atoms.positions, box, atoms.pbc, "ijD")
+        i, j, vectors_A = self.neighbours.compute(atoms.positions, box, atoms.pbc, "ijD")
         order = np.argsort(i, kind="stable")
         i, j = i[order].astype(np.int64), j[order].astype(np.int64)
         return Edges(atoms.numbers.astype(np.int64), i, j, vectors_A[order])

@@ -20,7 +20,8 @@ from ase.data import covalent_radii
 from ...arrays import Array, Integers
 from ...errors import QuorumError, warn
 from ...neighbours import NeighborList, periodic_box
-from ...structures.consistency import check_units
+from ...structures._weights import fitted_weights
+from ...structures.consistency import check_label_units
 from ..compiled import call, kernel_code
 from ..potential import check_cell
 from . import REPULSION_OUTER, DensityNet, environments, repulsion, repulsion_tables
@@ -36,12 +37,13 @@ class TrainingStructure:
     """One structure of n atoms and E directed edges, sorted by centre."""
 
     species: Integers  # (n,) index into the list of elements
-    energy_eV: float  # minus references and repulsion
+    energy_eV: float  # minus references and repulsion; NaN if not given
     forces_eV_A: Array  # (n, 3) minus repulsion; NaN where not given
     virial_eV: Array  # (6,) minus repulsion; NaN where not given or not periodic
     first: Integers  # (E,) atoms of an edge
     second: Integers
     vectors_A: Array  # (E, 3) from the first to the second atom
+    label_weights: tuple[float, float, float] = (1.0, 1.0, 1.0)  # of energy, forces and virial
 
 
 def check_frames(frames: Sequence[Atoms], n_members: int) -> None:
@@ -50,7 +52,7 @@ def check_frames(frames: Sequence[Atoms], n_members: int) -> None:
     for index, atoms in enumerate(frames):
         results = atoms.calc.results if atoms.calc is not None else {}
         where = f"fit: structure {index} ({atoms.get_chemical_formula()})"
-        if "energy" not in results:
+        if "energy" not in results and fitted_weights(atoms)[0] > 0:
             raise QuorumError(f"{where} has no energy; expected one in eV")
         given = {name: results[name] for name in ("energy", "forces", "stress") if name in results}
         for name, value in {"position": atoms.positions, **given}.items():
@@ -63,7 +65,7 @@ def check_frames(frames: Sequence[Atoms], n_members: int) -> None:
             f"fit: got {len(frames)} structures, expected at least {2 * n_members}; add some, or "
             "lower --members"
         )
-    check_units(frames, "fit")
+    check_label_units(frames, "fit")
 
 
 def split(
@@ -101,9 +103,9 @@ def _closest(frames: Sequence[Atoms], atomic_types: Sequence[int]) -> Array:
     radii; at most 1."""
     result = np.ones((len(frames), len(atomic_types)))
     reach_A = 2 * covalent_radii[list(atomic_types)].max()
-    neighbors = NeighborList(cutoff=reach_A, full_list=True, n_threads=1)
+    neighbours = NeighborList(cutoff=reach_A, full_list=True, n_threads=1)
     for row, atoms in zip(result, frames, strict=True):
-        i, j, d = neighbors.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "ijd")
+        i, j, d = neighbours.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "ijd")
         radii_A, species = (
             covalent_radii[atoms.numbers],
             np.searchsorted(atomic_types, atoms.numbers),
@@ -135,9 +137,9 @@ def structure(
     """Convert a frame to arrays, with the energies of the elements and the repulsion subtracted.
     ``reach`` is that of `repulsion_tables`."""
     # one thread: tiny structures, and the order of edges must not depend on the machine
-    neighbors = NeighborList(cutoff=cutoff_A, full_list=True, n_threads=1)
+    neighbours = NeighborList(cutoff=cutoff_A, full_list=True, n_threads=1)
     box = periodic_box(atoms)
-    i, j, shifts, vectors = neighbors.compute(atoms.positions, box, atoms.pbc, "ijSD")
+    i, j, shifts, vectors = neighbours.compute(atoms.positions, box, atoms.pbc, "ijSD")
     i, j, s = i.astype(np.int64), j.astype(np.int64), shifts.astype(np.int64)
     order = np.lexsort((s[:, 2], s[:, 1], s[:, 0], j, i))
     i, j, vectors = i[order], j[order], vectors[order]
@@ -156,8 +158,9 @@ def structure(
         stress = np.asarray(results["stress"], dtype=float)
         stress = stress[VOIGT] if stress.shape == (3, 3) else stress
         virial = -stress * atoms.cell.volume + (vectors.T @ edge_gradient)[VOIGT]
-    energy = float(results["energy"]) - float(reference_eV[species].sum()) - float(core.detach())
-    return TrainingStructure(species, energy, forces, virial, i, j, vectors)
+    energy = float(results.get("energy", np.nan))
+    energy = energy - float(reference_eV[species].sum()) - float(core.detach())
+    return TrainingStructure(species, energy, forces, virial, i, j, vectors, fitted_weights(atoms))
 
 
 class TrainingBatch:
@@ -166,8 +169,9 @@ class TrainingBatch:
     Attributes:
         centers (N,), owner (N,): element and structure of each atom
         n_atoms (B,), energy (B,), forces (3, N), virial (B, 6): in eV and Å
-        has_forces (N,), has_virial (B,): 1 where they are given, else 0
+        has_energy (B,), has_forces (N,), has_virial (B,): 1 where they are given, else 0
         weight (B,): weight of the structure in the loss
+        label_weights (3, B): further factors for its energy, forces and virial
         indices: places of the structures in the list that the batch was made from
     """
 
@@ -199,7 +203,9 @@ class TrainingBatch:
         self.centers = torch.as_tensor(species)
         self.owner = torch.as_tensor(np.repeat(np.arange(len(chosen)), counts))
         self.n_atoms = column(counts)
-        self.energy = column([s.energy_eV for s in chosen])
+        energies = np.array([s.energy_eV for s in chosen])
+        self.has_energy = column(np.isfinite(energies))
+        self.energy = column(np.nan_to_num(energies))
         forces = np.concatenate([s.forces_eV_A for s in chosen])
         self.has_forces = column(np.isfinite(forces).all(axis=1))
         self.forces = column(np.nan_to_num(forces).T).contiguous()
@@ -207,6 +213,7 @@ class TrainingBatch:
         self.has_virial = column(np.isfinite(virial).all(axis=1))
         self.virial = column(np.nan_to_num(virial))
         self.weight = column(weights[list(indices)])
+        self.label_weights = column([s.label_weights for s in chosen]).T.contiguous()
 
     def density(self, net: DensityNet) -> torch.Tensor:
         """Neighbour density (16, N, A·n) of the atoms, with the embedding of a network."""

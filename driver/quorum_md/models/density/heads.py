@@ -133,6 +133,7 @@ def refit(
     """
     used = np.array([k for batch in data for k in batch.indices])
     order = np.argsort(used)
+    order = order[np.concatenate([batch.has_energy.numpy() for batch in data])[order] > 0]
     x = np.concatenate(list(team.map(lambda batch: energy_features(model, batch), data)))[order]
     energy = np.concatenate([batch.energy.double().numpy() for batch in data])[order]
     error = x @ trained_head(model) - energy
