@@ -8,6 +8,7 @@ from ase.build import bulk
 
 from quorum_md import _limits
 from quorum_md.cli import main
+from quorum_md.cli.reweight import stated_cell
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.input import read_remd
 from quorum_md.learning.input import read_learn
@@ -187,6 +188,25 @@ def test_clear_lists_are_taken(written, kelvins):
 
 def test_whole_numbers_have_no_decimal_comma():
     assert read("learn.toml", "dft", "k_points = [8,4, 4]").dft.k_points == (8, 4, 4)
+
+
+@pytest.mark.parametrize(
+    ("words", "cell"),
+    [
+        ("3,6 3,6 3,6", [3.6, 3.6, 3.6]),
+        ("3,6, 4, 5,25", [3.6, 4, 5.25]),
+        ("3,4,5", [3, 4, 5]),
+        ("3.5,4.5,5 90,90,120", [3.5, 4.5, 5, 90, 90, 120]),
+        ("3,4,5,90,90,60", [3, 4, 5, 90, 90, 60]),
+    ],
+)
+def test_commas_in_a_cell(words, cell):
+    assert stated_cell(words.split()) == cell
+
+
+def test_a_cell_with_nothing_but_commas_is_refused():
+    with pytest.raises(QuorumError, match="blanks"):
+        stated_cell(["3,6,3,6,3,6"])
 
 
 def test_check_shows_the_temperatures(capsys):

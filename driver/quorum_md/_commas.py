@@ -9,6 +9,12 @@ _TIGHT = re.compile(r"(?<![\w.])(?<![eE][-+])(?=([-+]?)([0-9]+),([0-9]+)(?![\w.]
 _SPACED = re.compile(r"[0-9],[ \t]+[-+.0-9]")
 
 
+def split_numbers(text: str) -> list[str]:
+    """Split at blanks and commas, but keep a word such as 3,6 as one number, written 3.6."""
+    decimal = re.sub(r"(?<!\S)([-+]?[0-9]+),([0-9]+)(?=,?(?:\s|$))", r"\1.\2", text)
+    return decimal.replace(",", " ").split()
+
+
 def check_commas(text: str, unit: str) -> None:
     """Raise `QuorumError` if a comma in a list of real numbers may also be within a number.
 

@@ -76,9 +76,9 @@ NAMES = {  # former module: names that it had, and the modules that have them no
     ),
     "exchange.layout": dict.fromkeys(("choose_gpu", "run_on_all", "same_files"), "mpi"),
     "former": dict.fromkeys(
-        ("Columns", "Limits", "function_of_averages", "read_log", "read_with_ase"),
-        "former_adapters",
-    ),
+        ("Limits", "function_of_averages", "read_log", "read_with_ase"), "former_adapters"
+    )
+    | {"Columns": "structures._former_bytes"},
     "pinning.refusals": {"Limits": "former_adapters"},
     "runs.lammps.log": dict.fromkeys(
         ("CONDUCTIVITY", "VISCOSITY", "coefficient", "runs_at_constant_energy"),
@@ -100,7 +100,7 @@ NAMES = {  # former module: names that it had, and the modules that have them no
         **dict.fromkeys(("draw_errors", "draw_named", "elements_of", "figure"), "figures.draw"),
         **dict.fromkeys(("draw_parity", "reliability_figure"), "figures.quality"),
     },
-    "structures.formats": {"Columns": "former_adapters"},
+    "structures.formats": {"Columns": "structures._former_bytes"},
     "neighbours": {"Integers": "arrays"},
     "toml_input": dict.fromkeys(
         ("at_least", "expect", "one_of", "nearest", "duration_s"), "checks"

@@ -4,7 +4,6 @@
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
@@ -26,22 +25,6 @@ def read_with_ase(path: Any, index: str) -> Any:
     from .structures import foreign
 
     return foreign.read_with_ase(path)[string2index(index)]
-
-
-@dataclass(frozen=True)
-class Columns:
-    """Columns in the lines of atoms, by their numbers; `ColumnLayout` has them by their names."""
-
-    count: int
-    position: tuple[int, int, int]
-    scaled: bool = False
-    unwrapped: bool = False
-    image: tuple[int, ...] = ()
-    symbol: int | None = None
-    kind: int | None = None
-    identity: int | None = None
-    tracked: bool = True
-    centroid: bool = False
 
 
 class Limits(NamedTuple):

@@ -2,9 +2,11 @@
 
     python tests/contract/surface.py > tests/contract/released/VERSION.txt
 
-- ``def``, ``class``, ``method``, ``value``: public names of modules and classes, with arguments.
-- ``command``, ``toml``, ``lammps``, ``file``, …: options of the shell, keys of run files, styles
-  and keywords, paths and names that users write.
+- ``module``, ``def``, ``class``, ``method``, ``value``: public names in Python, with arguments.
+- ``command``, ``words``: options of the shell, and how many words may follow each.
+- ``toml``, ``type``: keys of run files, and the types that each takes.
+- ``lammps``, ``file``, …: styles and keywords, paths and names that users write.
+- ``json``: keys of results; see `json_keys`.
 """
 
 import argparse
@@ -24,6 +26,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 FORMER_COMMANDS = ("committee",)  # these still work, but no help text names them
+WORDS = {None: [1], "?": [0, 1], "+": [1, "more"], "*": [0, 1, "more"]}  # by nargs of argparse
 
 
 def surface():
@@ -40,16 +43,19 @@ def surface():
 
 def of_python():
     package = importlib.import_module("quorum_md")
-    for info in pkgutil.walk_packages(package.__path__, "quorum_md."):
-        if any(part.startswith("_") for part in info.name.split(".")):
+    inner = pkgutil.walk_packages(package.__path__, "quorum_md.")
+    for name in ("quorum_md", *(info.name for info in inner)):
+        if any(part.startswith("_") for part in name.split(".")):
             continue
         with contextlib.redirect_stdout(io.StringIO()):
-            module = importlib.import_module(info.name)
+            module = importlib.import_module(name)
+        yield f"module {name}"
         listed, values = getattr(module, "__all__", ()), {*assigned(module)}
-        for key, thing in vars(module).items():
-            is_own = key in values or getattr(thing, "__module__", None) == info.name
+        for key in {*vars(module), *listed}:
+            thing = getattr(module, key)
+            is_own = key in values or getattr(thing, "__module__", None) == name
             if key in listed or (is_own and not key.startswith("_")):
-                yield from of_thing(f"{info.name}.{key}", thing)
+                yield from of_thing(f"{name}.{key}", thing)
 
 
 def assigned(module):
@@ -100,7 +106,18 @@ def signature(thing):
         star = {parameter.VAR_POSITIONAL: "*", parameter.VAR_KEYWORD: "**"}.get(parameter.kind, "")
         default = "=" if parameter.default is not parameter.empty else ""
         words.append(f"{star}{parameter.name}{default}")
+    if former := former_keywords(thing.__init__ if inspect.isclass(thing) else thing):
+        last = [words.pop()] if words and words[-1].startswith("**") else []
+        star = [] if "*" in "".join(words) else ["*"]
+        words += [*star, *(f"{name}=" for name in former), *last]
     return f"({', '.join(words)})"
+
+
+def former_keywords(function):
+    """Keywords that `former.arguments` takes, and turns into the current ones."""
+    if not inspect.isfunction(function) or not hasattr(function, "__wrapped__"):
+        return []
+    return sorted(inspect.getclosurevars(function).nonlocals.get("former", ()))
 
 
 # --- The shell ------------------------------------------------------------------------------------
@@ -153,6 +170,8 @@ def of_command(name, parser):
         place += not action.option_strings
         for option in action.option_strings or [f"<{place}>"]:
             yield f"command quorum {name} {option}"
+            for count in WORDS.get(action.nargs, [action.nargs]):
+                yield f"words quorum {name} {option} {count}"
             for word in action.choices or ():
                 yield f"command quorum {name} {option} {word}"
         if action.option_strings and action.required:
@@ -163,9 +182,10 @@ def of_command(name, parser):
 
 
 def of_run_files():
-    """Keys of remd.toml and pin.toml."""
+    """Keys of run.toml, pin.toml and learn.toml."""
     yield from of_table("remd", importlib.import_module("quorum_md.exchange.input").RemdInput)
     yield from of_table("pin", importlib.import_module("quorum_md.pinning.input").PinInput)
+    yield from of_table("learn", importlib.import_module("quorum_md.learning.input").LearnInput)
 
 
 def of_table(where, kind):
@@ -176,6 +196,10 @@ def of_table(where, kind):
             yield from of_table(f"{where} [{entry.name}]", hint)
             continue
         yield f"toml {where} {entry.name}"
+        # a fixed word is a text, and a whole number is taken for a real one
+        types = str(hint).replace("Literal", "str").replace("float", "float int")
+        for word in re.findall(r"\b(?:tuple|int|float|bool|str|dict)\b", types):
+            yield f"type {where} {entry.name} {word}"
         if entry.default is entry.default_factory is dataclasses.MISSING:
             yield f"required {where} {entry.name}"
 
@@ -217,4 +241,7 @@ def of_files():
 
 
 if __name__ == "__main__":
-    sys.stdout.write("\n".join(surface()) + "\n")
+    import json_keys
+
+    keys = {line for case in json_keys.CASES for line in json_keys.of_case(case)}
+    sys.stdout.write("\n".join(sorted({*surface(), *keys})) + "\n")

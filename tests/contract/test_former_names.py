@@ -219,3 +219,25 @@ def test_observables_take_former_options_and_functions_a_frame(tmp_path):
     found = values(of_frame)
     np.testing.assert_allclose(found[:, :3], [(10 * k, 9.9**3, 0) for k in range(20)])
     np.testing.assert_allclose(np.cos(2 * np.pi * found[:, 3:]), 1, atol=1e-6)
+
+
+def test_parsers_of_frames_take_bytes():
+    """The expected columns are those that ba2aae3 returned."""
+    from quorum_md.observables.formats import Columns, LammpsFormat, XyzFormat, shown
+
+    xyz = [b"2\n", b'Lattice="3 0 0 0 4 0 0 0 5" Properties=id:I:1:species:S:1:pos:R:3 \xe5\n']
+    dump = (
+        b"ITEM: TIMESTEP\n7\nITEM: NUMBER OF ATOMS\n2\nITEM: BOX BOUNDS pp pp pp\n0 3\n0 4\n0 5\n"
+    )
+    dump += b"ITEM: ATOMS type id x y z ix iy iz\n"
+    of_dump = Columns(8, (2, 3, 4), unwrapped=True, image=(5, 6, 7), kind=0, identity=1)
+    for parser, lines, columns in (
+        (XyzFormat(), xyz, Columns(5, (2, 3, 4), symbol=1)),
+        (LammpsFormat("metal"), dump.splitlines(keepends=True), of_dump),
+    ):
+        assert parser.starts_frame(lines[0]) and not parser.starts_frame(b"Fe 0 0 0\n")
+        rest = iter([*lines[1:], b"atom\n"])
+        assert parser.header_lines(lines[0], rest) == lines and next(rest) == b"atom\n"
+        header = parser.header(lines)
+        assert (header.n_atoms, header.cell[::4], header.columns) == (2, (3, 4, 5), columns)
+    assert shown(b"Fe 0\n") == "'Fe 0'"

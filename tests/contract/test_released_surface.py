@@ -1,22 +1,28 @@
 """A program that was written for a released version finds everything that it uses.
 
 Signatures may grow, but former arguments keep their places. Names may change or move, if
-`quorum_md.former` lists them. Commands, run files, LAMMPS keywords and paths may only be added to.
+`quorum_md.former` lists them. Commands, run files, LAMMPS keywords, paths and keys of JSON may only
+be added to. A new public name must be listed in promised.txt.
 """
 
+import importlib
 import pkgutil
 import re
 from pathlib import Path
 
+import json_keys
+import new_names
 import pytest
 import surface
 from surface import names_in
 
+from quorum_md.cli import COMMANDS
 from quorum_md.files import sha256_of
 from quorum_md.models.potential import DATA
 
 RELEASED = Path(__file__).parent / "released"
 PYTHON = ("def", "class", "method", "value")
+LINES = {line for path in RELEASED.glob("*.txt") for line in path.read_text("utf-8").splitlines()}
 
 
 def arguments_missing(former, today):
@@ -54,8 +60,14 @@ def test_what_was_released_is_there(release):
         kind, name = line.split(" ", 1)
         if kind == "required":  # may become optional
             continue
+        if kind == "json":  # has a test of its own
+            continue
+        if kind == "module":
+            importlib.import_module(name)
+            continue
         if kind not in PYTHON:
-            gone += [line] * (line not in today)
+            if line not in today:
+                gone.append(line)
             continue
         name, _, former = name.partition("(")
         try:
@@ -72,6 +84,28 @@ def test_what_was_released_is_there(release):
     former = release.read_text()
     stricter = {line for line in today if line.startswith("required") and line not in former}
     assert not [line for line in stricter if line.replace("required", "toml") in former]
+
+
+@pytest.mark.parametrize("case", json_keys.CASES)
+def test_released_keys_of_json_are_there(case):
+    """A key keeps its kind of value. One that was null in the case may have any."""
+    today = json_keys.of_case(case)
+    today |= {f"{line.rpartition(' ')[0]} null" for line in today}
+    assert not sorted({line for line in LINES if line.startswith(f"json {case} ")} - today)
+
+
+def test_every_command_that_was_released_with_json_has_a_case():
+    cases = {line.split()[1] for line in LINES if line.startswith("json ")}
+    assert cases <= json_keys.CASES.keys()
+    covered = {json_keys.CASES[case][1].split()[0] for case in cases}
+    options = [line.split() for line in LINES if re.fullmatch("command .* --json", line)]
+    assert covered == {words[2] for words in options} <= COMMANDS.keys()
+
+
+def test_every_new_public_name_is_a_decision():
+    lines = new_names.undecided()
+    advice = "Give these names a leading _, or list them in tests/contract/promised.txt:"
+    assert not lines, "\n".join([advice, *lines])
 
 
 @pytest.mark.parametrize(

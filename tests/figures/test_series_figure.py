@@ -109,6 +109,10 @@ def test_numbers_with_names(tmp_path):
     assert len(figure({"sro": alone}).axes) == 2 and "-0.6 0.01" in as_text({"sro": alone}, "")
     text = as_text(series, "T / K")
     assert "# sro: Nb-W, shell 2" in text and "300 -0.6 0.01 0.01 -0.61 -0.6 -0.59" in text
+    marked = as_text({"sro": replace(series["sro"], verdicts=("invalid", "doubtful"))}, "T / K")
+    assert "# next row: invalid\n300 -0.6 " in marked
+    rows = [line for line in marked.splitlines() if line and not line.startswith("#")]
+    assert {len([*map(float, row.split())]) for row in rows} == {7}
 
 
 def test_parts_against_temperature(tmp_path, capsys, monkeypatch):

@@ -1,11 +1,16 @@
 """What released versions stored opens whole with the code of today, and runs go on.
 
 A folder has small data of every kind, made by the version that names it, and the numbers that this
-version found in them. `make.py` adds a folder for a later format; none is ever changed.
+version found in them; since 4b1093a the data are packed in data.tar.xz.
+`make.py` adds a folder for a later format; none is ever changed.
 """
 
+import contextlib
+import io
 import json
+import re
 import shutil
+import tarfile
 from pathlib import Path
 
 import ase.io
@@ -17,10 +22,16 @@ from ipi_tools import run
 from quorum_md.cli import main
 from quorum_md.lammps.plugin import build
 from quorum_md.models import load_potential
+from quorum_md.structures.read import read_frames
 from quorum_md.swaps import SwapMonteCarlo
 
 HERE = Path(__file__).parent
-VERSIONS = sorted(path.parent.name for path in HERE.glob("*/expected.json"))
+EXPECTED = {
+    path.parent.name: json.loads(path.read_text()) for path in sorted(HERE.glob("*/expected.json"))
+}
+EARLY = ("c219a29", "ba2aae3")
+SMALL = "--members 4 --radial 4 --alchemical 2 --channels 6 --partners 2 --hidden 8"
+FIT = f"fit data.extxyz -o mine.pt --cutoff 4.0 --epochs 12 --threads 1 {SMALL}"
 
 
 def near(values, atol):
@@ -65,6 +76,7 @@ def remd():
     # the spring is in the members too: c219a29 left it out, and a migration adds it
     np.testing.assert_allclose(members.mean(axis=1), energies, rtol=1e-10)
     found["energies"] = near(energies[:4], 1e-6)
+    found["members"] = near(members[:4].mean(axis=1), 1e-6)
     return found | {"after": near([len(energies), *energies[4:]], 0.5)}
 
 
@@ -97,10 +109,21 @@ def swaps():
 
 def score():
     """Scored frames, their HDF5 record, and averages in JSON."""
-    found = {}
+    # early versions always expanded to first order
+    found, method = {}, ["--order", "1"] if Path.cwd().parent.name in EARLY else []
     for name, how in (("scored.extxyz", ["--temperature", "3000"]), ("record.h5", [])):
-        words = ["--observable", "energy", "--order", "1"]
-        quorum("reweight", name, *how, *words, "--discard", "0", "--json", "out.json")
+        quorum(
+            "reweight",
+            name,
+            *how,
+            "--observable",
+            "energy",
+            *method,
+            "--discard",
+            "0",
+            "--json",
+            "out.json",
+        )
         one = json.loads(Path("out.json").read_text())["observables"][0]
         found[name] = near([one["mean"], *one["members"]], 0.01)
     quorum("plot", "results.json", "--observable", "energy", "-o", "out.png")
@@ -137,7 +160,84 @@ def ipi():
     return found | {"swaps": near(chain[-1, :3], 0)}
 
 
-KINDS = {kind.__name__: kind for kind in (models, remd, pin, swaps, score, restart, ipi)}
+def fit():
+    """A fit that was killed goes on after the epochs that it had done."""
+    with contextlib.redirect_stderr(io.StringIO()) as said:
+        quorum(*FIT.split())
+    done = re.search(r"after (\d+) epochs", said.getvalue())
+    (first,) = load_potential("mine.pt").evaluate([ase.io.read("data.extxyz", 0)])
+    return {"epochs": near(int(done[1]) if done else 0, 0), "energy": near(first.energy_eV, 0.05)}
+
+
+def learn_on():
+    """Let `quorum learn` go on. Returns its rounds before and after, and the numbers of results of
+    DFT: before, after, and among the first those that were written again."""
+
+    def rounds():
+        return json.loads(Path("learn/rounds.json").read_text())["rounds"]
+
+    def results():
+        return {path: path.stat().st_mtime_ns for path in Path().glob("learn/dft/*/output.extxyz")}
+
+    before, known = rounds(), results()
+    quorum("learn", "learn.toml")
+    quorum("learn", "learn.toml", "--status")
+    now = results()
+    return before, rounds(), (len(known), len(now), sum(now.get(x) != known[x] for x in known))
+
+
+def average_of(entry):
+    return [entry["values"][0][key] for key in ("mean", "sampling_error", "model_error")]
+
+
+def half():
+    """A loop that was killed in the DFT of its second round ends, and computes nothing twice."""
+    before, after, (n_known, n_now, n_again) = learn_on()
+    return {
+        "first_round": near(average_of(after[0]), 1e-9),
+        "kept": near([len(before), n_known, n_again], 0),
+        "calculations": near(n_now, 12),
+        "result": near(average_of(after[-1])[0], 0.02),
+    }
+
+
+def finished():
+    """A finished loop says so without new work; its committee, labels and run can be used."""
+    before, after, (n_known, n_now, n_again) = learn_on()
+    last, frames = Path(f"learn/round-{len(after):02d}"), read_frames("learn/labels.extxyz")
+    (result,) = load_potential(last / "model.pt").evaluate(frames[-1:])
+    words = ["--observable", "Volume", "--discard", "20", "--json", "out.json"]
+    quorum("reweight", str(last / "300K" / "part-01.log"), *words)
+    return {
+        "result": near([*average_of(after[-1]), after[-1]["check"]], 1e-9),
+        "new_work": near([len(after) - len(before), n_now - n_known, n_again], 0),
+        "labels": near([len(frames), frames[-1].get_potential_energy()], 1e-9),
+        "members": near(result.member_energies_eV, 1e-4),
+        "volume": near(json.loads(Path("out.json").read_text())["observables"][0]["mean"], 0.05),
+    }
+
+
+KINDS = {
+    kind.__name__: kind
+    for kind in (models, remd, pin, swaps, score, restart, ipi, fit, half, finished)
+}
+# Kinds whose runs take long, with a command that only opens them, and words that it must print.
+# The data of the early versions are continued in every test run.
+LONG = {
+    "remd": ("remd run.toml --status", "4 attempts"),
+    "pin": ("pin analyse pin.toml", "97.0"),
+    "ipi": ("i-pi RESTART --check", "16 atoms"),
+    "half": ("learn learn.toml --status", "round 1"),
+}
+
+
+def copy_of(version, parent):
+    """Copy and unpack all data of a version; returns their folder."""
+    folder = shutil.copytree(HERE / version, parent / version)
+    if (folder / "data.tar.xz").exists():
+        with tarfile.open(folder / "data.tar.xz") as archive:
+            archive.extractall(folder, filter="data")
+    return folder
 
 
 def read(name, folder):
@@ -148,19 +248,33 @@ def read(name, folder):
         return KINDS[name]()
 
 
-@pytest.fixture(scope="module", params=VERSIONS)
-def version(request, tmp_path_factory):
-    """A copy of all data of a version."""
-    folder = tmp_path_factory.mktemp("stored") / request.param
-    return shutil.copytree(HERE / request.param, folder)
-
-
-@pytest.mark.parametrize("name", KINDS)
-def test_stored_data_open(version, name):
-    expected, found = json.loads((version / "expected.json").read_text())[name], read(name, version)
-    assert found.keys() == expected.keys()
-    for key, one in expected.items():
+@pytest.mark.parametrize(
+    ("version", "name"),
+    [
+        pytest.param(version, name, marks=[pytest.mark.slow] if is_long else [])
+        for version, kinds in EXPECTED.items()
+        for name in kinds
+        for is_long in [name in LONG and version not in EARLY]
+    ],
+)
+def test_stored_data_open(version, name, tmp_path):
+    found = read(name, copy_of(version, tmp_path))
+    for key, one in EXPECTED[version][name].items():
+        assert len(found[key]["values"]) == len(one["values"]), key
         np.testing.assert_allclose(found[key]["values"], one["values"], 1e-9, one["atol"], key)
+
+
+@pytest.mark.parametrize("name", LONG)
+@pytest.mark.parametrize("version", sorted({*EXPECTED} - {*EARLY}))
+def test_long_runs_open(version, name, tmp_path, monkeypatch, capsys):
+    command, words = LONG[name]
+    monkeypatch.chdir(copy_of(version, tmp_path) / name)
+    if name == "ipi":
+        change(Path("RESTART"), "<total_steps>10<", "<total_steps>20<")
+    code = main(command.split())
+    printed = capsys.readouterr()
+    assert code == (3 if name == "half" else 0), printed.err  # 3: the loop has not ended
+    assert words in printed.out
 
 
 def test_members_of_a_baseline_without_their_spring_are_refused(tmp_path, monkeypatch, capsys):
@@ -181,8 +295,7 @@ def test_members_of_a_baseline_without_their_spring_are_refused(tmp_path, monkey
 def test_a_fit_that_was_killed_before_the_fence_ends_as_it_began(tmp_path, monkeypatch, capsys):
     """Its state has format 1. The energy is that of the version which wrote it."""
     monkeypatch.chdir(shutil.copytree(HERE / "4b1093a" / "fit", tmp_path / "fit"))
-    sizes = "--members 4 --radial 4 --alchemical 2 --channels 6 --partners 2 --hidden 8"
-    quorum(*f"fit data.extxyz -o mine.pt --cutoff 4.0 --epochs 12 --threads 1 {sizes}".split())
+    quorum(*FIT.split())
     said = capsys.readouterr().err
     assert "goes on after 5 epochs" in said and "so it has no fence" in said
     (first,) = load_potential("mine.pt").evaluate([ase.io.read("data.extxyz", 0)])

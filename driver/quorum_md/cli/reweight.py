@@ -9,6 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from .._commas import split_numbers
 from .._limits import FIGURE_WIDTH_MM, at_most
 from ..analysis import Section, averages_of, load_runs, report_of
 from ..analysis._reports import report_of_every_state
@@ -157,12 +158,14 @@ def stated_cell(texts: Sequence[str] | None) -> list[float] | None:
     """The numbers of --cell; empty for "none", None if it is not given."""
     if texts is None:
         return None
-    words = " ".join(texts).replace(",", " ").split()
+    words = split_numbers(" ".join(texts))
     cell = None
     with contextlib.suppress(ValueError):
         cell = [] if words == ["none"] else [float(word) for word in words]
     good = cell is not None and len(cell) in (0, 3, 6, 9)
     expect(good, "--cell", " ".join(texts), "A B C in Å, A B C α β γ, or none")
+    if cell and len(cell) == 6 and texts[0].count(",") == 5:  # 3,6,3,6,3,6 has decimal commas
+        expect(min(cell[3:]) >= 30, "--cell", texts[0], "blanks between its numbers")
     return cell
 
 

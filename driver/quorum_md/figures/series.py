@@ -317,7 +317,7 @@ def axes_of(axes: Sequence[Axis], shape: Sequence[int]) -> tuple[Axis, ...]:
 
 
 def as_text(series: dict[str, Averages], against: str) -> str:
-    """The numbers of a figure as a table; a comment after each row holds its verdict."""
+    """The numbers of a figure as a table; a comment above a row holds its label and verdict."""
     lines = []
     for label, data in series.items():
         n, size = len(data.x), data.mean[0].size
@@ -350,5 +350,7 @@ def _block(
     lines = ["# " + ", ".join(filter(None, head))]
     lines.append(f"# {against}, mean, ± sampling, ± model (or its bound), members")
     for row, remark in zip(np.column_stack([x, columns]), remarks, strict=True):
-        lines.append(" ".join(f"{x:.8g}" for x in row) + f"  # {remark}" * bool(remark))
+        if remark:
+            lines.append(f"# next row: {remark}")
+        lines.append(" ".join(f"{x:.8g}" for x in row))
     return [*lines, ""]

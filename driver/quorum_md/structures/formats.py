@@ -14,6 +14,7 @@ import numpy as np
 from ..arrays import Array
 from ..tables import number
 from ..units import IPI_UNITS, LAMMPS_UNITS, ipi_unit
+from ._former_bytes import as_text, header_of_bytes, lines_of_bytes
 
 Triple = tuple[float, float, float]
 _MOST_COLUMNS = 10_000
@@ -80,9 +81,9 @@ class FrameHeader:
 STATE = frozenset("charge spin total_charge total_spin mult multiplicity spin_multiplicity".split())
 
 
-def shown(line: str, most: int = 40) -> str:
+def shown(line: str | bytes, most: int = 40) -> str:
     """Quote a line in a message."""
-    return f"{line.strip()!r:.{most}}"
+    return f"{as_text(line).strip()!r:.{most}}"
 
 
 @lru_cache(maxsize=16)  # successive frames often have the same cell
@@ -162,14 +163,16 @@ def value_of(text: str) -> Any:
 class XyzFormat:
     """Format of i-PI's xyz, of extended XYZ, and of plain xyz."""
 
-    def starts_frame(self, line: str) -> bool:
+    def starts_frame(self, line: str | bytes) -> bool:
         """Return whether a line holds only a number: the number of atoms."""
-        return line.strip().isdecimal()
+        return as_text(line).strip().isdecimal()
 
+    @lines_of_bytes
     def header_lines(self, first: str, lines: Iterator[str]) -> list[str]:
         """Lines of the header: the number of atoms and the comment."""
         return [first, next(lines, "")]
 
+    @header_of_bytes
     def header(self, lines: list[str]) -> FrameHeader:
         """Parse the two lines of a header; raises `BadHeader` or `Unusable`."""
         n_atoms, comment = int(lines[0].strip()[:18]), lines[1]
@@ -361,10 +364,11 @@ class LammpsFormat:
         self._find = units if callable(units) else lambda: None
         self._units = self._stated = None if callable(units) else units
 
-    def starts_frame(self, line: str) -> bool:
+    def starts_frame(self, line: str | bytes) -> bool:
         """Return whether a line begins a frame: UNITS and TIME may precede the step."""
-        return line.startswith(("ITEM: TIMESTEP", "ITEM: UNITS", "ITEM: TIME"))
+        return as_text(line).startswith(("ITEM: TIMESTEP", "ITEM: UNITS", "ITEM: TIME"))
 
+    @lines_of_bytes
     def header_lines(self, first: str, lines: Iterator[str]) -> list[str]:
         """Lines of the header: all items before the atoms."""
         header = [first]
@@ -372,6 +376,7 @@ class LammpsFormat:
             header.append(next(lines, ""))
         return header
 
+    @header_of_bytes
     def header(self, lines: list[str]) -> FrameHeader:
         """Parse the items of a header; raises `BadHeader` or `Unusable`."""
         text = "".join(lines)
