@@ -69,7 +69,7 @@ def progress(total: float | None, what: str, unit: str, done: int = 0, hidden: b
 def few(names: Iterable[str]) -> str:
     """The first three distinct names, and how many more there are, for a message."""
     first = list(dict.fromkeys(names))
-    return ", ".join(first[:3]) + f" and {len(first) - 3} more" * (len(first) > 3)
+    return ", ".join(first[:3]) + (f" and {len(first) - 3} more" if len(first) > 3 else "")
 
 
 def warn(message: str) -> None:

@@ -44,6 +44,7 @@ MODULES = {  # former name: current name, both within this package
     "sampling.moves": "swaps",
 }
 NAMES = {  # former module: names that it had, and the modules that have them now
+    "analysis.transport": {"coefficient": "former_adapters"},
     "averages": {"function_of_averages": "former_adapters"},
     "averages.lammps_log": {"read_log": "former_adapters"},
     "averages.reweighting": {"heat_capacity": "averages._fluctuations"},
@@ -64,7 +65,7 @@ NAMES = {  # former module: names that it had, and the modules that have them no
     "cli.structures": {
         "unlike_neighbours": "figures._page",
         "run_select": "cli.select",
-        **dict.fromkeys(("run_check", "FORCE_ERROR_MAX_EV_A"), "cli.check"),
+        **dict.fromkeys(("run_check", "FORCE_ERROR_MAX_EV_A"), "cli._check"),
     },
     "engines.ipi_run": dict.fromkeys(("check_input", "run_ipi"), "ipi.run"),
     "exchange": dict.fromkeys(
@@ -81,9 +82,9 @@ NAMES = {  # former module: names that it had, and the modules that have them no
     | {"Columns": "structures._former_bytes"},
     "pinning.refusals": {"Limits": "former_adapters"},
     "runs.lammps.log": dict.fromkeys(
-        ("CONDUCTIVITY", "VISCOSITY", "coefficient", "runs_at_constant_energy"),
-        "analysis.transport",
+        ("CONDUCTIVITY", "VISCOSITY", "runs_at_constant_energy"), "analysis.transport"
     )
+    | {"coefficient": "former_adapters"}
     | dict.fromkeys(("at_one_temperature", "exchanged_K"), "runs.lammps._temper"),
     "runs.read": {
         **dict.fromkeys(("at_steps", "read_colvar"), "runs.colvar"),
@@ -109,6 +110,7 @@ NAMES = {  # former module: names that it had, and the modules that have them no
         **dict.fromkeys(("Pooled", "with_errors"), "magnetism.estimates"),
         **dict.fromkeys(("Directions", "Sampled"), "magnetism.spins"),
     },
+    "models.committee": {"check_output": "former_adapters"},
     "models.probe": dict.fromkeys(
         ("check_model", "finite_difference_forces", "finite_difference_virial"),
         "models.differences",

@@ -4,13 +4,18 @@
 """
 
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 import numpy as np
 
+from .analysis.transport import measure
 from .averages import function_of_average
+from .errors import warn
+from .outputs import ModelFile, check_outputs
 from .runs.lammps import log
+from .runs.lammps.log import ThermoTable
 
 
 def read_log(path: Any) -> SimpleNamespace:
@@ -49,3 +54,18 @@ def function_of_averages(
     observable = np.stack(averaged(*columns) if averaged else columns, axis=-1)
     options = {"committee": committee, "method": "cumulant", **options}
     return function_of_average(lambda x: function(*x), observable, member_energies_eV, **options)[0]
+
+
+def coefficient(
+    runs: Sequence[ThermoTable], name: str, flux: str | None, timestep_fs: float | None
+) -> list[tuple[float, float]] | None:
+    """The values of a transport coefficient (see `measure`), or None; notes become warnings."""
+    measured = measure(runs, name, flux, timestep_fs)
+    for note in measured.notes:
+        warn(note)
+    return measured.values or None
+
+
+def check_output(out: Path, sources: Sequence[Path] = ()) -> None:
+    """Raise QuorumError if ``out`` cannot be written or is one of the ``sources``."""
+    check_outputs({"output": ModelFile(out), "sources": [str(path) for path in sources]})

@@ -191,7 +191,7 @@ def _parts(hint: Any, value: Any, unit: str) -> Sequence[Any]:
         elif typing.get_origin(item) is Annotated:
             marks = [r"[\s,;/-]+"]
         else:
-            marks = [r"\s+[-–]\s+|(?<=\d)[-–](?=\d)"] * bool(length)
+            marks = [r"\s+[-–]\s+|(?<=\d)[-–](?=\d)"] if length else []
             marks += [r"\s*;\s*", r",\s+", r"\s+(?=[-+.\d])", ","]
         split = (re.split(mark, text) for mark in marks)
         value = next((parts for parts in split if len(parts) > 1), [text])

@@ -241,3 +241,37 @@ def test_parsers_of_frames_take_bytes():
         header = parser.header(lines)
         assert (header.n_atoms, header.cell[::4], header.columns) == (2, (3, 4, 5), columns)
     assert shown(b"Fe 0\n") == "'Fe 0'"
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "a --pool b --also c --stride 2 --driven-by 1 --member-column c_m",
+        "a --also b --pool c --every 2 --reference 1 --members c_m",
+    ],
+)
+def test_renamed_options_are_stored_under_both_names(words):
+    from quorum_md.cli import parser_of
+
+    args = parser_of("reweight").parse_args(words.split())
+    expected = [["b"], ["c"]], 2, 1, ["c_m"]
+    assert (args.pool, args.stride, args.driven_by, args.member_column) == expected
+    assert (args.also, args.every, args.reference, args.members) == expected
+    plain = parser_of("reweight").parse_args(["a"])
+    assert plain.also is plain.pool is plain.every is plain.stride is None
+
+
+def test_a_namespace_with_former_names_is_read(monkeypatch):
+    from argparse import Namespace
+
+    from quorum_md.cli import parser_of, reweight
+
+    monkeypatch.setattr(reweight, "load_runs", lambda *files, **options: options)
+    changed = parser_of("reweight").parse_args("a --stride 9".split())
+    changed.also, changed.every, changed.reference, changed.members = [["b"]], 2, 1, "c_m"
+    current = ("pool", "stride", "driven_by", "member_column")
+    built = Namespace(**{name: x for name, x in vars(changed).items() if name not in current})
+    for args in (changed, built):
+        options = reweight.runs_of(args)
+        read = [options[name] for name in ("pool", "stride", "driven_by", "member_columns")]
+        assert read == [[["b"]], 2, 1, ["c_m"]]

@@ -1,6 +1,7 @@
 """Rules of the architecture: imports point one way, and analysis needs no engine."""
 
 import ast
+import re
 from graphlib import TopologicalSorter
 from pathlib import Path
 
@@ -72,6 +73,9 @@ def test_no_module_imports_itself_through_others():
 def test_one_module_knows_the_inside_of_i_pi():
     """Only `patches` uses i-PI's classes and private attributes, which a new version may change.
     `driver` may use its interfaces."""
+    ours = "".join(path.read_text() for path in (PACKAGE / "ipi").glob("*.py"))
+    # private methods and attributes of our own classes, and private functions of `patches`
+    defined = {*re.findall(r"(?m)^(?: *def | {4}(?=_\w+(?::.*)? = ))(_\w+)", ours)}
     for module, path in MODULES.items():
         if module == "quorum_md.ipi.patches":
             continue
@@ -81,7 +85,10 @@ def test_one_module_knows_the_inside_of_i_pi():
             for node in ast.walk(ast.parse(path.read_text())):
                 if isinstance(node, ast.Attribute) and node.attr.startswith("_"):
                     own = ast.unparse(node.value) in ("self", "cls", "os")
-                    assert own or node.attr.startswith("__"), (module, node.attr)
+                    assert own or node.attr in defined or node.attr.startswith("__"), (
+                        module,
+                        node.attr,
+                    )
 
 
 def test_conversion_factors_live_in_units():

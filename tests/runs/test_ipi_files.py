@@ -519,4 +519,4 @@ def test_estimators_that_hold_the_energy(files):
     for name, unit in (("scaledcoords[0]", HARTREE_EV), ("potential(bead=0)", 1)):
         assert run.reweight(name).model_error * unit == pytest.approx(expected, rel=1e-4)
     note = run.observable("scaledcoords[1]").note
-    assert "holds only the change of the frames' weights" in note
+    assert "not that of the forces" in note

@@ -173,16 +173,6 @@ def _with_members(
     return Transport(**vars(result), temperature_K=measured[0].temperature_K)
 
 
-def coefficient(
-    runs: Sequence[ThermoTable], name: str, flux: str | None, timestep_fs: float | None
-) -> list[tuple[float, float]] | None:
-    """The values of a transport coefficient (see `measure`), or None; notes become warnings."""
-    measured = measure(runs, name, flux, timestep_fs)
-    for note in measured.notes:
-        warn(note)
-    return measured.values or None
-
-
 def measure(
     runs: Sequence[ThermoTable],
     name: str,

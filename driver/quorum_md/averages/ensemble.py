@@ -35,7 +35,7 @@ def finite(name: str, values: ArrayLike, *shape: int | str) -> Array:
         shape: for each axis its length, or its name if any length will do; a last "…" allows
             further axes.
     """
-    expected = f"({', '.join(map(str, shape))}{',' * (len(shape) == 1)})"
+    expected = f"({', '.join(map(str, shape))}{',' if len(shape) == 1 else ''})"
     try:
         array = np.asarray(values, dtype=float)
     except (TypeError, ValueError) as error:

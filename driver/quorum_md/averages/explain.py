@@ -60,20 +60,21 @@ def explain(
         f"{'; '.join(result.reasons)}.",
     ]
     relative = (
-        f"The model error is {'at most ' * (not model > 0)}"
+        f"The model error is {'' if model > 0 else 'at most '}"
         f"{_number((model or bound) / max(sampling, 1e-300))} times the sampling error."
     )
     if again:
         texts[0] += f" The frames hold {_number(result.independent_frames)} independent ones."
-        texts[0] += f" {relative}" * (K > 1)
+        if K > 1:
+            texts[0] += f" {relative}"
         return _filled(texts)
     texts += [
         f"Sampling error, {size(sampling)}: one standard deviation; falls with the root of the "
         f"length. The {n} frames hold {_number(result.independent_frames)} independent ones for "
         f"{name}; other quantities forget faster or more slowly."
-        + f" Frames are weighted: the weights leave {_number(weighted)} of {n}."
-        * bool(weighted < 0.995 * n),
     ]
+    if weighted < 0.995 * n:
+        texts[-1] += f" Frames are weighted: the weights leave {_number(weighted)} of {n}."
     if K == 1:
         texts.append("Model error: not known. There is no committee; it is not 0.")
     else:
@@ -119,7 +120,7 @@ def second_order(results: Iterable[Reweighted]) -> str:
         return "2nd order not resolved"
     if significant:
         return f"2nd/1st order ≤ {max(significant):.2f}"
-    return "2nd order below the sampling error" * bool(ratios)
+    return "2nd order below the sampling error" if ratios else ""
 
 
 def _second_to_first(result: Reweighted) -> float:

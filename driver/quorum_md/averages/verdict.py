@@ -65,7 +65,7 @@ class Evidence:
     effective_samples: Array  # (K,) effective samples, found or expected, whichever is smaller
     sigma_h: Array  # (K,) standard deviation of h = (V_i − V_ref)/kT
     first: float  # first-order difference between the members' averages
-    higher: tuple[Order, ...]  # higher orders, as in `Estimate.higher`
+    higher: tuple[Order, ...]  # higher orders, as in `MemberAverages.higher`
     sampling: float  # sampling error of the average
     relaxations: float = np.inf  # number of slow relaxation times on which the error rests
     n_runs: int = 1  # uninterrupted series
@@ -239,10 +239,11 @@ def _left_out(e: Evidence, order: int) -> Reason | None:
     ratio = e.ratio(omitted)
     if ratio <= SECOND_TO_FIRST_DOUBTFUL or omitted.size <= max(e.sampling, 2 * omitted.noise):
         return None
+    second = "use order=2, " if order == 1 else ""
     return (
         "invalid" if ratio > SECOND_TO_FIRST_INVALID else "doubtful",
         f"free energies: the omitted term of order {omitted.name} is {100 * ratio:.0f} % of the "
         f"spread over the members (limit {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} %), members "
-        f"disagree by up to {e.sigma_h.max():.2g} kT; {'use order=2, ' * (order == 1)}try direct "
+        f"disagree by up to {e.sigma_h.max():.2g} kT; {second}try direct "
         "reweighting, calibrate the committee or take a smaller system",
     )

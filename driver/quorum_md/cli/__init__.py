@@ -57,13 +57,15 @@ _GROUPS = {
     },
 }
 COMMANDS = {name: text for group in _GROUPS.values() for name, text in group.items()}
-# modules that hold several commands; any other command has a module of its own name
+# modules and their commands; any other command has a module of its own name
 _MODULES = {
     "start": ("new", "doctor", "lammps"),
     "structures": ("cv", "score", "view"),
     "committees": ("fit", "import", "calibrate", "baseline", "electrons"),
     "simulations": ("i-pi", "client", "remd", "pin"),
     "reweight": ("plot",),
+    "_check": ("check",),
+    "_combine": ("combine",),
     "properties": ("free-energy", "transport", "curie"),
 }
 
@@ -136,7 +138,8 @@ class _Parser(argparse.ArgumentParser):
 def parser_of(command: str, all_options: bool = False) -> argparse.ArgumentParser:
     """The parser of a subcommand. Its help shows the option groups only with `all_options`."""
     module = analysis_options if command in _GROUPS["analysis"] else options
-    add = getattr(module, f"add_{command.replace('-', '_')}")
+    name = f"add_{command.replace('-', '_')}"
+    add = getattr(module, name, None) or getattr(module, f"_{name}")  # private, unless released
     texts = options.texts(COMMANDS[command], add)
     parser = _Parser(prog=f"quorum {command}", **texts)
     parser.add_argument("--debug", action="store_true", help="show the traceback of an error")

@@ -102,7 +102,7 @@ def add_reweight(parser: Parser, add: Add) -> None:
     add_shared(add, "--json", "--style")
 
 
-def add_combine(parser: Parser, add: Add) -> None:
+def _add_combine(parser: Parser, add: Add) -> None:
     """Member k of one result is paired with member k of the others; all must be of one committee.
     A formula has + - * / ^, sqrt, exp, log, abs, and bare, which drops a unit. For a name,
       bulk.pe  or  bulk['rdf:Nb-Mo']   is an observable, with ['Mo-Ta, shell 1'] one of its numbers

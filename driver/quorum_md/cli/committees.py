@@ -127,7 +127,7 @@ def run_import(args: argparse.Namespace) -> None:
         expect(len(paths) == 1, "--member", args.models, "one file")
         member = single_member(paths[0], args.member)
         metadata = member.metadata()
-        metadata.extra = as_metadata(MetatomicPotential(paths[0]).data_range, 0.0)
+        metadata.extra = as_metadata(MetatomicPotential(paths[0])._data_range, 0.0)
         save(member, out)
         print(f"{out}: member {args.member} of {paths[0]}")
         return

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ..outputs import DerivedModelFile, FigureFile, ModelFile, ReportFile
+from ._former_options import keep_alike
 from ._types import (
     ANGSTROM,
     BY_ELEMENT,
@@ -29,7 +30,7 @@ MODEL = (
     "nbmotaw2, hea25, a metatomic file (.pt), a MACE file (.model), a Python file that defines "
     "`members` (ASE calculators or model files), or several of these in quotes"
 )
-_CODE = "compiled code that the model needs; like the model file, it runs with your rights"
+_CODE = "compiled code that the model needs; like the model file, it can run anything with your permissions"
 _IF_UNKNOWN = "of the run, if its files do not say it"
 _AT_START = "frames to drop at the start [auto]"
 _LOST_CELL = "cell of a file without one: A B C in Å, then α β γ; none: atoms in vacuum"
@@ -90,11 +91,11 @@ def add_figure(add: Add, what: str) -> None:
 
 
 def add_renamed(add: Add, name: str, former: str, **options: Any) -> None:
-    """Add an option with a former name, which still works and is not shown."""
-    target = former.removeprefix("--")
-    add(name, dest=target, **options)
-    hidden = {"help": argparse.SUPPRESS, "default": argparse.SUPPRESS}
-    add(former, dest=target, **(options | hidden))
+    """Add an option with a former name, which still works and is not shown.
+
+    Its value is stored under the current name, and for former programs under the former one too.
+    """
+    keep_alike([add(name, **options), add(former, **options | {"help": argparse.SUPPRESS})])
 
 
 # kinds of `quorum new`: a description, and files in inputs/, of which the first is run
@@ -145,7 +146,9 @@ def add_unsaid(parser: Parser, elements: bool = True) -> None:
     """Options for what a file of structures does not say; --elements only with `elements`."""
     add = parser.add_argument_group("if the file does not say it").add_argument
     add("--units", metavar="U", help="units of a LAMMPS dump: metal or real")
-    add_shared(add, *["--elements"] * elements, "--cell")
+    if elements:
+        add_shared(add, "--elements")
+    add_shared(add, "--cell")
 
 
 def add_check(parser: Parser, add: Add) -> None:
@@ -278,6 +281,7 @@ def add_calibrate(parser: Parser, add: Add) -> None:
 
 def add_baseline(parser: Parser, add: Add) -> None:
     """The energy is U = V_b + w (mean - V_b) with w = sigma^2/(sigma^2 + spread^2).
+    V_b is the energy of the baseline; mean and spread are those of the members.
     Example:
       quorum baseline committee.pt repulsion.pt --sigma 2 --align data.extxyz -o safe.pt
     """

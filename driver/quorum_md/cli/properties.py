@@ -24,6 +24,7 @@ from ..outputs import TableFile
 from ..pinning.report import both_errors
 from ..structures.read import read_frames
 from . import write_report
+from ._former_options import with_current_names
 
 
 def run_free_energy(args: argparse.Namespace) -> None:
@@ -45,7 +46,7 @@ def _options(args: argparse.Namespace) -> dict[str, Any]:
         "n_atoms": args.atoms or (),
         "method": "direct" if args.direct else "cumulant",
         "order": args.order,
-        "driven_by": args.reference,
+        "driven_by": with_current_names(args).driven_by,
         "discard": args.discard,
         "lammps_units": args.lammps_units,
         "temperature_K": args.temperature,
@@ -185,7 +186,7 @@ def run_curie(args: argparse.Namespace) -> None:
     errors = f"± {sampling} (sampling)" + (f" ± {model} (model)" if several else "")
     bound = ", an upper bound" if couplings.isotropic and not anisotropy.any() else ""
     kind = "isotropic" if couplings.isotropic else "anisotropic"
-    members = f", the mean of {couplings.n_members} members" * several
+    members = f", the mean of {couplings.n_members} members" if several else ""
     print(f"Curie temperature: {curie.value:.0f} K {errors}, {curie.verdict}")
     for reason in curie.reasons:
         print(f"  {reason}")

@@ -28,6 +28,7 @@ from ..runs.read import kind_of
 from ..runs.records import write_records
 from ..runs.run import Run
 from . import write_report
+from ._former_options import with_current_names
 from .table import columns, footer, table
 
 
@@ -69,7 +70,9 @@ def run_reweight(args: argparse.Namespace) -> int:
         return int(bool(missed))
     lines = table(sections) + footer(sections, default=not args.observable)
     if args.explain:
-        lines += ["", _START] * (args.discard == "auto") + _explained(sections)
+        if args.discard == "auto":
+            lines += ["", _START]
+        lines += _explained(sections)
     print("\n".join(lines))
     if args.require is not None:
         text = f"not reached by {'; '.join(missed)}" if missed else "reached"
@@ -88,7 +91,7 @@ def _explained(sections: list[Section]) -> list[str]:
     lines: list[str] = []
     for section in sections:
         for run, (observable, result) in zip(section.parts, section.results, strict=True):
-            name = observable.name + f" at {section.name}" * (len(sections) > 1)
+            name = observable.name + (f" at {section.name}" if len(sections) > 1 else "")
             about: dict[str, Any] = {"reference": run.reference_name, "weights": run.frame_weights}
             about |= {"unit": unit_symbol(observable), "again": bool(lines)}
             lines += ["", explain(result, name, **about)]
@@ -110,9 +113,11 @@ def _figures(path: str | None, names: Sequence[str]) -> list[FigureFile]:
 
 def runs_of(args: argparse.Namespace) -> list[Run]:
     """Read the run that the command line names, and the runs to pool with it."""
+    args = with_current_names(args)
     numbers = [] if args.runs is None else args.runs.replace(" ", "").split(",")
     expect(all(map(str.isdecimal, numbers)), "--runs", args.runs, "numbers such as 2,3")
-    names = [args.members] if isinstance(args.members, str) else args.members or []
+    columns = args.member_column
+    names = [columns] if isinstance(columns, str) else columns or []
     # --member-column also takes the files that follow it
     n_names = len(names)
     while n_names > 1 and not args.files and Path(names[n_names - 1]).is_file():
@@ -123,12 +128,12 @@ def runs_of(args: argparse.Namespace) -> list[Run]:
         print(f"run: {files[0]}", file=sys.stderr)
     return load_runs(
         *files,
-        pool=args.also or (),
+        pool=args.pool or (),
         each=each,
         every_state=args.at_temperature is not None,
         temperature_K=args.temperature,
         discard=args.discard,
-        driven_by=args.reference,
+        driven_by=args.driven_by,
         bias=args.bias,
         bias_unit=args.bias_unit,
         input_path=args.input,
@@ -139,7 +144,7 @@ def runs_of(args: argparse.Namespace) -> list[Run]:
         all_replicas=not args.trajectory,
         lammps_units=args.lammps_units,
         timestep_fs=args.timestep,
-        stride=args.every,
+        stride=args.stride,
     )
 
 
@@ -149,7 +154,7 @@ def _reading(args: argparse.Namespace) -> dict[str, Any]:
     return {
         "elements": args.elements,
         "units": args.lammps_units,
-        "every": args.every,
+        "every": with_current_names(args).stride,
         "cell": cell,
     }
 

@@ -61,7 +61,7 @@ def run_client(args: argparse.Namespace) -> int:
     named = with_digests({model.potential.digest: args.model})
     log(f"{named}: {model.potential.n_members} members, {model.n_atoms} atoms")
     model.warm_up()  # the <timeout> of i-PI counts from the first structure
-    client = Client(model.serve, log)
+    client = Client(model._serve, log)
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, client.stop)
     client.run(address, args.wait, args.reconnect)

@@ -60,7 +60,7 @@ def table(sections: Sequence[Section]) -> list[str]:
         aligned += [cell.rjust(width) for cell, width in pairs[n_left:]]
         text.append("   ".join([*aligned, verdict]).rstrip())
         new = [sentence for sentence in sentences if sentence not in printed]
-        for sentence in [*new, *["as above"] * (len(new) < len(sentences))]:
+        for sentence in [*new, "as above"] if len(new) < len(sentences) else new:
             text += textwrap.wrap(sentence, _WIDTH, initial_indent="  ", subsequent_indent="    ")
         printed.update(sentences)
     return text
@@ -118,7 +118,7 @@ def columns(sections: Sequence[Section]) -> str:
         T = section.frames.temperature_K
         against = ", ".join(f"{axis.name}/{axis.unit or 1}" for axis in axes)
         title = f"{label(observable).replace(' / ', '/')} {section.potential}".rstrip()
-        head.append(f"# {number}: {title}" + f" against {against}" * bool(axes))
+        head.append(f"# {number}: {title}" + (f" against {against}" if axes else ""))
         curve = len(axes) == 1 and not names
         for k, (mean, sampling, model, bound) in enumerate(_rows_of(result)):
             place = float(axes[0].values[k]) if curve else k

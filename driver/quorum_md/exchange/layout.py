@@ -20,7 +20,7 @@ from ..files import CONTINUE, reading, writing
 from ..lammps.replica import Configuration, F, Replica, Sample, SystemFacts, check_masses
 from ..units import thermal_energy_eV
 from .input import RemdFile, members_of, script_lines
-from .records import LOG
+from .records import _LOG
 
 
 class Layout:
@@ -118,7 +118,7 @@ class LammpsStates:
         seed, n = file.settings.exchange.seed, len(self.states.temperatures_K)
         self.layout = Layout(world, n, lammps.ranks_per_replica, f"{file.path}: [lammps]")
         self.replicas: dict[int, Replica] = {}  # instances of this rank, by state
-        self._displaced: dict[int, Configuration] = {}  # kept by `crossed`
+        self._displaced: dict[int, Configuration] = {}  # only for the former method `crossed`
         commands = [line.words for line in script_lines(file)]
         self._dynamic = any(words[:1] == ["group"] and "dynamic" in words for words in commands)
         for s in self.layout.own:
@@ -127,7 +127,7 @@ class LammpsStates:
                 self.layout.group,
                 f"state {s} ({kelvin:g} K)",
                 arguments=lammps.arguments,
-                log=file.folder / LOG.format(s),
+                log=file.folder / _LOG.format(s),
                 variables={
                     "temperature": kelvin,
                     "replica": s,
@@ -223,7 +223,10 @@ class LammpsStates:
         return np.fmax.reduce(self.world.allgather(energies)), displaced
 
     def crossed(self, samples: list[Sample], wanted: npt.NDArray[np.bool_] | None) -> Array:
-        """The energies of `cross_energies`, for a call of `exchange` without `displaced`."""
+        """Former form of `cross_energies`, kept for programs written for a released version.
+
+        It returns only the energies, and keeps the configurations for `exchange`.
+        """
         energies_eV, self._displaced = self.cross_energies(samples, wanted)
         return energies_eV
 

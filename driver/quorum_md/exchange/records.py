@@ -42,7 +42,7 @@ JournalRows = npt.NDArray[np.void]
 FORMAT = "quorum-md journal"
 VERSION = 2
 TRAJECTORY = "trajectories/state-{:03d}.extxyz"  # in the folder of the record
-LOG = "logs/state-{:03d}.lammps"
+_LOG = "logs/state-{:03d}.lammps"
 _CHECKSUM = 8  # bytes of the checksum behind a row
 
 
@@ -296,16 +296,16 @@ def write_exchange_records(
 
     runs = [state_run(path, header, rows, s) for s in range(len(header.temperatures_K))]
     for state, run in enumerate(runs):
-        departures = departures_of(Path(path).parent, header, state)
+        departures = _departures_of(Path(path).parent, header, state)
         departures = up_to(departures, int(run.steps.max(initial=0)))
         runs[state] = replace(run, n_atoms=n_atoms, departures=departures)
     write_records(path, runs, more)
 
 
-def departures_of(folder: Path, header: JournalHeader, state: int) -> tuple[Departure, ...]:
+def _departures_of(folder: Path, header: JournalHeader, state: int) -> tuple[Departure, ...]:
     """Stretches in which a state was outside the data of its model, by the log of its LAMMPS."""
     try:
-        with open(folder / LOG.format(state), encoding="utf-8", errors="replace") as lines:
+        with open(folder / _LOG.format(state), encoding="utf-8", errors="replace") as lines:
             return of_looks(lines, header.steps)
     except OSError:  # the logs were removed
         return ()

@@ -387,7 +387,7 @@ class _Run:
         for state, kelvin in enumerate(header.temperatures_K):
             if self._has_warned:
                 return
-            for departure in records.departures_of(self.folder, header, state)[:1]:
+            for departure in records._departures_of(self.folder, header, state)[:1]:
                 self.tell(f"warning: state {state} ({kelvin:g} K): {departure.sentence}")
                 self._has_warned = True
 

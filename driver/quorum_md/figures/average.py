@@ -108,7 +108,7 @@ def _in_words(observable: Observable, result: Reweighted) -> str:
     """An average as a title: "1104.12 ± 0.11 ± 1.24 Å³, ok"."""
     errors = result.statistical_error, result.model_error, result.model_error_bound
     mean, sampling, model = rounded(result.mean, *errors)
-    text = f"{mean} ± {sampling}" + f" ± {model}" * (result.n_members > 1)
+    text = f"{mean} ± {sampling}" + (f" ± {model}" if result.n_members > 1 else "")
     return f"{text} {_unit(observable)}".rstrip() + f", {result.verdict}"
 
 

@@ -45,7 +45,7 @@ def quantity(name: str, unit: str = "", per: str = "", fixed: str = "") -> str:
     text = plain(base.replace("_", " ")) if text is None else text.replace("_{}", subscript)
     if base == "heat_capacity" and unit:
         text = f"{text}_{fixed}" if fixed else text
-        return rf"${text}/{'N' * bool(per)}k_\mathrm{{B}}$"
+        return rf"${text}/{'N' if per else ''}k_\mathrm{{B}}$"
     if base.lower() in _SYMBOLS:
         text = f"${text}$"
     return " / ".join(filter(None, [text, " per ".join(filter(None, [typeset(unit), per]))]))

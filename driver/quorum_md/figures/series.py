@@ -149,7 +149,7 @@ def _picked(series: dict[str, Averages], parts: Sequence[str]) -> dict[str, Aver
             names = dict.fromkeys(word for _, x, k in named for word in x.names[k].split(", "))
             if not names:
                 raise QuorumError(f"--part: got {part}, but no observable has parts; leave it out")
-            listed = ", ".join([*names][:_LISTED]) + ", …" * (len(names) > _LISTED)
+            listed = ", ".join([*names][:_LISTED]) + (", …" if len(names) > _LISTED else "")
             raise QuorumError(f"--part: got {part}, expected names among {listed}")
         picked |= {f"{key}: {data.names[k]}": _number(data, k) for key, data, k in matches}
     return picked
@@ -303,7 +303,8 @@ def doubts(series: dict[str, Averages], against: str) -> list[str]:
         owners = data.labels if len({*data.labels}) > 1 else [""] * len(data.x)
         for x, verdict, owner in zip(data.x, data.verdicts, owners, strict=False):
             if verdict not in ("", "ok"):
-                where.setdefault(verdict + f" for {owner}" * bool(owner), []).append(f"{x:g}")
+                words = f"{verdict} for {owner}" if owner else verdict
+                where.setdefault(words, []).append(f"{x:g}")
         texts = [f"{verdict} at {name} = {', '.join(x)} {unit}" for verdict, x in where.items()]
         if texts:
             text = "; ".join(map(str.rstrip, texts))
@@ -328,13 +329,11 @@ def as_text(series: dict[str, Averages], against: str) -> str:
         remarks = [", ".join(filter(None, pair)) for pair in pairs]
         if data.is_curve:
             along = data.axes[-1]
-            places, unit = (
-                np.array(along.values, dtype=float),
-                f" / {along.unit}" * bool(along.unit),
-            )
+            places = np.array(along.values, dtype=float)
+            unit = f" / {along.unit}" if along.unit else ""
             for x, rows, remark in zip(data.x, columns, remarks, strict=True):
                 for title, part in zip(data.titles, np.split(rows, len(data.titles)), strict=True):
-                    head = [label, title, f"{against} = {x:g}" * bool(against), remark]
+                    head = [label, title, f"{against} = {x:g}" if against else "", remark]
                     lines += _block(head, f"{along.name}{unit}", places, part, [""] * len(part))
             continue
         for k, name in enumerate(data.names or [""]):

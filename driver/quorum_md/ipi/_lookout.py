@@ -17,7 +17,7 @@ from ..errors import QuorumError, warn
 from ..models._alarm import History
 from ..runs._departures import line_of
 from . import patches
-from .model import OUTSIDE_KEY, STOP, IpiModel
+from .model import _OUTSIDE_KEY, _STOP, IpiModel
 
 
 class Lookout:
@@ -31,15 +31,15 @@ class Lookout:
         self._heard: deque[tuple[Any, str]] = deque()  # systems, and the findings of clients
         self._watched: list[tuple[Any, IpiModel, History]] = []
         for name, field in simulation.fflist.items():
-            model = getattr(patches.driver_of(field), "model", None)
+            model = getattr(patches._driver_of(field), "model", None)
             if not isinstance(model, IpiModel) or field.active[0] != -1:  # it sees only some atoms
                 continue
-            model.is_watched = True
+            model._is_watched = True
             for system in simulation.syslist:
                 acts = any(force.ffield == name and force.weight for force in system.fcomp)
                 if acts and model.alarm and _has_dynamics(system):
                     self._watched.append((system, model, History()))
-        patches.after_every_step(simulation, self._after_step)
+        patches._after_every_step(simulation, self._after_step)
 
     def _after_step(self, step: int) -> None:
         while self._heard:
@@ -54,7 +54,7 @@ class Lookout:
             for system, model, history in self._watched:
                 bead = dstrip(system.beads.q)[step // EVERY % system.beads.nbeads]
                 atoms = model.structure(dstrip(system.cell.h), bead)
-                look = model.look(atoms)
+                look = model._look_at(atoms)
                 if history.is_outside(look) and model.alarm:
                     self._write(system, step, look.finding)
                     model.alarm.sound(atoms, look, step)
@@ -63,12 +63,12 @@ class Lookout:
 
     def hear(self, request: Any) -> None:
         """Take note of what a client has found; called by the thread that talks to clients."""
-        said = request["result"][3].get(OUTSIDE_KEY)
+        said = request["result"][3].get(_OUTSIDE_KEY)
         if not (said and isinstance(said, str)):
             return
-        finding, stops, frame = said.partition(STOP)
+        finding, stops, frame = said.partition(_STOP)
         system, step = (
-            patches.system_that_asks(self._simulation, request),
+            patches._system_that_asks(self._simulation, request),
             self._simulation.step + 1,
         )
         if stops:

@@ -33,9 +33,9 @@ Arrays = Sequence[np.ndarray]
 # energy, forces (N, 3), virial (3, 3) = minus stress times volume, and extras, a JSON object
 Reply = tuple[float, np.ndarray, np.ndarray, str]
 
-# Field of a client's extras: "" or the finding of its alarm. If the run is to stop, STOP and words
+# Field of a client's extras: "" or the finding of its alarm. If the run is to stop, _STOP and words
 # on the frame follow. i-PI needs the same fields for all beads.
-OUTSIDE_KEY, STOP = "outside_data", "; stop: "
+_OUTSIDE_KEY, _STOP = "outside_data", "; stop: "
 # structures between two looks of a client: a prime, so that all beads and systems have their turn
 _LOOK_EVERY = EVERY + 1
 _N_PLACES = 256  # structures of other beads and systems that may come between a step and its swaps
@@ -198,7 +198,7 @@ class IpiStructures:
                 warn(f"i-PI's first structure makes sense only with the {unit}; see <initialize>")
         return self.evaluate(structures)
 
-    def serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
+    def _serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
         """Evaluate structures of a run, as `compute` does; a potential also watches the run."""
         return self.compute(cells_bohr, positions_bohr)
 
@@ -295,7 +295,7 @@ class IpiModel(IpiStructures):
     pbc: bool = True  # i-PI always has a cell; False ignores it
     outside: str = "warn"  # when the run leaves the data of the model: warn, stop or ignore
     collided = False  # whether a warning about atoms that are too close was given
-    is_watched = False  # whether i-PI's own process looks at the run, so that `serve` need not
+    _is_watched = False  # whether i-PI's own process looks at the run, so that `_serve` need not
 
     def __post_init__(self) -> None:
         super().__init__(self.template, self.pbc)
@@ -303,7 +303,7 @@ class IpiModel(IpiStructures):
         self.potential.check_elements(self.atoms, self.template)
         if not self.potential.has_virial:
             warn(f"{self.model} gives no stress: keep the cell fixed; pressures will be nan")
-        self.alarm = alarm_of(self.model, self.potential.data_range, self.outside)
+        self.alarm = alarm_of(self.model, self.potential._data_range, self.outside)
         self.stopped: QuorumError | None = None  # the error with which the alarm ends the run
         self._history, self._places = History(), Places(_N_PLACES)
         self._n_served, self._next_look = 0, _LOOK_EVERY
@@ -333,7 +333,7 @@ class IpiModel(IpiStructures):
             replies.append(to_reply(energy_eV, forces_eV_A, virial, extras))
         return replies
 
-    def look(self, atoms: Atoms) -> Look:
+    def _look_at(self, atoms: Atoms) -> Look:
         """Compare a structure with the range of the data, for a model that has an `alarm`."""
         assert self.alarm is not None
         if not self.alarm.needs_members:
@@ -341,7 +341,7 @@ class IpiModel(IpiStructures):
         (prediction,) = self.potential.evaluate(atoms, forces=False)
         return self.alarm.look(atoms, prediction.atom_member_energies_eV)
 
-    def serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
+    def _serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:
         """Evaluate structures of a run, and say in the extras if it is outside the model's data.
 
         If the run is to stop there, i-PI is told first: the next call raises `QuorumError`.
@@ -349,16 +349,16 @@ class IpiModel(IpiStructures):
         if self.stopped:
             raise self.stopped
         replies = self.compute(cells_bohr, positions_bohr)
-        if self.is_watched or self.potential.data_range is None:
+        if self._is_watched or self.potential._data_range is None:
             return replies
         for k, (energy, forces, virial, extras) in enumerate(replies):
             finding = self.alarm and self._finding(self._batch[k], self._predictions[k])
             said = json.dumps(finding) if finding else '""'
-            replies[k] = energy, forces, virial, f'{extras[:-1]}, "{OUTSIDE_KEY}": {said}}}'
+            replies[k] = energy, forces, virial, f'{extras[:-1]}, "{_OUTSIDE_KEY}": {said}}}'
         return replies
 
     def _finding(self, atoms: Atoms, prediction: Prediction) -> str:
-        """Count a structure, and return the value of `OUTSIDE_KEY` for it."""
+        """Count a structure, and return the value of `_OUTSIDE_KEY` for it."""
         assert self.alarm is not None
         self._n_served += 1
         self._places.add(atoms.positions)
@@ -374,7 +374,7 @@ class IpiModel(IpiStructures):
             self.alarm.sound(atoms, look, self._n_served, "evaluation")
         except QuorumError as error:
             self.stopped = error
-            return look.finding + STOP + self.alarm.frame_words
+            return look.finding + _STOP + self.alarm.frame_words
         return look.finding
 
     def warm_up(self) -> None:

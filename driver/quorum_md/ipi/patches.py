@@ -248,23 +248,23 @@ def batch_systems(simulation: Any, names: Iterable[str]) -> str:
     return text
 
 
-def driver_of(field: Any) -> Any:
+def _driver_of(field: Any) -> Any:
     """The driver that a force field calls in this process; None if it has none."""
     return getattr(getattr(field, "ff", field), "driver", None)  # ffrotations has it a level deeper
 
 
-def simulation_with(driver: Any) -> Any:
+def _simulation_with(driver: Any) -> Any:
     """The running simulation of this process that calls a driver; None if there is none yet."""
     for function, *_ in list(softexit.flist):
         simulation = getattr(function, "__self__", None)
         if isinstance(simulation, Simulation) and any(
-            driver_of(field) is driver for field in simulation.fflist.values()
+            _driver_of(field) is driver for field in simulation.fflist.values()
         ):
             return simulation
     return None
 
 
-def system_that_asks(simulation: Any, request: Any) -> Any:
+def _system_that_asks(simulation: Any, request: Any) -> Any:
     """The system that waits for the answer to a request; None if that is for a trial move."""
     for system in simulation.syslist:
         if any(bead.request is request for c in components_of(system.forces) for bead in c._forces):
@@ -272,7 +272,7 @@ def system_that_asks(simulation: Any, request: Any) -> Any:
     return None
 
 
-def after_every_step(simulation: Any, call: Callable[[int], None]) -> None:
+def _after_every_step(simulation: Any, call: Callable[[int], None]) -> None:
     """Call a function with the number of each step that is done, before its output is written."""
     run_step = simulation.run_step
 

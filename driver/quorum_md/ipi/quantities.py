@@ -78,7 +78,7 @@ def check_lengths(where: str, system: Any) -> None:
 
 
 def unusual_lengths(where: str, unit: str) -> str:
-    """Sentence on a start structure that `wrong_unit` has found."""
+    """Message for a start structure whose lengths seem to be in a wrong unit."""
     return (
         f"{where}: [initialize] the structure makes sense only with the {unit}; write "
         "units='angstrom' or 'atomic_unit' in <file> and <cell>"
@@ -102,7 +102,7 @@ def temperature_K(system: Any) -> float:
 def conditions(system: Any) -> str:
     """Temperature, pressure and time step of a system in words."""
     dynamics = motions(system.motion, "Dynamics")
-    state = [f"{KELVIN * system.ensemble.temp:.4g} K"] * (system.ensemble.temp > 0)
+    state = [f"{KELVIN * system.ensemble.temp:.4g} K"] if system.ensemble.temp > 0 else []
     if any(motion.enstype == "npt" for motion in dynamics):
         state.append(f"{unit_to_user('pressure', 'gigapascal', system.ensemble.pext):.4g} GPa")
     steps = [f"{unit_to_user('time', 'femtosecond', motion.dt):.4g} fs" for motion in dynamics]

@@ -316,10 +316,10 @@ def run_ipi(
     sampling.after_binding(simulation)
     patches.spare_threads(simulation)
     for field in simulation.fflist.values():
-        driver = patches.driver_of(field)
+        driver = patches._driver_of(field)
         if isinstance(driver, PathDriver):
             driver.model.start_known = True
-    Clients.lookout = Lookout(simulation, end_i_pi)
+    Clients._lookout = Lookout(simulation, end_i_pi)
     simulation.outputs.append(HeatCheck(path, simulation))
     room = SpareRoom(simulation)
     # as in i-PI's own program: threads of libraries may crash an interpreter that ends normally

@@ -161,7 +161,7 @@ def _write_frame(atoms: Atoms, look: Look, number: int, clock: str) -> str:
     frame.arrays["outside"], frame.info[clock], text = look.outside, number, io.StringIO()
     frame.write(text, format="extxyz", parallel=False)
     for copy in count(1):
-        name = f"outside-{number}{f'-{copy}' * (copy > 1)}.extxyz"
+        name = f"outside-{number}-{copy}.extxyz" if copy > 1 else f"outside-{number}.extxyz"
         try:
             with open(name, "x", encoding="utf-8") as file:
                 file.write(text.getvalue())

@@ -76,7 +76,8 @@ class Sanity:
             )
         head = "is not sane" if self.faults else "is undecided: nothing is certainly wrong, but"
         items = [f"- {text}" for text in (*self.faults, *self.doubts)]
-        items += [f"What helps: {' '.join(self.advice)}"] * bool(self.advice)
+        if self.advice:
+            items.append(f"What helps: {' '.join(self.advice)}")
         wrapper = textwrap.TextWrapper(100, "  ", "    ", break_on_hyphens=False)
         lines = [wrapper.fill(item) for item in items]
         return "\n".join([f"verdict: {self.name} {head}", *lines])
@@ -95,7 +96,8 @@ class Sanity:
             numbers = "  ".join(map(cell, cells, (7, 18, 10, 8), (2, 3, 3, 3)))
             lines.append(f"  {s.name:{width}}  {numbers}")
         shown = sorted(self.dimers, key=lambda dimer: dimer.lowest_eV)[:ROWS_MAX]
-        part = f", the {ROWS_MAX} lowest of {len(self.dimers)}" * (len(self.dimers) > ROWS_MAX)
+        n_dimers = len(self.dimers)
+        part = f", the {ROWS_MAX} lowest of {n_dimers}" if n_dimers > ROWS_MAX else ""
         lines += [
             f"# dimers{part}; energies in eV above the two free atoms",
             "# pair      lowest   at/Å        wall",
@@ -110,7 +112,8 @@ class Sanity:
             if run.n_steps and not run.failure:
                 late = slice(len(run.times_ps) // 2, None)
                 outcome += f", {run.energies_eV[late].mean():+.3f} eV/atom"
-                outcome += f", volume × {run.volumes[late].mean():.3f}" * run.zero_pressure
+                if run.zero_pressure:
+                    outcome += f", volume × {run.volumes[late].mean():.3f}"
             lines += [
                 f"# hot run of {run.name}: {run.n_atoms} atoms, {run.temperature_K:.0f} K, {how}",
                 f"  after {run.times_ps[-1]:.2g} ps {outcome}",
@@ -353,7 +356,7 @@ def _judge_dimers(result: Sanity, material: Stretch | None) -> None:
     dimers = sorted(result.dimers, key=lambda dimer: dimer.lowest_eV)
 
     def likewise(found: list[Dimer]) -> str:
-        return f"; likewise {few(d.name for d in found[1:])}" * (len(found) > 1)
+        return f"; likewise {few(d.name for d in found[1:])}" if len(found) > 1 else ""
 
     if holes := [d for d in dimers if -d.lowest_eV > _deepest_eV(d, material)]:
         d = holes[0]

@@ -51,7 +51,7 @@ class AsePotential(Potential):
             raise QuorumError(f"{self.name} gives only the mean of its models; list one for each")
 
     def calculator(self, outside: str = "warn") -> Any:
-        alarm_of(self.name, self.data_range, outside)  # refuses what it cannot do
+        alarm_of(self.name, self._data_range, outside)  # refuses what it cannot do
         return self.calculator_
 
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
@@ -200,7 +200,9 @@ class JoinedPotential(Potential):
         self.has_virial = all(p.has_virial for p in parts)
         self.digest = hashlib.sha256(" ".join(p.digest for p in parts).encode()).hexdigest()
         # also with a baseline, which does not take over where the members agree and are wrong
-        self.data_range = common_range([p.data_range for p in (parts[:-1] if weighting else parts)])
+        self._data_range = common_range(
+            [p._data_range for p in (parts[:-1] if weighting else parts)]
+        )
 
     @property
     def member_names(self) -> tuple[str, ...]:

@@ -35,7 +35,7 @@ from torch import Tensor
 
 from ..errors import QuorumError
 from ..files import write_atomically, writing
-from ..outputs import ModelFile, check_outputs
+from ..outputs import ModelFile
 from ._data_range import RANGE_KEY, as_metadata
 from .calculators import AsePotential, JoinedPotential, mace_calculator
 from .density import energy_map
@@ -249,9 +249,9 @@ def assemble(
     }
     notes.pop(RANGE_KEY, None)
     if len(parts) == 1 and weighting is None:  # the same members, with their deviations scaled
-        notes |= as_metadata(parts[0].data_range, alpha)
+        notes |= as_metadata(parts[0]._data_range, alpha)
     else:
-        notes |= as_metadata(joined.data_range, 0.0)
+        notes |= as_metadata(joined._data_range, 0.0)
     if alpha_error is not None:
         notes[ALPHA_ERROR_KEY] = repr(alpha_error * scaled)
     if weighting is not None:
@@ -317,11 +317,6 @@ def _tidied(archive: BinaryIO, name: str, extensions: Collection[str]) -> bytes:
             inside = entry.filename.partition("/")[2]
             new.writestr(zipfile.ZipInfo(f"{name}/{inside}"), data)
     return result.getvalue()
-
-
-def check_output(out: Path, sources: Sequence[Path] = ()) -> None:
-    """Raise QuorumError if ``out`` cannot be written or is one of the ``sources``."""
-    check_outputs({"output": ModelFile(out), "sources": [str(path) for path in sources]})
 
 
 # --- Files of MACE and metatrain ------------------------------------------------------------------

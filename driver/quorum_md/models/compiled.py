@@ -257,7 +257,7 @@ class CompiledPotential(Potential):
         self.dtype = str(parameters["dtype"])
         self.species = tuple(chemical_symbols[z] for z in sorted(parameters["numbers"]))
         self._mean = np.full(self.n_members, 1.0 / self.n_members)  # as cotangents
-        self.data_range = of_file({RANGE_KEY: str(parameters.get("data_range"))}, self.cutoff_A)
+        self._data_range = of_file({RANGE_KEY: str(parameters.get("data_range"))}, self.cutoff_A)
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Pickle only the arguments: another process loads the file again."""

@@ -233,6 +233,6 @@ def with_hot_electrons(
         dtype="float64",
     )
     name = f"{energy.name} with electrons at {temperature_K:g} K"
-    metadata = mta.ModelMetadata(name=name, extra=as_metadata(energy.data_range, 0.0))
+    metadata = mta.ModelMetadata(name=name, extra=as_metadata(energy._data_range, 0.0))
     with quiet_metatomic():
         return mta.AtomisticModel(module.eval(), metadata, capabilities)

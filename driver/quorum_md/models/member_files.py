@@ -190,7 +190,7 @@ def _conditions(atoms: Atoms) -> tuple[Any, ...]:
 
 
 def as_calculator(source: Any) -> Any:
-    """Return an ASE calculator itself, a model of torch-sim as one, and None for anything else."""
+    """Convert `source` to an ASE calculator; None if it is neither one nor a model of torch-sim."""
     if isinstance(source, BaseCalculator) or hasattr(source, "get_property"):
         return source
     is_model = hasattr(source, "memory_scales_with") and hasattr(source, "compute_stress")

@@ -87,7 +87,8 @@ def load_file(path: Path, extensions: str | Path | None = None) -> mta.Atomistic
         beside = [path.parent / f"{path.stem}-extensions", path.parent / "extensions"]
         folder_name = next((str(path) for path in beside if path.is_dir()), "FOLDER")
         raise QuorumError(
-            f"{path}: needs native code ({', '.join(names)}), which runs as you; if you trust it, "
+            f"{path}: needs native code ({', '.join(names)}), which runs with your permissions; "
+            "if you trust it, "
             f"give its folder (--extensions {folder_name}, or extensions: in the parameters of "
             "i-PI)"
         )
@@ -198,7 +199,7 @@ class MetatomicPotential(SystemPotential):
             self.weighting = WeightedBaseline(float(sigma))
             self.output_names.append(BASELINE_OUTPUT)
         if cutoff_A := built_in_cutoff_A(self.model.module):
-            self.data_range = of_file(self.metadata.extra, cutoff_A)
+            self._data_range = of_file(self.metadata.extra, cutoff_A)
         self.declared_range_A = capabilities.engine_interaction_range("angstrom")
         if extension_names(self.path):
             check_gradient(self)

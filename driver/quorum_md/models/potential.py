@@ -96,7 +96,7 @@ def check_gpu(device: str) -> None:
     if not n_gpus:  # the version shows builds that are for CPUs alone
         raise QuorumError(f"device: torch {torch.__version__} sees no GPU; use device cpu")
     if int(gpu[1] or 0) >= n_gpus:
-        seen = f"torch sees {n_gpus} GPU{'s' * (n_gpus > 1)}, counted from 0"
+        seen = f"torch sees {n_gpus} GPU{'s' if n_gpus > 1 else ''}, counted from 0"
         raise QuorumError(f"device: got {device}, but {seen}; use device cuda")
 
 
@@ -148,8 +148,6 @@ class Potential(ABC):
         has_virial: whether the model gives virials; some ASE calculators do not
         digest: SHA-256 of its files, by which results name the model; empty for a calculator
         aligns: whether zeros of energy are aligned when it is joined with other potentials
-        data_range: range of the training data, for the alarm of runs; None unless the members are
-            those of the built-in potential
     """
 
     species: tuple[str, ...]
@@ -160,7 +158,8 @@ class Potential(ABC):
     has_virial: bool = True
     digest: str = ""
     aligns: bool = False
-    data_range: DataRange | None = None
+    # range of the training data, for the alarm of runs; only the built-in potential has one
+    _data_range: DataRange | None = None
     _offsets_seen: bool = False
 
     @property
@@ -331,7 +330,7 @@ class QuorumCalculator(Calculator):
         outside = kwargs.pop("outside", "warn")  # all other keywords are ASE's
         super().__init__(**kwargs)
         self.potential = potential
-        alarm = alarm_of(potential.name, potential.data_range, outside)
+        alarm = alarm_of(potential.name, potential._data_range, outside)
         self._watch = alarm and DynamicsWatch(alarm)
 
     def check_state(self, atoms: Atoms, tol: float = 1e-15) -> list[str]:

@@ -230,7 +230,10 @@ def _layers(z: Array) -> Array:
 
 
 def _repeats(lengths: Array, n: int, atoms: int, aspect: float) -> tuple[int, int, int]:
-    """Repeats of the smallest box with enough atoms and this aspect, about square across z."""
+    """Numbers of cells along x, y and z of the smallest box that is large and long enough.
+
+    Its cross-section is nearly square.
+    """
 
     def box(x: int) -> tuple[float, tuple[int, int, int]]:
         y = max(1, round(x * lengths[0] / lengths[1]))

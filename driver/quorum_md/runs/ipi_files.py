@@ -207,7 +207,7 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
     heated = [any(bath.get("mode") for bath in part.iter("thermostat")) for part in dynamics]
     isolated = [mode == "nve" or not bath for mode, bath in zip(ensembles, heated, strict=True)]
     if ensembles and all(isolated) and not {"atomswap", "alchemy"} & set(modes):
-        without = " without a <thermostat>" * (ensembles[0] != "nve")
+        without = " without a <thermostat>" if ensembles[0] != "nve" else ""
         problem = f"<dynamics mode='{ensembles[0]}'> runs at constant energy{without}"
     if {"sc", "scnpt"} & set(ensembles):
         problem = "<dynamics mode='sc'> gives beads unequal weights, also in averages"

@@ -363,7 +363,7 @@ class Run:
         if self.is_of_driving(column, share):
             notes.append(
                 f"{label} is computed from forces or parts of the driving potential; its model "
-                "error holds only the change of the frames' weights, not that of these"
+                "error includes the change of the frames' weights, but not that of the forces"
             )
         elif not share and not _is_one_of(column.name, roles.positions + roles.momenta):
             notes.append(
