@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Store small data of every kind as the present version does: ``make.py NAME``, in a minute.
+"""Store small data of every kind as the present version does: ``make.py NAME``, in five minutes.
 
 Do this for each released version that has a new format, with its commit as NAME, and commit the new
 folder; `test_stored.py` opens it from then on. Never change the folder of a released version. New
@@ -8,8 +8,11 @@ kinds of data get their commands here, and a function there.
 
 import json
 import shutil
+import subprocess
 import sys
+import tarfile
 import tempfile
+import time
 from pathlib import Path
 
 import ase.io
@@ -21,12 +24,13 @@ from ase.calculators.singlepoint import SinglePointCalculator
 HERE = Path(__file__).parent
 sys.path += [str(HERE), str(HERE.parent)]
 
-from test_stored import KINDS, read  # noqa: E402
+from test_stored import FIT, KINDS, copy_of, read  # noqa: E402
 
 from ipi_tools import run  # noqa: E402
+from quorum_md import files, native  # noqa: E402
 from quorum_md.swaps import SwapMonteCarlo  # noqa: E402
 
-INPUTS = HERE / "ba2aae3"
+INPUTS = "4b1093a"  # the version whose input files are used again
 SMALL = "--members 4 --epochs 3 --radial 4 --alchemical 2 --channels 6 --partners 2 --hidden 8"
 COMMANDS = f"""
 models: quorum fit data.extxyz -o fitted.pt --cutoff 4.0 {SMALL}
@@ -44,6 +48,19 @@ score: quorum reweight scored.extxyz --temperature 3000 --discard 0 --record rec
 restart: lmp -in in.first
 ipi: quorum i-pi input.xml
 """
+# a fit that saves its state after every epoch, and is killed after the fifth
+KILLED_FIT = """import os, signal, sys
+from quorum_md.cli import main
+from quorum_md.models.density import training
+
+def save(self, save=training.Kept.save, **state):
+    save(self, **state)
+    if state["epochs"] == 5:
+        os.kill(os.getpid(), signal.SIGKILL)
+
+training._KEEP_S, training.Kept.save = 0.0, save
+main(sys.argv[1:])
+"""
 
 
 def structures(n):
@@ -60,12 +77,56 @@ def structures(n):
         yield atoms
 
 
-def store(folder):
+def learn(half, finished):
+    """A loop that is killed in the DFT of its second round, and the same loop at its end."""
+    command = [sys.executable, "-m", "quorum_md.cli", "learn", "learn.toml"]
+    loop, n_before = subprocess.Popen(command, cwd=half), None
+    while loop.poll() is None:
+        time.sleep(0.2)
+        n_results = len([*half.glob("learn/dft/*/output.extxyz")])
+        if n_before is None and (half / "learn" / "round-02" / "wanted.extxyz").exists():
+            n_before = n_results
+        if n_before is not None and n_results >= n_before + 3:
+            loop.kill()
+    assert loop.returncode < 0, "the loop ended by itself"
+    time.sleep(10)  # for the calculation that it has left behind
+    shutil.copytree(half, finished, dirs_exist_ok=True)
+    subprocess.run(command, cwd=finished, check=True)
+
+
+def forget_places(folder):
+    """Replace the folders of this machine in all files by /gone___, with as many letters."""
+    places = folder, native.cache_folder(), sys.prefix, HERE.parents[1]
+    for path in filter(Path.is_file, folder.rglob("*")):
+        content = before = path.read_bytes()
+        for place in sorted((str(x).encode() for x in places), key=len, reverse=True):
+            content = content.replace(place, b"/gone".ljust(len(place), b"_"))
+        if content != before:
+            is_sealed = files.check_seal(path)
+            path.write_bytes(content[: -len(files._SEAL) - 65] if is_sealed else content)
+            if is_sealed:
+                files.seal(path)
+
+
+def pack(folder, target):
+    """Write the folders of all kinds to an archive, without owners and times."""
+
+    def plain(entry):
+        if "__pycache__" in entry.name:
+            return None
+        return entry.replace(uid=0, gid=0, uname="", gname="", mtime=0, deep=False)
+
+    with tarfile.open(target, "w:xz", format=tarfile.USTAR_FORMAT) as archive:
+        for kind in KINDS:
+            archive.add(folder / kind, kind, filter=plain)
+
+
+def store(folder, inputs):
     """Run everything, and leave what is not needed again."""
     for kind in KINDS:
         (folder / kind).mkdir(parents=True)
-        for path in INPUTS.glob(f"{kind}/*"):
-            if path.name.startswith("in.") or path.suffix in (".toml", ".xml"):
+        for path in inputs.glob(f"{kind}/*"):
+            if path.name.startswith("in.") or path.suffix in (".toml", ".xml", ".xyz", ".py"):
                 shutil.copy(path, folder / kind)
     frames = list(structures(60))
     ase.io.write(folder / "models" / "data.extxyz", frames)
@@ -78,19 +139,22 @@ def store(folder):
     chain = SwapMonteCarlo(frames[0], folder / "models" / "fitted.pt", temperature_K=2000, seed=7)
     chain.run(200)
     chain.save(folder / "swaps" / "chain.json")
-    # the installation that wrote a checkpoint may be gone
-    checkpoint = folder / "ipi" / "RESTART"
-    package = str(HERE.parents[1] / "driver")
-    checkpoint.write_text(checkpoint.read_text().replace(package, "/gone"))
     needless = ("data.extxyz", "other.pt", "single.pt", "log.lammps", "EXIT", "*lock", "*.swaps_*")
     for path in (one for pattern in needless for one in folder.rglob(pattern)):
         path.unlink()
+    ase.io.write(folder / "fit" / "data.extxyz", frames[:20])
+    subprocess.run([sys.executable, "-c", KILLED_FIT, *FIT.split()], cwd=folder / "fit")
+    assert (folder / "fit" / "mine.pt.training").exists()
+    learn(folder / "half", folder / "finished")
+    forget_places(folder)
 
 
 if __name__ == "__main__":
     (name,) = sys.argv[1:]
-    store(HERE / name)
-    with tempfile.TemporaryDirectory() as copy:
-        work = shutil.copytree(HERE / name, Path(copy) / name)
+    (HERE / name).mkdir()
+    with tempfile.TemporaryDirectory() as scratch:
+        store(Path(scratch, "made"), copy_of(INPUTS, Path(scratch)))
+        pack(Path(scratch, "made"), HERE / name / "data.tar.xz")
+        work = copy_of(name, Path(scratch))
         expected = {kind: read(kind, work) for kind in KINDS}
     (HERE / name / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")

@@ -30,7 +30,7 @@ MODEL = (
     "nbmotaw2, hea25, a metatomic file (.pt), a MACE file (.model), a Python file that defines "
     "`members` (ASE calculators or model files), or several of these in quotes"
 )
-_CODE = "compiled code that the model needs; like the model file, it can run anything with your permissions"
+_CODE = "compiled code that the model needs; like the model, it runs with your permissions"
 _IF_UNKNOWN = "of the run, if its files do not say it"
 _AT_START = "frames to drop at the start [auto]"
 _LOST_CELL = "cell of a file without one: A B C in Å, then α β γ; none: atoms in vacuum"
