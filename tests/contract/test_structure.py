@@ -74,6 +74,7 @@ def test_one_module_knows_the_inside_of_i_pi():
     """Only `patches` uses i-PI's classes and private attributes, which a new version may change.
     `driver` may use its interfaces."""
     ours = "".join(path.read_text() for path in (PACKAGE / "ipi").glob("*.py"))
+    ours += MODULES["quorum_md.models.potential"].read_text()
     # private methods and attributes of our own classes, and private functions of `patches`
     defined = {*re.findall(r"(?m)^(?: *def | {4}(?=_\w+(?::.*)? = ))(_\w+)", ours)}
     for module, path in MODULES.items():
