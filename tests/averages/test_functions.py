@@ -171,3 +171,37 @@ def test_function_of_one_average_with_both_committees():
     assert np.mean(ratios) == pytest.approx(1, abs=0.05)
     expected = 0.5 + pulls[:, None] + np.log(factors)
     np.testing.assert_allclose(result.members[:, :, 0], expected, atol=0.15)
+
+
+def alloy(seed, force, gap_change, n=15_000):
+    """Member energies (n, 16) of 324 harmonic modes and 400 sites with two levels; and their exact
+    heat capacities.
+
+    Each member pushes on a mode by `force` and so differs by as many kT, which leaves its heat
+    capacity. It also changes the gap of 4 kT between the levels, by up to `gap_change`.
+    """
+    rng, gaps = np.random.default_rng(seed), 4 + gap_change * np.linspace(-1, 1, 16)
+    q = rng.standard_normal((n, 8))
+    modes = ((q**2).sum(axis=1) + rng.chisquare(316, n)) / 2
+    excited = rng.binomial(400, 1 / (1 + np.exp(4)), n)
+    energies = modes[:, None] + force * np.hstack([q, -q]) + np.outer(excited, gaps)
+    return KT * energies, 162 + 400 * (gaps / 2 / np.cosh(gaps / 2)) ** 2
+
+
+def test_members_far_apart_have_the_right_heat_capacities():
+    """The shift of the mean energy under a member is no third order of its variance."""
+    z, of_mean, ratios = [], [], []
+    for seed in range(8):
+        energies, exact = alloy(seed, 3.0, 0.4)
+        result = heat_capacity(energies, temperature_K=T)
+        assert result.method == "cumulant" and result.verdict != "invalid"
+        # the second order, which is left out, is the same for all members
+        z.append((result.members - exact).std(ddof=1) / result.model_error_noise)
+        of_mean.append((result.mean - 162 - 400 * (2 / np.cosh(2)) ** 2) / result.sampling_error)
+        ratios.append(result.model_error_or_bound / exact.std(ddof=1))
+    assert 0.7 < np.sqrt(np.mean(np.square(z))) < 1.3 and np.abs(of_mean).max() < 3
+    assert np.median(ratios) == pytest.approx(1, abs=0.3)
+    # with gaps from 1 to 7 kT the expansion does fail
+    energies, exact = alloy(0, 3.0, 3.0)
+    result = heat_capacity(energies, temperature_K=T, method="cumulant")
+    assert result.verdict == "invalid" and result.model_error > 1.5 * exact.std(ddof=1)

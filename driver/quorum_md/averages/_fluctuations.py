@@ -2,9 +2,9 @@
 
 Such a function is linearised, which makes it the average of a quadratic form of the variables'
 deviations from their means. That average is reweighted as any other. In the cumulant expansion the
-shift of the means under a member enters with its square, as a term of second order. Subtracting
-⟨x⟩² from ⟨x²⟩, each of them expanded by itself, would mix the orders and leave an error that grows
-with the system.
+shift of the means under a member enters with its square, as terms of second and third order.
+Subtracting ⟨x⟩² from ⟨x²⟩, each of them expanded by itself, would mix the orders and leave an error
+that grows with the system.
 """
 
 from __future__ import annotations
@@ -51,11 +51,14 @@ class _Linearised:
         self._means = variables[0] + np.einsum(
             "nr,nrd->rd", weights, self._variables - variables[0]
         )
-        covariances, shifts = [], []
+        covariances, shifts, bends = list[Array](), list[Array](), list[Array]()
         for k, column in enumerate(weights.T):
             deviations = self._variables[:, k] - self._means[k]
             covariances.append((column * deviations.T) @ deviations)
-            shifts.append((column * h[:, k]) @ deviations / (1 - own[:, 0] @ own[:, 0]))
+            # a mean changes by −shift in first order, and by ½ bend in second
+            centred = h[:, k] - column @ h[:, k]
+            for moments, power in ((shifts, centred), (bends, centred**2)):
+                moments.append((column * power) @ deviations / (1 - own[:, 0] @ own[:, 0]))
         # a member whose weight is all in one frame has no covariance; its verdict says so
         self._covariances = np.array(covariances)
         flat = (weights**2).sum(axis=0) > 1 / (variables.shape[2] + 1)
@@ -63,10 +66,11 @@ class _Linearised:
         values = np.asarray(response.formula(self._means, self._covariances))
         self.shape, self._values = values.shape[1:], values.reshape(len(values), -1)
         self._by_mean, self._by_covariance = _slopes(response, self._means, self._covariances)
-        # (K + 1, m) second order of the formula, from the shift of the means
+        # (K + 1, m) second and third order of the formula, from the shift of the means
         self.curvature = -np.einsum("rmij,ri,rj->rm", self._by_covariance, shifts, shifts)
+        self.third = np.einsum("rmij,ri,rj->rm", self._by_covariance, shifts, bends)
         if method == "direct":
-            self.curvature = np.zeros_like(self.curvature)
+            self.curvature = self.third = np.zeros_like(self.curvature)
 
     def in_frames(self, components: slice = slice(None)) -> Array:
         """(n, K + 1, m) values whose averages are the response."""
@@ -124,12 +128,13 @@ def average_response(
         linearised, parts, least = _Linearised(response, run, method), [], []
         for start in range(0, linearised.curvature.shape[1], size):
             components = slice(start, start + size)
-            values, curvature = (
-                linearised.in_frames(components),
-                linearised.curvature[:, components],
-            )
+            values = linearised.in_frames(components)
+            own = {
+                "curvature": linearised.curvature[:, components],
+                "third_order": linearised.third[:, components],
+            }
             sums = condense(values, run, direct=method == "direct")
-            parts.append(evaluate(sums, method=method, order=order, curvature=curvature))
+            parts.append(evaluate(sums, method=method, order=order, **own))
             least += [_least_error2(series, run, overlaps) for series in values[:, -1].T]
         names = [array.name for array in fields(MemberAverages)]
         joined = (np.concatenate([getattr(part, x) for part in parts], axis=-1) for x in names)

@@ -309,7 +309,12 @@ def _tilted_moments(k: float, theta: float) -> tuple[Array, Array]:
 
 
 def evaluate(
-    moments: Moments, *, method: str, order: int, curvature: Array | float = 0.0
+    moments: Moments,
+    *,
+    method: str,
+    order: int,
+    curvature: Array | float = 0.0,
+    third_order: Array | float = 0.0,
 ) -> MemberAverages:
     """Averages under all members, with their errors, from sums over the frames.
 
@@ -318,6 +323,7 @@ def evaluate(
         order: order of the cumulant expansion, 1 or 2.
         curvature: (K + 1, m) term to add to the second order, if the observable is a linearised
             function of averages: the second order of the function itself.
+        third_order: the same for the third order.
     """
     whole, n_frames = moments.total, moments.n_frames
     mean_w, scale = whole.w[0] / n_frames, whole.unbias
@@ -330,7 +336,7 @@ def evaluate(
     ah3 = ah3 - 3 * square_h * ah
     first = -scale * ah
     second = 0.5 * scale * ah2 + curvature
-    third = -scale * ah3 / 6
+    third = -scale * ah3 / 6 + third_order
 
     def influence(s: Sums, length: int) -> tuple[Array, ...]:
         """Contributions of blocks to `values`, to the differences between members, to `second`, to
