@@ -3,6 +3,7 @@
 It is the lattice parameter of copper at 300 K, with EMT in place of DFT.
 """
 
+import shutil
 import tarfile
 from pathlib import Path
 
@@ -14,11 +15,18 @@ from quorum_md.cli import main
 from quorum_md.files import read_json
 
 
+@pytest.fixture(scope="module")
+def unpacked(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("stored")
+    with tarfile.open(Path(__file__).parents[1] / "stored" / "4b1093a" / "data.tar.xz") as archive:
+        wanted = [member for member in archive if "finished" in Path(member.name).parts]
+        archive.extractall(folder, wanted, filter="data")
+    return folder / "finished"
+
+
 @pytest.fixture(autouse=True)
-def finished(tmp_path, monkeypatch):
-    with tarfile.open(Path(__file__).with_name("finished-4b1093a.tar.xz")) as archive:
-        archive.extractall(tmp_path, filter="data")
-    monkeypatch.chdir(tmp_path / "finished")
+def finished(unpacked, tmp_path, monkeypatch):
+    monkeypatch.chdir(shutil.copytree(unpacked, tmp_path / "finished"))
 
 
 def content(folder="learn"):
@@ -63,13 +71,21 @@ def test_the_rounds_of_another_pressure_do_not_count(capsys):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "new, n_more", [("[300, 400]", 3), ("[300]\npressure_GPa = 3", 15)], ids=["hotter", "pressed"]
-)
-def test_another_state_reuses_all_results(new, n_more):
-    """Another temperature needs the last check again, another pressure a second round too."""
-    cold, n_before = content()["rounds"][-1]["values"][0], n_calculations()
-    change("learn.toml", "[300]", new)
-    assert main(["learn", "learn.toml"]) == 0 and n_calculations() == n_before + n_more
-    change_A = content()["rounds"][-1]["values"][-1]["mean"] - cold["mean"]
-    assert 0 < change_A < 0.02 if n_more == 3 else -0.045 < change_A < -0.01
+def test_another_temperature_needs_only_the_last_check():
+    n_before = n_calculations()
+    change("learn.toml", "[300]", "[150, 300]")
+    assert main(["learn", "learn.toml"]) == 0 and 0 < n_calculations() - n_before <= 3
+    cold, hot = content()["rounds"][-1]["values"]
+    assert 0.003 < hot["mean"] - cold["mean"] < 0.02
+
+
+@pytest.mark.slow
+def test_another_pressure_begins_new_rounds_with_all_results():
+    """With no calculation left, there is one round. 3 GPa compress by 0.027 Å at 134 GPa."""
+    before, n_before = content()["rounds"][-1]["values"][0], n_calculations()
+    change("learn.toml", "[300]", "[300]\npressure_GPa = 3")
+    change("learn.toml", "atoms = 4", f"atoms = 4\ncalculations = {n_before}")
+    assert main(["learn", "learn.toml"]) == 3 and n_calculations() == n_before
+    (entry,) = content()["rounds"]
+    assert entry["values"][0]["mean"] - before["mean"] == pytest.approx(-0.027, abs=0.006)
+    assert Path("learn/former-01/round-02/model.pt").exists()

@@ -26,8 +26,6 @@ from .snapshots import Conditions
 
 RUN_ATOMS, BOX_ATOMS = 64, 500  # smallest numbers in runs of a crystal, and beside its melt
 _MELT_ATOMS = 16  # smallest number in a cell of a melt
-_MOST_RUN_ATOMS, _MOST_DFT_ATOMS = 1_000_000, 2000
-_MOST_K_POINTS = 100_000
 
 
 @dataclass(frozen=True)
@@ -52,14 +50,6 @@ class Plan:
 def make_plan(file: LearnFile) -> Plan:
     """The cells of learn.toml; raises `QuorumError` if they or the observable cannot be used."""
     cell, dft, structure = read_cell(file), file.settings.dft, file.settings.structure
-    for table, key, number, most in (
-        ("structure", "atoms", structure.atoms, _MOST_RUN_ATOMS),
-        ("dft", "atoms", dft.atoms, _MOST_DFT_ATOMS),
-        ("dft", "check_atoms", dft.check_atoms, _MOST_DFT_ATOMS),
-        ("dft", "k_points", math.prod(dft.k_points), _MOST_K_POINTS),
-    ):
-        if number > most:
-            raise file.error(table, f"{key}: got {number}, expected {most} at most")
     if len(cell) > dft.atoms:
         problem = f"atoms: got {dft.atoms}, but the cell has {len(cell)}; give as many"
         raise file.error("dft", problem)
