@@ -49,7 +49,10 @@ def write_inputs(atoms):
         calculate(atoms, runpy.run_path("dft.py")["calculator"](atoms))
 
 
-def test_espresso():
+@pytest.mark.parametrize("header", ['z_valence="8.0e0"', "   8.00000000000      Z valence"])
+def test_espresso(tmp_path, monkeypatch, header):
+    (tmp_path / "Fe.pbe-nd-rrkjus.UPF").write_text(header)
+    monkeypatch.setenv("ESPRESSO_PSEUDO", str(tmp_path))
     mesh, *_, listed = inputs_of("espresso")
     write_inputs(mesh)
     text = Path("espresso.pwi").read_text()
@@ -61,6 +64,9 @@ def test_espresso():
     rows = text.split("K_POINTS crystal\n")[1].split("\n\n")[0].splitlines()[1:]
     np.testing.assert_allclose(np.loadtxt(rows), listed.info["k_weighted"], atol=1e-12)
     assert re.search("nosym += .true.", text)
+    listed.set_initial_magnetic_moments([2.5] * 8)  # 42 electrons of one spin; pw.x takes 38 bands
+    write_inputs(listed)
+    assert int(re.search(r"nbnd += (\d+)", Path("espresso.pwi").read_text())[1]) > 1.2 * 42
 
 
 @pytest.mark.filterwarnings("ignore:Loaded VASP_PP_PATH")

@@ -1,6 +1,7 @@
 """DFT for `quorum learn` with Quantum ESPRESSO. Put in your paths, pseudopotentials and cutoffs."""
 
 import os
+import re
 from pathlib import Path
 
 from ase.calculators.espresso import Espresso, EspressoProfile
@@ -26,9 +27,22 @@ SETTINGS = {
 }
 
 
+def n_bands(atoms):
+    """Bands for each spin. The default of pw.x is too few for the majority spin of a ferromagnet:
+    it then ends without a warning, with too small a moment and wrong energies."""
+    n_electrons = 0.0
+    for element in atoms.symbols:
+        text = (PSEUDO_DIR / PSEUDOPOTENTIALS[element]).read_text(errors="replace")
+        found = re.search(r'z_valence\s*=\s*"\s*([^"\s]+)|(\S+)\s+Z valence', text)
+        n_electrons += float(found[1] or found[2])
+    n_majority = (n_electrons + abs(atoms.get_initial_magnetic_moments().sum())) / 2
+    return round(1.2 * n_majority) + 4
+
+
 def calculator(atoms):
     """A calculator for one structure. Initial magnetic moments turn spin on."""
     settings = SETTINGS | {"tot_charge": round(float(atoms.get_initial_charges().sum()), 6)}
+    settings.setdefault("nbnd", n_bands(atoms))
     if "k_mesh" in atoms.info:
         k_points = tuple(atoms.info["k_mesh"])  # with Γ
     else:
