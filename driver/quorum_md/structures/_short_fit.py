@@ -162,8 +162,8 @@ class _Edges:
         rows = np.concatenate([-self._vectors_A, self._signs])[:, None] * factors[self.first].T
         flat = rows.reshape(len(rows) * n_factors, n_edges).astype(gradient.dtype)
         sums = flat @ gradient.reshape(3 * n_values, n_edges).T
-        by_axis = sums.reshape(len(rows), n_factors * n_values, 3).transpose(0, 2, 1)
-        by_axis = by_axis.reshape(3 * len(rows), -1)
+        by_term = sums.reshape(len(rows), n_factors * n_values, 3)
+        by_axis = by_term.transpose(0, 2, 1).reshape(3 * len(rows), -1)
         return (values @ factors).T.ravel(), by_axis[VOIGT], by_axis[9:]
 
 

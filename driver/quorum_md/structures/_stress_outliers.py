@@ -112,7 +112,8 @@ class Stresses:
         """Comparison in eV/Å³ of the variation among structures: a mean may agree by chance."""
         sizes = np.array([[len(a), a.cell.volume] for a in self.frames])[rows]
         both, kinds = (given / EV_A3_GPA, implied / EV_A3_GPA), np.zeros(len(given), dtype=int)
-        return Comparison("stress", "forces", *both, *sizes.T[:, :, None], kinds, 0.8, chance, 1.6)
+        n_atoms, volume_A3 = sizes.T[:, :, None]
+        return Comparison("stress", "forces", *both, n_atoms, volume_A3, kinds, 0.8, chance, 1.6)
 
     def _other_order(self, name: str, rows: Mask) -> str:
         """Message for a part whose stress agrees far better in another order; or ""."""
