@@ -43,8 +43,8 @@ def kept_training(
         for part in (entry.species, entry.vectors_A, entry.forces_eV_A, entry.virial_eV):
             digest.update(part.tobytes())
         digest.update(np.array([entry.energy_eV, weight]).tobytes())
-        if entry.label_weights != (1, 1, 1):
-            digest.update(np.array(entry.label_weights).tobytes())
+        if entry._label_weights != (1, 1, 1):
+            digest.update(np.array(entry._label_weights).tobytes())
     return Kept(Path(path), digest.hexdigest(), 1 if is_former else _FORMAT)
 
 

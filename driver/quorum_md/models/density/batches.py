@@ -43,7 +43,7 @@ class TrainingStructure:
     first: Integers  # (E,) atoms of an edge
     second: Integers
     vectors_A: Array  # (E, 3) from the first to the second atom
-    label_weights: tuple[float, float, float] = (1.0, 1.0, 1.0)  # of energy, forces and virial
+    _label_weights: tuple[float, float, float] = (1.0, 1.0, 1.0)  # of energy, forces and virial
 
 
 def check_frames(frames: Sequence[Atoms], n_members: int) -> None:
@@ -213,7 +213,7 @@ class TrainingBatch:
         self.has_virial = column(np.isfinite(virial).all(axis=1))
         self.virial = column(np.nan_to_num(virial))
         self.weight = column(weights[list(indices)])
-        self.label_weights = column([s.label_weights for s in chosen]).T.contiguous()
+        self.label_weights = column([s._label_weights for s in chosen]).T.contiguous()
 
     def density(self, net: DensityNet) -> torch.Tensor:
         """Neighbour density (16, N, A·n) of the atoms, with the embedding of a network."""
