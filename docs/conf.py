@@ -12,10 +12,15 @@ from docutils.utils.math.latex2mathml import tex2mathml
 from sphinx.application import Sphinx
 
 from quorum_md import __version__
+from quorum_md.averages._elasticity import SYMMETRIES, names_of
 from quorum_md.cli import COMMANDS, parser_of
 from quorum_md.exchange.input import RemdInput
 from quorum_md.learning.input import LearnInput
+from quorum_md.observables import _UNITS, RECIPES, _options_of
+from quorum_md.observables._unit_cell import UNITS as CELL_PARAMETERS
 from quorum_md.pinning.input import PinInput
+from quorum_md.runs._fluctuations import FLUCTUATIONS
+from quorum_md.values import describe, unit_of
 
 project, release = "quorum-md", __version__
 author = "The quorum-md developers"
@@ -81,6 +86,50 @@ def run_file(title: str, kind: type) -> str:
     return "\n".join(parts)
 
 
+def options_of(name: str) -> list[str]:
+    """Lines of a table with the options of an observable of positions, from its docstring."""
+    recipe = RECIPES[name]
+    text = re.sub(r"\n {8}", " ", inspect.getdoc(recipe).partition("Args:")[2])
+    meanings = {"timestep_fs": "time step, if the run does not state it."}
+    meanings |= dict(re.findall(r"^ {4}(\w+): (.+)", text, re.MULTILINE))
+    hints, rows = get_type_hints(recipe, include_extras=True), []
+    for key, option in _options_of(name).items():
+        default = "–" if option.default is None else f"`{option.default}`"
+        if option.default is option.empty:
+            default = "–" if key == "timestep_fs" else "needed"
+        kind = describe(hints[key], unit_of(key)).replace("a text in quotes", "a text")
+        rows.append(f"| `{key}` | {kind} | {default} | {meanings[key]} |")
+    return ["| option | value | default | meaning |", "|---|---|---|---|", *rows] if rows else []
+
+
+def observables() -> str:
+    """Every name that `--observable` takes, with its unit and its options."""
+    parts = [
+        "# Observables\n\n`--observable` takes a column of the run, a function of your own "
+        "(`my.py:function`), an output of a model (`dipole.pt:dipole`), or a name of this page. "
+        "[Get averages from a run](../how-to/averages.md) shows their use.\n",
+        "## From fluctuations\n\nThese need no trajectory.\n",
+        "| name | unit | meaning | the run needs |\n|---|---|---|---|",
+        *(f"| `{x.name}` | {x.unit} | {x.meaning} | {x.needs} |" for x in FLUCTUATIONS.values()),
+        "\n`elastic_constants` takes a symmetry, as in `elastic_constants:cubic`:\n",
+        "| symmetry | constants |\n|---|---|",
+        *(f"| `{name}` | {', '.join(names_of(name))} |" for name in SYMMETRIES),
+        "\n## From positions\n\nThese need `--trajectory`. Options follow a colon, with commas "
+        "between them, and the first needs no name: `rdf:Nb-Mo,cutoff_A=5`.\n",
+        "| name | unit | meaning |\n|---|---|---|",
+    ]
+    for name, recipe in RECIPES.items():
+        # the first line, without the shapes of arrays
+        summary = re.split(r": \(| per frame| per origin|, per frame", inspect.getdoc(recipe))[0]
+        summary = summary.splitlines()[0].rstrip(".,")
+        parts.append(f"| `{name}` | {_UNITS.get(name) or '–'} | {summary} |")
+    for name in RECIPES:
+        if name not in CELL_PARAMETERS and (table := options_of(name)):
+            others = [*CELL_PARAMETERS] if name == "unit_cell" else []
+            parts += [f"\n### {', '.join(f'`{x}`' for x in (name, *others))}\n", *table]
+    return "\n".join(parts) + "\n"
+
+
 def write_math(writer: Any, node: nodes.Element) -> None:
     """A formula as MathML."""
     block = isinstance(node, nodes.math_block)
@@ -97,6 +146,7 @@ def setup(app: Sphinx) -> None:
 generated = Path(__file__).parent / "generated"
 generated.mkdir(exist_ok=True)
 (generated / "commands.md").write_text(commands())
+(generated / "observables.md").write_text(observables())
 run_files = [
     "# Run files\n\nText, numbers, lists and tables as in [TOML](https://toml.io). Relative paths "
     "are those of the folder of the file.\n",

@@ -8,8 +8,10 @@ from ase.io import write
 from ase.spacegroup import crystal
 from observable_tools import frames_of
 
-from quorum_md.analysis import check_observable
+from quorum_md.analysis import check_observable, combine
+from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.figures.series import read_series
 from quorum_md.observables import RECIPES, Trajectory, compute
 
 SKEW = [[3, 1, 0], [-1, 3, 1], [1, 0, 4]]
@@ -155,6 +157,56 @@ def test_only_the_frames_that_are_averaged_must_be_crystals(tmp_path, melted):
         series.match(range(30, 120, 10))
     with pytest.raises(QuorumError, match="lattice_parameter: the atoms do not form .* bcc"):
         compute("lattice_parameter:bcc", tmp_path / "run.xyz")
+
+
+def test_a_crystal_that_turns_tetragonal_during_the_run():
+    images = [CELLS["fcc"].repeat(2) for _ in range(300)]
+    for atoms in images[200:]:
+        atoms.set_cell(atoms.cell[:] * [1, 1, 0.9], scale_atoms=True)
+    found = values("lattice_parameter", images, "fcc")
+    assert np.isfinite(found[:200]).all() and np.isnan(found[250:]).all()
+
+
+def test_a_barostat_that_keeps_the_shape_is_noted():
+    rng, images = np.random.default_rng(8), [CELLS["hcp"].repeat(3) for _ in range(5)]
+    for size in (1, 3):
+        for atoms in images:
+            atoms.set_cell(atoms.cell[:] * rng.normal(1, 0.005, size), scale_atoms=True)
+        notes = RECIPES["c/a"](frames_of(images), "hcp").notes
+        assert any("keeps the shape" in note for note in notes) == (size == 1)
+
+
+def test_cell_with_both_errors_in_formulas_and_figures(tmp_path, monkeypatch):
+    """Members pull on a and c of a box with Gaussian edges, and so shift them by known lengths."""
+    monkeypatch.chdir(tmp_path)
+    rng, kT_eV = np.random.default_rng(9), 8.617333262e-5 * 300
+    rest_A, width_A = np.array([3.2, 5.2]), np.array([0.01, 0.03])
+    pulls = np.array([[0.3, -0.3], [-0.3, 0.1], [0.0, 0.2]])  # shifts, in widths
+    images = []
+    for step, z in enumerate(rng.normal(size=(500, 2))):
+        a, c = rest_A + width_A * z
+        atoms = make_supercell(bulk("Mg", "hcp", a=a, c=c), [[2, 0, 0], [1, 2, 0], [0, 0, 2]])
+        atoms.info = {"step": step, "energy_ensemble": kT_eV * (z @ z / 2 - pulls @ z)}
+        images.append(atoms)
+    write("run.extxyz", images)
+    names = ["--observable", "unit_cell:hcp", "--observable", "c/a:hcp", "--json", "cell.json"]
+    run = ["run.extxyz", "--temperature", "300", "--driven-by", "mean"]
+    assert main(["reweight", *run, "--trajectory", "run.extxyz", *names]) == 0
+    a, c = (rest_A + width_A * np.vstack([pulls, [0, 0]])).T
+    for formula, exact, unit in [
+        ("x.unit_cell.a", a, "Å"),
+        ("x.unit_cell.c", c, "Å"),
+        ("x['c/a']", c / a, ""),
+        ("x.unit_cell['c/a']", c / a, ""),
+    ]:
+        result = combine(formula, {"x": "cell.json"})
+        assert result.unit == unit and abs(result.mean - exact[-1]) < 3 * result.sampling_error
+        assert np.abs(result.members - exact[:-1]).max() < 3.5 * result.sampling_error
+        assert abs(result.model_error - exact[:-1].std(ddof=1)) < 3 * result.model_error_noise
+    error_A = combine("x.unit_cell.c", {"x": "cell.json"}).sampling_error
+    assert error_A == pytest.approx(0.03 / np.sqrt(500), rel=0.25)
+    labels = [data.label for data in read_series(["cell.json"], ["unit_cell"]).values()]
+    assert labels[2:4] == ["$c$ / Å", r"$\alpha$ / degrees"] and labels[-1] == "$c/a$"
 
 
 def test_names_are_checked_without_a_run(tmp_path):

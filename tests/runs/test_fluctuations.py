@@ -21,6 +21,7 @@ from quorum_md.tables import Column, Table
 K_B, GPA = 8.617333262e-5, 160.2176634  # eV/K, and GPa in an eV/Å³
 ROLES = ColumnRoles("PotEng", "Temp", "Volume", ("Volume",), (), (), (), ())
 BOX = ("Lx", "Ly", "Lz", "Xy", "Xz", "Yz")
+STRESS = ("Pxx", "Pyy", "Pzz", "Pxy", "Pxz", "Pyz")
 NAMES = ("bulk_modulus", "compressibility", "thermal_expansion")
 
 
@@ -31,7 +32,7 @@ def correlated(rng, *shape, memory=0.6):
 
 
 def run_of(columns, energies_eV, kelvin, pressure_GPa=0.0, **others):
-    units = {"Volume": "angstrom3"}
+    units = {"Volume": "angstrom3", **dict.fromkeys(STRESS, "bar")}
     columns = [Column(name, units.get(name, "angstrom"), x) for name, x in columns.items()]
     table = Table(("log",), columns, "add {} to thermo_style custom", ALIASES)
     state = {"pressure_bar": 1e4 * pressure_GPa, "constant_volume": False, **others}
@@ -173,9 +174,10 @@ CRYSTALS = {
     "orthorhombic": ZINC + np.diag([0, 40, 0, 0, 15, 0]),
     "triclinic": turned(ZINC, [0.3, 0.7, 1.1]),
 }
+QUICK = [("cubic", False), ("hexagonal", True)]
 
 
-def elastic_run(rng, n, matrix, kelvin=300.0):
+def elastic_run(rng, n, matrix, kelvin=300.0, stress=False):
     """A box whose energy is quadratic in its strain, and the matrices of members and mean.
 
     Members differ in all constants, in their shape at rest, and by noise from the atoms.
@@ -197,6 +199,9 @@ def elastic_run(rng, n, matrix, kelvin=300.0):
     boxes = np.linalg.cholesky(SKEW_A @ (np.eye(3) + 2 * tensors) @ SKEW_A.T)
     boxes[n // 2 :, 1] -= boxes[n // 2 :, 0]  # as LAMMPS flips a box
     columns = dict(zip(BOX, boxes[:, [0, 1, 2, 1, 2, 2], [0, 1, 2, 0, 0, 1]].T, strict=True))
+    if stress:
+        pressures_GPa = -strains @ matrix + 0.1 * rng.normal(size=(n, 6))
+        columns |= dict(zip(STRESS, 1e4 * pressures_GPa.T[[0, 1, 2, 5, 4, 3]], strict=True))
     run = run_of({"Volume": np.linalg.det(boxes), **columns}, energies, kelvin)
     return run, np.array([*members, matrix])
 
@@ -205,11 +210,22 @@ def constants(matrices, names):
     return np.array([matrices[:, int(name[1]) - 1, int(name[2]) - 1] for name in names]).T
 
 
-@pytest.mark.parametrize("symmetry", CRYSTALS)
-def test_elastic_constants_and_their_errors(symmetry):
+@pytest.mark.parametrize(
+    ("symmetry", "stress"),
+    [
+        *QUICK,
+        *(
+            pytest.param(x, y, marks=pytest.mark.slow)
+            for x in CRYSTALS
+            for y in (False, True)
+            if (x, y) not in QUICK
+        ),
+    ],
+)
+def test_elastic_constants_and_their_errors(symmetry, stress):
     rng, results = np.random.default_rng(4), []
-    for _ in range(16 if symmetry == "cubic" else 6):
-        run, matrices = elastic_run(rng, 4000, CRYSTALS[symmetry])
+    for _ in range(10):
+        run, matrices = elastic_run(rng, 4000, CRYSTALS[symmetry], stress=stress)
         results.append(run.reweight(f"elastic_constants:{symmetry}"))
     exact = constants(matrices, results[0].origin.parts)
     for z in z_scores(results, exact):
@@ -232,13 +248,25 @@ def test_a_symmetry_that_the_crystal_lacks(matrix, symmetry):
     assert run.reweight("elastic_constants").verdict == "ok"
 
 
-def test_the_box_of_i_pi():
-    run, _ = elastic_run(np.random.default_rng(6), 500, COPPER)
-    volume, *box = run.table.columns
-    matrix = Column("cell_h", "atomic_unit", np.array([x.values for x in box]).T / 0.529177210903)
-    other = replace(run, table=replace(run.table, columns=[volume, matrix]), n_beads=8)
+def test_the_stress_sharpens_and_checks_the_constants():
+    run, _ = elastic_run(np.random.default_rng(6), 2000, COPPER, stress=True)
+    name = "elastic_constants:cubic"
+    sharp, other = run.reweight(name), replace(run, reference=0).reweight(name)
+    assert (sharp.sampling_error < other.sampling_error / 3).all()  # not another potential's stress
+    hot = replace(run, temperature_K=450.0).reweight(name)
+    assert hot.verdict == "doubtful" and "barostat and thermostat" in hot.reasons[0]
+
+
+def test_box_and_stress_of_i_pi():
+    run, _ = elastic_run(np.random.default_rng(6), 500, COPPER, stress=True)
+    volume, *others = run.table.columns
+    box, stress = np.split(np.array([x.values for x in others]).T, 2, axis=1)
+    columns = [volume, Column("cell_h", "atomic_unit", box / 0.529177210903)]
+    columns.append(Column("stress_md", "gigapascal", stress / 1e4))
+    other = replace(run, table=replace(run.table, columns=columns))
     means = [x.reweight("elastic_constants:cubic").mean for x in (run, other)]
     np.testing.assert_allclose(*means, rtol=1e-6)
+    assert replace(other, n_beads=8).reweight("bulk_modulus").mean > 0
 
 
 # --- Runs that cannot give them, and the commands -------------------------------------------------

@@ -1,11 +1,11 @@
 """Names of observables: which ones exist, and a check of a name that needs no run."""
 
+import difflib
 from collections.abc import Iterable
 from typing import Any
 
 import numpy as np
 
-from ..checks import nearest
 from ..errors import QuorumError
 from ..observables import MOVING, RECIPES, _options_of, _resolve, parse
 from ..runs._fluctuations import FLUCTUATIONS, fluctuation_named
@@ -14,6 +14,8 @@ from ..structures.frames import Frames
 from ..structures.trajectory import first_structure
 from ..tables import PathLike
 from ._trajectories import needs_positions
+
+_LEAST_LIKENESS = 0.7  # of a name that is suggested; among so many, a remote one is always found
 
 
 def check_known(name: str, run: Run) -> None:
@@ -32,15 +34,20 @@ def check_known(name: str, run: Run) -> None:
 
 
 def _unknown(name: str, columns: Iterable[str], how_to_add: str = "") -> str:
-    """The message for a name that is no column: the nearest name, and all names."""
+    """The message for a name that is no column: all names, and the nearest one."""
     columns, word = [*dict.fromkeys(columns)], name.partition(":")[0]
     problem = f"has no column {name!r}; it has {', '.join(columns)}"
     if word in RECIPES:
-        return f"{problem}; {how_to_add or 'add it'}, or give --trajectory to compute it"
-    guess = nearest(word, [*RECIPES, *FLUCTUATIONS, *columns])
+        is_column = how_to_add and word in ("volume", "density")
+        column = f"{how_to_add}, or " if is_column else ""
+        return f"{problem}; {column}give --trajectory to compute it from positions"
+    names = {x.lower(): x for x in (*RECIPES, *FLUCTUATIONS, *columns)}
+    close = difflib.get_close_matches(word.lower(), names, 1, _LEAST_LIKENESS)
+    advice = [f'did you mean "{names[x]}"?' for x in close]
+    if how_to_add and not (close and names[close[0]] not in columns):
+        advice.insert(0, f"for another column {how_to_add}")
     known = f"observables are {', '.join(FLUCTUATIONS)}, and from positions {', '.join(RECIPES)}"
-    advice = guess if guess.endswith("?") else how_to_add
-    return "; ".join(filter(None, [problem, f"{known}, my.py:function", advice]))
+    return "; ".join([problem, f"{known}, my.py:function", *advice])
 
 
 def check_observable(

@@ -5,6 +5,9 @@ Rahman, J. Chem. Phys. 76, 2662 (1982), doi:10.1063/1.443248. Its inverse has th
 constants that relate stress to strain, also under pressure. No stress enters, so each member's
 constants follow from its energies alone.
 
+The driving potential has stresses too. Their regression on the strain gives the same constants in
+a much shorter run: Gusev, Zehnder & Suter, Phys. Rev. B 54, 1 (1996), doi:10.1103/PhysRevB.54.1.
+
 Symmetric tensors are vectors in Mandel's notation here, in which rotations are orthogonal.
 """
 
@@ -44,14 +47,31 @@ def elastic_constants(boxes: Array, kT_eV: float, symmetry: str) -> Response:
 
     x is along the first vector of the mean box, and the second lies in the xy plane.
     """
-    rows, columns = np.array([[int(k) - 1 for k in name[1:]] for name in names_of(symmetry)]).T
 
     def formula(means: Array, covariances: Array) -> Array:
         strains, volumes_A3 = _strains(means, covariances)
-        stiffness = np.linalg.inv(_symmetric(strains, symmetry)) / np.outer(_MANDEL, _MANDEL)
-        return np.asarray(EV_A3_GPA * kT_eV / volumes_A3[:, None] * stiffness[:, rows, columns])
+        stiffness = np.linalg.inv(_symmetric(strains, symmetry))
+        return _constants(EV_A3_GPA * kT_eV / volumes_A3[:, None, None] * stiffness, symmetry)
 
     return Response(metrics_of(boxes)[:, None], formula)
+
+
+def stress_on_strain(boxes: Array, pressures_GPa: Array, symmetry: str) -> Response:
+    """As `elastic_constants`, for the one potential that has these pressure tensors (n, 3, 3)."""
+
+    def formula(means: Array, covariances: Array) -> Array:
+        strains, _ = _strains(means[:, :6], covariances[:, :6, :6])
+        stresses = -covariances[:, 6:, :6] @ _to_strain(means[:, :6]).swapaxes(1, 2)
+        slopes = _symmetric(stresses, symmetry) @ np.linalg.inv(_symmetric(strains, symmetry))
+        return _constants((slopes + slopes.swapaxes(1, 2)) / 2, symmetry)
+
+    return Response(np.hstack([metrics_of(boxes), _vector(pressures_GPa)])[:, None], formula)
+
+
+def _constants(matrices: Array, symmetry: str) -> Array:
+    """(R, m) the independent constants, in Voigt's notation, of matrices (R, 6, 6)."""
+    rows, columns = np.array([[int(k) - 1 for k in name[1:]] for name in names_of(symmetry)]).T
+    return np.asarray((matrices / np.outer(_MANDEL, _MANDEL))[:, rows, columns])
 
 
 def asymmetry(boxes: Array, symmetry: str) -> Response:
@@ -68,9 +88,13 @@ def asymmetry(boxes: Array, symmetry: str) -> Response:
 
 def _strains(means: Array, covariances: Array) -> tuple[Array, Array]:
     """Covariances (R, 6, 6) of the strain, and volumes (R,), from the moments of `metrics_of`."""
-    boxes = np.linalg.cholesky(_tensor(means))
-    to_strain = _acting(np.linalg.inv(boxes)) / 2
-    return to_strain @ covariances @ to_strain.swapaxes(1, 2), np.linalg.det(boxes)
+    to_strain, volumes_A3 = _to_strain(means), np.sqrt(np.linalg.det(_tensor(means)))
+    return to_strain @ covariances @ to_strain.swapaxes(1, 2), volumes_A3
+
+
+def _to_strain(means: Array) -> Array:
+    """(R, 6, 6) the map from a change of `metrics_of` to the strain, at their means (R, 6)."""
+    return _acting(np.linalg.inv(np.linalg.cholesky(_tensor(means)))) / 2
 
 
 def _vector(tensors: Array) -> Array:

@@ -102,6 +102,8 @@ def add_renamed(add: Add, name: str, former: str, **options: Any) -> None:
 KINDS = {
     "nvt": ("constant volume and temperature", "lammps/in.nvt"),
     "npt": ("constant pressure and temperature", "lammps/in.npt"),
+    "melt": ("density, structure and diffusion of a melt", "lammps/in.melt"),
+    "elastic": ("elastic constants and thermal expansion", "lammps/in.elastic"),
     "swaps": ("swap Monte Carlo of unlike atoms", "lammps/in.swap"),
     "conductivity": ("thermal conductivity with a model error", "lammps/in.conductivity"),
     "potentials": ("a committee of any LAMMPS potentials", "lammps/in.potentials"),

@@ -46,12 +46,15 @@ def run_new(args: argparse.Namespace) -> None:
         print(f"\n{name} is not installed:  pip install 'quorum-md[{extras}]'", end="")
     if not (args.kind.startswith(("i-pi", "potentials", "learn")) or plugin.is_built()):
         print("\nOnce per machine:  quorum lammps build", end="")
-    if match := re.search(r"\bTime: +(.+)", first.read_text("utf-8")):
+    text = first.read_text("utf-8")
+    if match := re.search(r"\bTime: +(.+)", text):
         print(f"\nTime:  {match[1]}", end="")
     if code:
         print(f"\nPut your paths and settings into dft.py, then:  {inside}{command} {first.name} "
               "--check --dft", end="")  # fmt: skip
     print(f"\nRun it:  {inside}{command} {first.name}")
+    for following in re.findall(r"^# Then: (quorum .+)", text, re.MULTILINE):
+        print(f"Then:    {following}")
 
 
 def write_inputs(kind: str, folder: str, code: str = "") -> list[Path]:

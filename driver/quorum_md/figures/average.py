@@ -32,13 +32,13 @@ from . import (
     panels_in,
     style,
 )
-from .draw import draw_curves, draw_named, names_height
+from .draw import _lines, draw_curves, draw_named, names_height
 from .quantities import quantity, typeset, unit_in
-from .series import Averages, axes_of
+from .series import Averages, _by_unit, axes_of
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
+    from matplotlib.figure import Figure, SubFigure
 
 _PARTS = np.arange(2, 21) / 20  # fractions of the run whose averages are drawn
 _Item = tuple[Run, Observable, Reweighted]
@@ -60,20 +60,25 @@ def figure(runs: Sequence[Run], results: Sequence[tuple[Observable, Reweighted]]
     error, and the effective samples. Named numbers and curves are drawn as by `draw.figure`.
     """
     averages = [_averages(*pair) for pair in zip(runs, results, strict=True)]
+    apart = [_by_unit(x) if x.axes and x.axes[-1].units else {} for x in averages]
     single = all(result.n_members == 1 for _, result in results)
     counts = [len(average.titles) if average.axes else 1 if single else 3 for average in averages]
+    counts = [len(numbers) or n for numbers, n in zip(apart, counts, strict=True)]
     width = COLUMN_IN if max(counts) == 1 else PAGE_IN
     heights = [
-        names_height(average, width) if average.names else height_of(n, width) + 0.3
-        for average, n in zip(averages, counts, strict=True)
+        names_height(average, width) if average.names and not numbers else height_of(n, width) + 0.3
+        for average, n, numbers in zip(averages, counts, apart, strict=True)
     ]
     with style():
         fig = new_figure(width, sum(heights))
         parts = fig.subfigures(len(results), 1, squeeze=False, height_ratios=heights)[:, 0]
         has_legend = False  # one legend serves all rows of single numbers
-        rows = zip(parts, counts, averages, runs, results, strict=True)
-        for part, n, average, run, (observable, result) in rows:
+        rows = zip(parts, counts, averages, apart, runs, results, strict=True)
+        for part, n, average, numbers, run, (observable, result) in rows:
             name = _quantity(run, observable)
+            if numbers:
+                _draw_apart(part, [*numbers.values()])
+                continue
             if average.names:
                 draw_named(part, average, "", name)
                 continue
@@ -93,6 +98,15 @@ def figure(runs: Sequence[Run], results: Sequence[tuple[Observable, Reweighted]]
                 legend(part, panels)
             has_legend = has_legend or not average.axes
     return fig
+
+
+def _draw_apart(part: SubFigure, numbers: Sequence[Averages]) -> None:
+    """Draw a panel for each of several single numbers."""
+    panels = panels_in(part, len(numbers))
+    for ax, number in zip(panels, numbers, strict=True):
+        _lines(ax, number, "T / K")
+        ax.set_ylabel(number.label)
+    legend(part, panels)
 
 
 def _quantity(run: Run, observable: Observable) -> str:

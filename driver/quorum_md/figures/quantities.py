@@ -17,6 +17,10 @@ _SYMBOLS = {
     **dict.fromkeys(("lattice", "lattice_parameter", "lattice_constant", "a"), "a"),
     **{"enthalpy": "H", "density": r"\rho", "lx": "L_x", "ly": "L_y", "lz": "L_z"},
     **{"heat_capacity": "C", "susceptibility": r"\chi", "magnetisation": "M/M_0"},
+    **{"b": "b", "c": "c", "b/a": "b/a", "c/a": "c/a"},
+    **{"alpha": r"\alpha", "beta": r"\beta", "gamma": r"\gamma"},
+    **{"bulk_modulus": "B_T", "compressibility": r"\kappa_T", "thermal_expansion": r"\alpha_V"},
+    **{"elastic_constants": "C_{ij}"},
     **{"rdf": "g_{}(r)", "short_range_order": r"\alpha", "steinhardt": "Q_{}"},
     **{"thermal conductivity": r"\kappa", "viscosity (of a liquid)": r"\eta"},
     **{"msd": r"\langle\Delta r^2\rangle_{}", "diffusion": "D_{}", "coordination": "n_{}"},
@@ -60,4 +64,6 @@ def typeset(unit: str) -> str:
     """A unit as it is written after the slash of an axis label."""
     if unit == "W/(m K)":
         return "W m⁻¹ K⁻¹"
+    if unit.startswith("1/") and unit[2:].isalpha():
+        return f"{unit[2:]}⁻¹"
     return f"({unit})" if "/" in unit else unit.replace("k_B", r"$k_\mathrm{B}$")

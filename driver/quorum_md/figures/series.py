@@ -129,7 +129,10 @@ def read_series(
         part = fixed if label != name else rf"{fixed or '{}'}^\mathrm{{pot}}"
         data = replace(data, label=quantity(name, unit, per, part))
         unit = f"{unit} per atom" if per else unit
-        series[f"{label} / {unit}" if unit else label] = data
+        if data.axes and data.axes[-1].units and not parts:
+            series |= {f"{label}: {key}": number for key, number in _by_unit(data).items()}
+        else:
+            series[f"{label} / {unit}" if unit else label] = data
     return _picked(series, parts) if parts else series
 
 
@@ -159,6 +162,9 @@ def _number(data: Averages, k: int) -> Averages:
     """The named number k as a single number. Its name is added to the label."""
     index: Any = (..., *np.unravel_index(k, data.mean.shape[1:]))
     name, slash, unit = data.label.partition(" / ")
+    label = f"{name} ({plain(data.names[k])}){slash}{unit}"
+    if units := data.axes[-1].units:
+        label = quantity(data.names[k], units[k])
     return replace(
         data,
         mean=data.mean[index],
@@ -168,8 +174,14 @@ def _number(data: Averages, k: int) -> Averages:
         bounds=data.at_most[index],
         axes=(),
         names=(),
-        label=f"{name} ({plain(data.names[k])}){slash}{unit}",
+        label=label,
     )
+
+
+def _by_unit(data: Averages) -> dict[str, Averages]:
+    """Named numbers that have a unit each, as single numbers by "name / unit"."""
+    keys = (" / ".join(filter(None, x)) for x in zip(data.names, data.axes[-1].units, strict=True))
+    return {key: _number(data, k) for k, key in enumerate(keys)}
 
 
 def _read(

@@ -50,7 +50,12 @@ def _spectrum(
     timestep_fs: float,
     resolution_THz: float | None = None,
 ) -> PerFrame:
-    """Power spectrum of a function of atoms, or of another observable."""
+    """Power spectrum of a function of atoms, or of another observable.
+
+    Args:
+        of: that observable, such as my.py:dipole or dipole.pt:dipole.
+        resolution_THz: as in `vibrations`.
+    """
     name, build, options = _resolve(of)
     if build in _WHOLE:
         raise QuorumError(f"spectrum: {name} needs the whole run; expected a value for each frame")
@@ -78,6 +83,12 @@ RECIPES: dict[str, Function] = {
     "diffusion": diffusion.diffusion,
     "vibrations": diffusion.vibrations,
     "spectrum": _spectrum,
+}
+_UNITS = {  # of the recipes, for the manual; the others are pure numbers
+    **_unit_cell.UNITS,
+    **dict.fromkeys(("cell", "unit_cell"), "Å, degrees"),
+    **{"volume": "Å³", "density": "g/cm³", "lattice_parameter": "Å", "msd": "Å²"},
+    **{"diffusion": "Å²/ps", "vibrations": "1/THz", "spectrum": "(its unit/ps)²/THz"},
 }
 _WHOLE = (diffusion.msd, diffusion.diffusion, diffusion.vibrations)  # need the whole trajectory
 MOVING = (*_WHOLE, _spectrum)  # need real dynamics, not that of beads

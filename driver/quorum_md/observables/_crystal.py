@@ -14,6 +14,8 @@ from itertools import product
 from typing import Any
 
 import numpy as np
+from numpy.lib.stride_tricks import sliding_window_view
+from numpy.typing import NDArray
 
 from ..arrays import Array, Integers
 from ..errors import QuorumError
@@ -37,8 +39,9 @@ _MOST_ASTRAY = 0.15  # fraction of atoms that may be far from all sites, in a la
 _OCCUPATION = 0.79, 1.11  # atoms per site; fluorite is bcc with 0.75
 _MOST_ATOMS = 2000  # a sample of this size is compared with the sites
 # Largest logarithmic strain at equal volume. From bcc to hcp it is 0.115, from fcc to CuAu 0.05.
+# The first limit is for each frame, the others for the mean over `_MEMORY` frames.
 _STRAIN_OF_FRAME, _STRAIN_OF_FILE, _STRAIN_OF_LATTICE = 0.15, 0.10, 0.04
-_MEMORY = 50  # earlier frames that count for the mean strain
+_MEMORY = 50
 
 
 @dataclass(frozen=True)
@@ -115,21 +118,19 @@ class Crystal:
         logarithms = np.log(np.linalg.eigvalsh(inverse @ metrics @ inverse.T)) / 2
         return np.asarray(np.abs(logarithms - logarithms.mean(axis=-1, keepdims=True)).max(axis=-1))
 
-    def has_shape(self, metric: Array) -> bool:
-        """True if the mean of cell · cellᵀ over frames is near that of this crystal."""
-        if self.name not in LATTICES:
-            return bool(self.strain(metric) < _STRAIN_OF_FILE)
-        if self.name not in CUBIC:  # any c/a will do
-            own = self.cell @ self.cell.T
-            ratio = own[2, 2] / metric[2, 2] * np.sqrt(_minor(metric) / _minor(own))
-            scale = np.array([1, 1, np.sqrt(ratio)])
-            metric = metric * np.outer(scale, scale)
-        return bool(self.strain(metric) < _STRAIN_OF_LATTICE)
+    def has_shape(self, metrics: Array) -> NDArray[np.bool_]:
+        """(F,) True where a mean of cell · cellᵀ over frames is near that of this crystal."""
+        if self.name in LATTICES and self.name not in CUBIC:  # any c/a will do
+            scales = np.ones((len(metrics), 3))
+            scales[:, 2] = _c_over_a(_metrics(self.cell)) / _c_over_a(metrics)
+            metrics = metrics * scales[:, None] * scales[:, :, None]
+        most = _STRAIN_OF_LATTICE if self.name in LATTICES else _STRAIN_OF_FILE
+        return self.strain(metrics) < most
 
 
-def _minor(metric: Array) -> float:
-    """Squared area of the first two vectors."""
-    return float(np.linalg.det(metric[:2, :2]))
+def _c_over_a(metrics: Array) -> Array:
+    """Length of the third vector over the root of the area of the other two."""
+    return np.asarray(np.sqrt(metrics[..., 2, 2]) / np.linalg.det(metrics[..., :2, :2]) ** 0.25)
 
 
 def _amplitudes(fractions: Array, indices: Integers) -> Any:
@@ -189,12 +190,17 @@ class UnitCells:
             if repeats is not None:
                 self._repeats, self._latest = repeats, np.linalg.solve(repeats, frames.cells[row])
                 self._follow(frames, cells)
-        found = cells[~np.isnan(cells[:, 0, 0])]
-        if len(found):
-            self._metrics = np.concatenate([self._metrics[-_MEMORY:], _metrics(found)])
-            if not self.crystal.has_shape(self._metrics.mean(axis=0)):
-                cells[:] = np.nan
+        rows = np.flatnonzero(~np.isnan(cells[:, 0, 0]))
+        if len(rows):
+            cells[rows[~self.crystal.has_shape(self._running_means(cells[rows]))]] = np.nan
         return cells
+
+    def _running_means(self, cells: Array) -> Array:
+        """Mean of cell · cellᵀ over the frames up to each of these; at the start, of the first."""
+        self._metrics = np.concatenate([self._metrics[-_MEMORY:], _metrics(cells)])
+        size = min(_MEMORY, len(self._metrics))
+        means = sliding_window_view(self._metrics, size, axis=0).mean(axis=-1)
+        return np.asarray(means[np.maximum(0, np.arange(-len(cells), 0) + len(means))])
 
     def _follow(self, frames: Frames, cells: Array) -> None:
         """Fill in the missing cells of frames whose atoms are on the sites of the latest cell."""

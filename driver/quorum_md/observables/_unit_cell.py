@@ -9,7 +9,7 @@ from ..arrays import Array
 from ..checks import expect
 from ..errors import QuorumError
 from ..structures.frames import Frames, check_periodic
-from ._crystal import Crystal, UnitCells, crystal_named, flips, lattice_or_file
+from ._crystal import CUBIC, Crystal, UnitCells, crystal_named, flips, lattice_or_file
 from .frames import Axis, PerFrame
 
 CrystalName = Annotated[str, lattice_or_file]
@@ -18,6 +18,10 @@ UNITS = {
     **dict.fromkeys(("alpha", "beta", "gamma"), "degrees"),
     **dict.fromkeys(("b/a", "c/a"), ""),
 }
+_KEPT = (
+    "the barostat keeps the shape of the box, so ratios and angles are those of the input; free "
+    "them with aniso or tri (LAMMPS), or <barostat mode='flexible'> (i-PI)"
+)
 
 
 def lengths_and_angles(cells: Array) -> Array:
@@ -41,8 +45,9 @@ def unit_cell(
     Args:
         crystal: a file with the unit cell, or a lattice: sc, bcc, fcc, diamond, rocksalt,
             zincblende, hcp or wurtzite. The cell is found in the box, and every frame is compared
-            with it. Or
-        repeat: numbers of unit cells along the vectors of the box, without that comparison.
+            with it.
+        repeat: numbers of unit cells along the vectors of the box, in place of a crystal; nothing
+            is compared.
     """
     return _parameters(first, "unit_cell", crystal, repeat)
 
@@ -58,6 +63,7 @@ def parameter(name: str) -> Callable[..., PerFrame]:
     ) -> PerFrame:
         return _parameters(first, name, crystal, repeat)
 
+    recipe.__doc__ = f"{name} of `unit_cell`, as a single number."
     return recipe
 
 
@@ -76,16 +82,25 @@ def _parameters(
     else:
         known = crystal_named(crystal)
         cells_of = UnitCells(known)
-        undefined = not_this_crystal(known, f"{name}:repeat=(4,4,3)")
+        undefined = not_this_crystal(known, f"{name}:repeat=(NA,NB,NC)")
     columns = [*UNITS].index(name) if name in UNITS else slice(None)
 
     def evaluate(frames: Frames) -> Array:
         values = lengths_and_angles(cells_of(frames))
-        return np.hstack([values, values[:, 1:3] / values[:, :1]])[:, columns]
+        values = np.hstack([values, values[:, 1:3] / values[:, :1]])
+        return values[:, columns].round(11)  # an angle that is fixed has no noise
 
-    if name in UNITS:
-        return PerFrame(evaluate, UNITS[name] or "1", undefined=undefined)
-    return PerFrame(evaluate, "Å, degrees", (parameter_axis([*UNITS]),), undefined=undefined)
+    axes = () if name in UNITS else (parameter_axis([*UNITS]),)
+    notes = (_KEPT,) if crystal not in CUBIC and _keeps_shape(first) else ()
+    unit = UNITS.get(name, "Å, degrees") or "1"
+    return PerFrame(evaluate, unit, axes, notes, undefined=undefined)
+
+
+def _keeps_shape(frames: Frames) -> bool:
+    """True if the box changes its volume, but not its shape."""
+    edges_A = np.cbrt(frames.volumes_A3)
+    shapes = frames.cells / edges_A[:, None, None]
+    return bool(np.ptp(shapes, axis=0).max() < 0.02 * np.ptp(edges_A) / edges_A[0])
 
 
 def not_this_crystal(crystal: Crystal, unchecked: str) -> str:

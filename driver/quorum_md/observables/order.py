@@ -254,6 +254,7 @@ def steinhardt(
         averaged: compute Lechner & Dellago's q̄_l.
         element: average over its atoms only; their bonds go to all elements.
         over: "bonds" gives the global Q_l, from the mean of Y_lm over all bonds.
+        per_atom: give the value of every atom.
     """
     degrees = np.atleast_1d(np.asarray(l)).tolist()
     good = degrees and all(d in range(_LARGEST_L + 1) for d in degrees)

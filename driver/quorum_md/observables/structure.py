@@ -33,7 +33,11 @@ _CUBE = 1e-3  # largest relative deviation from a cube of a cell that is called 
 
 
 def volume(first: Frames, *, per_atom: bool = False) -> PerFrame:
-    """Volume in Å³: (F,)."""
+    """Volume in Å³: (F,).
+
+    Args:
+        per_atom: divide by the number of atoms.
+    """
     check_periodic(first, "volume")
     divisor = first.n_atoms if per_atom else 1
     return PerFrame(lambda frames: frames.volumes_A3 / divisor, "Å³")
@@ -54,8 +58,8 @@ def lattice_parameter(
 
     Args:
         lattice: sc, bcc, fcc, diamond, rocksalt, zincblende, or a file with a cubic cell. Every
-            frame is compared with it. Or
-        atoms_per_cell: the atoms in the cubic cell, without that comparison.
+            frame is compared with it.
+        atoms_per_cell: the atoms in the cubic cell, in place of a lattice; nothing is compared.
     """
     check_periodic(first, "lattice_parameter")
     good = atoms_per_cell is None or (atoms_per_cell > 0 and lattice is None)
@@ -73,7 +77,7 @@ def lattice_parameter(
             lambda frames: np.cbrt(_volumes(cells_of(frames))),
             "Å",
             notes=(f"cube root of the volume of a cell of {len(crystal.fractions)} sites",),
-            undefined=not_this_crystal(crystal, "lattice_parameter:atoms_per_cell=4"),
+            undefined=not_this_crystal(crystal, "lattice_parameter:atoms_per_cell=N"),
         )
     if atoms_per_cell is None:
         raise QuorumError(
@@ -279,7 +283,9 @@ def rdf(
 def coordination(first: Frames, pair: Pair | None = None, *, cutoff_A: float) -> PerFrame:
     """Mean number of neighbours within a cutoff per frame: (F,), or (F, pairs) for "all".
 
-    The pair is as in `rdf`; "Nb-Mo" counts the Mo around Nb, and "all" gives every ordered pair.
+    Args:
+        pair: as in `rdf`; "Nb-Mo" counts the Mo around Nb, and "all" gives every ordered pair.
+        cutoff_A: largest distance of a neighbour.
     """
     check_cutoff(first, "cutoff_A", cutoff_A)
     a, b, labels = pairs_of(first.elements, pair, ordered=True)

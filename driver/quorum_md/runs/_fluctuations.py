@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
@@ -13,19 +13,23 @@ from ..averages import _elasticity, _fluctuations
 from ..averages._fluctuations import Response, average_response
 from ..averages.ensemble import CommitteeRun, ensemble
 from ..averages.reweighting import Reweighted
+from ..averages.verdict import worst
 from ..checks import nearest
 from ..errors import QuorumError
 from ..tables import Table, check_finite, fluctuates
-from ..units import IPI_UNITS
+from ..units import _BAR_GPA, ipi_unit
 from ..values import meant
 
 if TYPE_CHECKING:
     from ..observables import Axis
 
 _BOX = ("Lx", "Ly", "Lz", "Xy", "Xz", "Yz")  # columns of LAMMPS, in the order of i-PI's cell_h
+_STRESS = ("Pxx", "Pyy", "Pzz", "Pxy", "Pxz", "Pyz")
+_UNITS = {"length": "angstrom", "volume": "angstrom3", "pressure": "bar"}
 _ONE_EDGE = {"Pxx", "Pyy", "Pzz"}  # `ColumnRoles.pressures` of a barostat that leaves an edge fixed
 _TIED = 1e-4  # least eigenvalue of the correlations of a box whose six numbers are all free
-_ASYMMETRY, _SIGMAS = 0.1, 4.5  # a deviation from a symmetry counts if it exceeds both
+_ALLOWED, _SIGMAS = 0.1, 4.5  # a deviation counts if it exceeds this part, and these errors
+_SAME_KT = 0.01  # potentials whose difference fluctuates less are the same
 
 
 class _Run(Protocol):
@@ -49,6 +53,8 @@ class _Run(Protocol):
     def n_beads(self) -> int: ...
     @property
     def roles(self) -> Any: ...
+    @property
+    def bias_eV(self) -> Array | None: ...
     @property
     def biases(self) -> tuple[Any, ...]: ...
 
@@ -79,28 +85,15 @@ class Fluctuation(NamedTuple):
     def average(self, run: _Run, frames: CommitteeRun, method: str, order: int) -> Reweighted:
         """The observable with both errors; `frames` has the energies and weights of the run."""
         result = average_response(self.response(run), frames, method=method, order=order)
-        if self.symmetry in ("", "triclinic") or result.verdict == "invalid":
-            return result
-        asymmetry = _elasticity.asymmetry(_boxes(run, self), self.symmetry)
-        driving = ensemble(frames.driving_eV[:, None], run.kT_eV, "mean", frames.weights)
-        deviation = average_response(asymmetry, driving, method="cumulant")
-        sizes = np.abs(deviation.mean)
-        if not (sizes > np.maximum(_ASYMMETRY, _SIGMAS * deviation.sampling_error)).any():
-            return result
-        reason = (
-            f"the box does not fluctuate as a {self.symmetry} crystal with its axes along x, y and "
-            f"z: a compliance is {100 * sizes.max():.0f} % off; leave out :{self.symmetry}"
-        )
-        return replace(result, verdict="invalid", reasons=[reason, *result.reasons])
+        return _of_crystal(result, run, frames, self) if self.symmetry else result
 
 
-def column_in_A(table: Table, name: str, kind: str) -> Array:
-    """A column of the `kind` "length" or "volume" in Å or Å³; else raises `QuorumError`."""
+def converted(table: Table, name: str, kind: str) -> Array:
+    """A column of a `kind` in `_UNITS`, in that unit; raises `QuorumError` for an unknown one."""
     column = table.column(name)
-    factor = IPI_UNITS[kind].get(column.unit)
+    factor = ipi_unit(kind, column.unit) if column.unit else None
     if factor is None:
-        expected = "angstrom3" if kind == "volume" else "angstrom"
-        raise QuorumError(f"{table.path}: has {kind}s in {column.unit}, expected {expected}")
+        raise QuorumError(f"{table.path}: has {kind}s in {column.unit}, expected {_UNITS[kind]}")
     return column.values * factor
 
 
@@ -118,7 +111,7 @@ def _volumes_A3(run: _Run, name: str) -> Array | None:
             f"{run.roles.where_pressure}"
         )
     check_finite(table.path, run.steps, volume.values, "a volume")
-    return column_in_A(table, volume.name, "volume")
+    return converted(table, volume.name, "volume")
 
 
 def _free_volumes_A3(run: _Run, name: str) -> Array:
@@ -178,24 +171,96 @@ def _elastic_constants(run: _Run, own: Fluctuation) -> Response:
     return _elasticity.elastic_constants(_boxes(run, own), run.kT_eV, own.symmetry)
 
 
+def _of_crystal(
+    result: Reweighted, run: _Run, frames: CommitteeRun, own: Fluctuation
+) -> Reweighted:
+    """Check the symmetry of elastic constants, and sharpen them by the stresses of the run."""
+    boxes = _boxes(run, own)
+    driving = ensemble(frames.driving_eV[:, None], run.kT_eV, "mean", frames.weights)
+    if own.symmetry != "triclinic":
+        asymmetry = _elasticity.asymmetry(boxes, own.symmetry)
+        deviation = average_response(asymmetry, driving, method="cumulant")
+        if _is_off(deviation.mean, 1.0, deviation.sampling_error):
+            reason = (
+                f"the box does not fluctuate as a {own.symmetry} crystal with its axes along x, y "
+                f"and z: a compliance is {100 * np.abs(deviation.mean).max():.0f} % off; "
+            )
+            advice = f"leave out :{own.symmetry}"
+            if deviation.verdict == "ok":
+                return replace(result, verdict="invalid", reasons=[reason + advice])
+            reasons = [*result.reasons, f"{reason}run longer, or {advice}"]
+            result = replace(result, verdict=worst(result.verdict, "doubtful"), reasons=reasons)
+    # a bias is not in the stress, and that of another potential is of no use
+    is_own = np.std(frames.reduced(slice(None))[:, -1]) < _SAME_KT
+    if not is_own or run.biases or run.bias_eV is not None or run.n_beads > 1:
+        return result
+    pressures_GPa = _tensors(run, _STRESS, "stress_md", "pressure")
+    if pressures_GPa is None:
+        add = run.table.how_to_add.format(_to_add(run, _STRESS, "stress_md"))
+        return replace(result, notes=[*result.notes, f"for a much smaller sampling error {add}"])
+    pressures_GPa += np.tril(pressures_GPa, -1).swapaxes(1, 2)
+    regression = _elasticity.stress_on_strain(boxes, pressures_GPa * _BAR_GPA, own.symmetry)
+    return _sharpened(result, average_response(regression, driving, method="cumulant"))
+
+
+def _sharpened(of_box: Reweighted, of_stress: Reweighted) -> Reweighted:
+    """Constants from the stress, from which members differ as they do in those from the box."""
+    change, error = of_stress.mean - of_box.mean, of_stress.sampling_error
+    verdict, reasons = of_box.verdict, of_box.reasons
+    if _is_off(change, np.abs(of_stress.mean).max(), np.hypot(error, of_box.sampling_error)):
+        verdict = worst(verdict, "doubtful")
+        reasons = [
+            f"the fluctuations of the box give constants that are up to {np.abs(change).max():.0f} "
+            "GPa from these, which are from the stress; see that barostat and thermostat have one "
+            "temperature, or run longer",
+            *reasons,
+        ]
+    noise2 = np.nan_to_num(of_box.model_error_noise) ** 2 * (1 - 1 / of_box.n_members)
+    return replace(
+        of_box,
+        mean=of_stress.mean,
+        reference_mean=of_stress.mean,
+        statistical_error=error,
+        statistical_inefficiency=of_stress.statistical_inefficiency,
+        members=of_box.members + change,
+        members_statistical_error=np.tile(np.sqrt(error**2 + noise2), (of_box.n_members, 1)),
+        verdict=verdict,
+        reasons=reasons,
+    )
+
+
+def _is_off(deviations: Array, scale: float, errors: Array) -> bool:
+    return bool((np.abs(deviations) > np.maximum(_ALLOWED * scale, _SIGMAS * errors)).any())
+
+
+def _tensors(run: _Run, columns: Sequence[str], vector: str, kind: str) -> Array | None:
+    """(n, 3, 3) lower triangles from six columns of LAMMPS, or a vector of i-PI; None without."""
+    table = run.table
+    names = [vector] if table.has(vector) else columns
+    if not all(map(table.has, names)):
+        return None
+    numbers = np.column_stack([converted(table, name, kind) for name in names])
+    check_finite(table.path, run.steps, numbers, f"a {kind}")
+    tensors = np.zeros((len(numbers), 3, 3))
+    tensors[:, [0, 1, 2, 1, 2, 2], [0, 1, 2, 0, 0, 1]] = numbers
+    return tensors
+
+
+def _to_add(run: _Run, columns: Sequence[str], vector: str) -> str:
+    """The words that make the engine of a run write a tensor."""
+    return " ".join(columns).lower() if run.roles.volume == "Volume" else vector
+
+
 def _boxes(run: _Run, own: Fluctuation) -> Array:
     """(n, 3, 3) boxes in Å of a run whose barostat changes all lengths and angles."""
     from ..observables._crystal import flips
 
     table = run.table
     _free_volumes_A3(run, own.name)
-    if table.has("cell_h"):
-        numbers = column_in_A(table, "cell_h", "length")
-    elif all(map(table.has, _BOX)):
-        numbers = np.column_stack([column_in_A(table, name, "length") for name in _BOX])
-    else:
-        columns = " ".join(_BOX).lower() if run.roles.volume == "Volume" else "cell_h"
-        raise QuorumError(
-            f"{table.path}: {own.name} needs the box; {table.how_to_add.format(columns)}"
-        )
-    check_finite(table.path, run.steps, numbers, "a box")
-    boxes = np.zeros((len(numbers), 3, 3))
-    boxes[:, [0, 1, 2, 1, 2, 2], [0, 1, 2, 0, 0, 1]] = numbers
+    boxes = _tensors(run, _BOX, "cell_h", "length")
+    if boxes is None:
+        add = table.how_to_add.format(_to_add(run, _BOX, "cell_h"))
+        raise QuorumError(f"{table.path}: {own.name} needs the box; {add}")
     boxes = np.linalg.solve(flips(boxes, boxes[0]), boxes)
     metrics = _elasticity.metrics_of(boxes)
     is_fixed = (metrics.std(axis=0) < 1e-7 * metrics[:, :3].mean()).any()

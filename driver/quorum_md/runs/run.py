@@ -33,7 +33,7 @@ from ..errors import QuorumError, warn
 from ..tables import Column, Table, check_finite, fluctuates
 from ..units import ENERGY_EV, EV_A3_BAR, energy_unit_eV, ipi_unit, thermal_energy_eV
 from ._departures import Departure
-from ._fluctuations import Fluctuation, column_in_A, fluctuation_named
+from ._fluctuations import Fluctuation, converted, fluctuation_named
 
 if TYPE_CHECKING:
     from ..observables import Axis
@@ -458,7 +458,7 @@ def exchanges_of_runs(runs: Sequence[Run]) -> tuple[ExchangeFrames, ...]:
 
 def volumes_A3(run: Run) -> Array:
     """(n,) volumes of the frames; raises `QuorumError` without them, or for an unknown unit."""
-    return column_in_A(run.table, run.roles.volume, "volume")
+    return converted(run.table, run.roles.volume, "volume")
 
 
 def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run:
