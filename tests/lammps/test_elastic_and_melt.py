@@ -21,10 +21,15 @@ def log_of(text, folder, **variables):
     return folder / "log.lammps"
 
 
-@pytest.mark.parametrize(
-    ("kind", "steps"), [("elastic", 6000), pytest.param("melt", 6000, marks=pytest.mark.slow)]
-)
-def test_the_next_commands_give_numbers(kind, steps, tmp_path, monkeypatch, capsys):
+def test_the_elastic_input_has_box_and_stress(tmp_path):
+    result = quorum_md.average(log_of(ELASTIC, tmp_path, steps=400), "elastic_constants:cubic")
+    assert result.members.shape == (32, 3) and result.verdict != "ok"
+    assert not any("pxx" in note for note in result.notes)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["elastic", "melt"])
+def test_the_next_commands_give_numbers(kind, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     assert main(["new", kind]) == 0
     commands = [
@@ -32,7 +37,7 @@ def test_the_next_commands_give_numbers(kind, steps, tmp_path, monkeypatch, caps
         for line in capsys.readouterr().out.splitlines()
         if line.startswith("Then:")
     ]
-    log_of(Path(f"in.{kind}").read_text(), tmp_path, steps=steps)
+    log_of(Path(f"in.{kind}").read_text(), tmp_path, steps=6000)
     means = {}
     for command in commands:
         assert main([*shlex.split(command), "--json", "out.json"]) == 0

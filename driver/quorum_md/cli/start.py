@@ -53,7 +53,7 @@ def run_new(args: argparse.Namespace) -> None:
         print(f"\nPut your paths and settings into dft.py, then:  {inside}{command} {first.name} "
               "--check --dft", end="")  # fmt: skip
     print(f"\nRun it:  {inside}{command} {first.name}")
-    for following in re.findall(r"^# Then: (quorum .+)", text, re.MULTILINE):
+    for following in re.findall(r"# [Tt]hen: (quorum .+)", text):
         print(f"Then:    {following}")
 
 

@@ -113,7 +113,7 @@ def read_series(
     tables = [{n if n in shared else _SITES.sub("", n): x for n, x in t.items()} for t in tables]
     if not set.intersection(*map(set, tables)):  # of several programs, which name them otherwise
         tables = [{ALIASES.get(name, name): x for name, x in table.items()} for table in tables]
-    series = {}
+    series: dict[str, Averages] = {}
     for name in _chosen(names, tables, with_named=bool(parts)):
         data = _averages(name, [table[name] for table in tables], places, sorted_tags)
         entry, label = tables[0][name], name

@@ -206,7 +206,7 @@ class UnitCells:
         """Fill in the missing cells of frames whose atoms are on the sites of the latest cell."""
         if self._latest is None:
             return
-        for row in np.flatnonzero(np.isnan(cells[:, 0, 0])):
+        for row in np.flatnonzero(np.isnan(cells[:, 0, 0])).tolist():
             box = frames.cells[row]
             repeats = flips(box, self._repeats @ self._latest) @ self._repeats
             if _fits(self.crystal, frames, row, repeats):

@@ -261,7 +261,7 @@ def _boxes(run: _Run, own: Fluctuation) -> Array:
     if boxes is None:
         add = table.how_to_add.format(_to_add(run, _BOX, "cell_h"))
         raise QuorumError(f"{table.path}: {own.name} needs the box; {add}")
-    boxes = np.linalg.solve(flips(boxes, boxes[0]), boxes)
+    boxes = np.asarray(np.linalg.solve(flips(boxes, boxes[0]), boxes), dtype=float)
     metrics = _elasticity.metrics_of(boxes)
     is_fixed = (metrics.std(axis=0) < 1e-7 * metrics[:, :3].mean()).any()
     if is_fixed or np.linalg.eigvalsh(np.corrcoef(metrics.T))[0] < _TIED:
