@@ -23,7 +23,7 @@ from ipi.utils.softexit import softexit
 
 from ..errors import QuorumError, QuorumWarning, few, warn
 from ..files import with_digests, write_atomically
-from ..order_parameters import find_kernel
+from ..order_parameters import find_kernel, open_variables
 from ..runs.ipi_files import MOVING_CELL
 from . import BIAS_FILE, PES_FILE, patches
 from ._lookout import Lookout
@@ -161,6 +161,8 @@ def _force_fields(path: str, simulation: Any) -> Iterator[tuple[str, tuple[Any, 
         parameters.pop("verbosity", None)  # i-PI adds it in a RESTART
         try:
             model = from_words("[parameters]", driver, parameters)
+            if isinstance(model, IpiBias):  # the run opens the input again
+                model.variables = open_variables(model.plumed, model.backend, read_only=True)
         except QuorumError as error:
             raise QuorumError(f"{where}: {error}") from error
         # a force field without threads waits until its batch is full

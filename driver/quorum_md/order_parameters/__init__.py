@@ -9,6 +9,7 @@ import tempfile
 import threading
 import weakref
 from collections.abc import Sequence
+from contextlib import chdir, nullcontext
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -23,6 +24,8 @@ from ..arrays import Array
 from ..errors import QuorumError, warn
 from ..native import open_order_library
 from ..units import PLUMED_EV_KJ_MOL
+from ._actions import only_writes
+from ._scratch import Scratch
 
 __all__ = [
     "BACKENDS", "BiasCalculator", "PlumedInput", "PlumedResult", "find_kernel", "open_variables",
@@ -54,11 +57,21 @@ class Statement:
 
     def text(self, folder: Path) -> str:
         """The statement as text that works in any folder: file names get the prefix ``folder``."""
+        return self._line(self._words_in(folder))
+
+    def _words_in(self, folder: Path) -> list[str]:
+        """The keywords, with the prefix `folder` before the names of files that are there."""
+        words = []
+        for key, equals, value in (word.partition("=") for word in self.words):
+            is_there = value and key.upper() != "FILE" and os.path.isfile(folder / value)
+            words.append(f"{key}{equals}{folder / value if is_there else value}")
+        return words
+
+    def _line(self, keywords: Sequence[str]) -> str:
+        """The text of this action with other keywords."""
         words = [f"{self.label}:"] if self.label else []
-        for word in (self.action, *self.words):
+        for word in (self.action, *keywords):
             key, equals, value = word.partition("=")
-            if value and key.upper() != "FILE" and os.path.isfile(folder / value):
-                value = str(folder / value)
             braced = any(letter in value for letter in " \t{}")
             words.append(f"{key}={{{value}}}" if braced else f"{key}{equals}{value}")
         return " ".join(words)
@@ -168,6 +181,7 @@ def check_structure(atoms: Atoms, file: str) -> None:
 
 
 _LIBRARY = "libplumedKernel.so"
+_MIRROR = "mirror"  # folder of a `Scratch`
 
 
 def find_kernel() -> str | None:
@@ -185,20 +199,31 @@ class KernelVariables:
     """An input evaluated by PLUMED. Actions with a memory (METAD, …) see the structures in order.
 
     It gives the values of all actions. If an action is not native, it gives those that PRINT names.
+    With `read_only`, actions read copies of their files, and write into a scratch folder. That is
+    the working folder of the process during `evaluate`.
     """
 
     backend = "plumed"
 
-    def __init__(self, path: str | Path):
+    def __init__(self, path: str | Path, *, read_only: bool = False):
         self._input = parsed = PlumedInput(path)
         for line in parsed.statements:
+            if read_only and line.action == "PLUMED":
+                raise QuorumError(
+                    f"{line.file}, line {line.line}: [PLUMED] runs another input, which may "
+                    "replace files of a run; give that input itself, or INCLUDE it"
+                )
             turned = [x for x in line.words if x.upper().startswith(("PHI=", "PSI=", "THETA="))]
             if line.action == "FCCUBIC" and turned:
                 where = f"{line.file}, line {line.line}"
                 raise QuorumError(f"{where}: PLUMED 2.10 ignores {turned[0]}; use backend native")
         self.natural = parsed.natural
         left_out = ("PRINT", "FLUSH", *(["UNITS"] if self.natural else []))
-        self._statements = [line for line in parsed.statements if line.action not in left_out]
+        self._statements = [
+            line
+            for line in parsed.statements
+            if line.action not in left_out and not (read_only and only_writes(line.action))
+        ]
         self._names = [name for name in parsed.names if name[0] != "@"]
         if parsed.needs_kernel:
             words = [x for line in parsed.statements if line.action == "PRINT" for x in line.words]
@@ -213,10 +238,18 @@ class KernelVariables:
         except OSError as error:
             raise QuorumError(f"PLUMED_KERNEL: {self._kernel} cannot be loaded: {error}") from error
         self._folder = Path(tempfile.mkdtemp(prefix="quorum-plumed-"))
-        weakref.finalize(self, shutil.rmtree, self._folder, ignore_errors=True)
+        self._input_folder = Path(path).resolve().parent
+        self._scratch = Scratch(self._folder / _MIRROR) if read_only else None
+        weakref.finalize(self, _remove, self._folder, self._scratch)
+        if read_only and os.path.isfile(self._kernel):  # it is loaded in another working folder
+            self._kernel = os.path.abspath(self._kernel)
 
     def evaluate(self, atoms: Atoms) -> PlumedResult:
         """Values (in the input's units), bias, forces and virial."""
+        with chdir(self._scratch.folder) if self._scratch else nullcontext():
+            return self._evaluate(atoms)
+
+    def _evaluate(self, atoms: Atoms) -> PlumedResult:
         file = self._input.file
         check_structure(atoms, file)
         if atoms.pbc.any() and not atoms.pbc.all():
@@ -255,6 +288,9 @@ class KernelVariables:
         except ImportError as error:
             raise QuorumError("plumed: is missing; pip install 'quorum-md[plumed]'") from error
         self._plumed = plumed.Plumed(kernel=self._kernel)
+        if self._scratch:
+            self._scratch.end_kernels()
+            self._scratch.kernels.append(self._plumed)
         self._n_atoms, self._step = n_atoms, 0
         self._read, self._fields = 0, list[str]()  # offset and columns of the file of values
         self._run("setRealPrecision", 8)
@@ -269,9 +305,10 @@ class KernelVariables:
         self._run("setTimestep", 1.0)
         self._run("setLogFile", os.devnull)
         self._run("init")
-        folder = Path(self._input.file).resolve().parent
         for statement in self._statements:
-            self._run("readInputLine", statement.text(folder), where=statement)
+            words = statement._words_in(self._input_folder)
+            words = self._scratch.words(words) if self._scratch else words
+            self._run("readInputLine", statement._line(words), where=statement)
         if self._names:
             output = self._folder / "values"
             output.unlink(missing_ok=True)
@@ -290,7 +327,8 @@ class KernelVariables:
             inner: BaseException = error
             while inner.__cause__ is not None:
                 inner = inner.__cause__
-            reason = " ".join(str(inner).split())[-300:]
+            reason = str(inner).replace(str(self._folder / _MIRROR), "")
+            reason = " ".join(reason.split())[-300:]
             if "charges were not passed" in reason:
                 reason += "; give the structures initial_charges"
             raise QuorumError(f"{place}: PLUMED refuses {command}: {reason}") from error
@@ -312,16 +350,26 @@ class KernelVariables:
         return {name: float(text) for name, text in zip(names, row, strict=True)}
 
 
+def _remove(folder: Path, scratch: Scratch | None) -> None:
+    """Remove the temporary files of a `KernelVariables`."""
+    if scratch:
+        scratch.end_kernels()
+    shutil.rmtree(folder, ignore_errors=True)
+
+
 Variables = PlumedInput | KernelVariables
 
 
-def open_variables(path: str | Path, backend: str | None = None) -> Variables:
+def open_variables(
+    path: str | Path, backend: str | None = None, *, read_only: bool = False
+) -> Variables:
     """Open a PLUMED input with a backend that can evaluate it.
 
     ``evaluate(atoms)`` gives results in eV and Å; with UNITS NATURAL, in the structure's units.
 
     Args:
         backend: "native", "plumed", or None to use PLUMED only if an action is not native.
+        read_only: leave all files as they are. Otherwise actions such as METAD write theirs.
 
     Raises:
         QuorumError: the input has an error, or needs a kernel that is missing.
@@ -332,7 +380,7 @@ def open_variables(path: str | Path, backend: str | None = None) -> Variables:
             return native
         if backend == "native" or find_kernel() is None:
             raise QuorumError(native.needs_kernel)
-    return KernelVariables(path)
+    return KernelVariables(path, read_only=read_only)
 
 
 class BiasCalculator(Calculator):

@@ -25,6 +25,7 @@ from ..checks import nearest
 from ..errors import QuorumError
 from ..files import write_atomically
 from . import PlumedInput, Variables, open_variables
+from ._actions import is_bias, only_writes
 
 RESTRAINT = "quorum_pin"  # label of the bias in the input that an engine gets
 _OUTPUT = ("PRINT", "FLUSH", "RESTART")  # actions that change no value
@@ -155,7 +156,8 @@ class PlumedVariable:
         if plumed.natural or math.isnan(plumed.energy_eV):
             raise QuorumError(f"{self.path}: UNITS: expected UNITS LENGTH=A ENERGY=eV")
         folder = Path(self.path).resolve().parent
-        lines = [entry.text(folder) for entry in plumed.statements if entry.action not in _OUTPUT]
+        kept = [x for x in plumed.statements if not (x.action in _OUTPUT or only_writes(x.action))]
+        lines = [entry.text(folder) for entry in kept]
         kappa = kappa_eV / plumed.energy_eV
         lines += [
             f"{RESTRAINT}: RESTRAINT ARG={self.value} AT={center:.17g} KAPPA={kappa:.17g}",
@@ -172,7 +174,9 @@ class PlumedVariable:
         """Value, and (N, 3) gradient per Å."""
         far = -1e6  # a centre far from any Q: the forces of ½ (Q − a)² are −(Q − a) ∇Q
         with tempfile.TemporaryDirectory() as folder:
-            result = self.opened(Path(folder, Path(self.path).name), 1.0, far).evaluate(atoms)
+            path = Path(folder, Path(self.path).name)
+            write_atomically(path, self.biased(1.0, far))
+            result = open_variables(path, self.backend or None, read_only=True).evaluate(atoms)
         value = result.values[self.value]
         return value, -result.forces / (value - far)
 
@@ -186,6 +190,9 @@ def named(path: str | Path, value: str = "", backend: str = "") -> PlumedVariabl
     plumed = PlumedInput(path)
     names = plumed.names
     if plumed.needs_kernel:
+        for entry in plumed.statements:
+            if is_bias(entry.action):
+                raise QuorumError(f"{path}, line {entry.line}: is a bias; remove {entry.action}")
         if not value:
             raise QuorumError(f"{path}: value: this key is missing; say which one, as cv.morethan")
         return PlumedVariable(str(path), value, backend)
