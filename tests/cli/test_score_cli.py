@@ -1,5 +1,7 @@
 """``quorum score``: energies of members for frames that exist."""
 
+import json
+
 import ase.io
 import numpy as np
 import pytest
@@ -9,6 +11,7 @@ from ase.calculators.emt import EMT
 from ase.md.langevin import Langevin
 
 from quorum_md.cli import main
+from quorum_md.runs.extxyz import load_run
 
 MEMBERS = """
 from ase.calculators.emt import EMT
@@ -113,7 +116,8 @@ def test_energy_in_extended_xyz_of_lammps(folder, name, unit_eV):
         "Properties=species:S:1:pos:R:3\nCu 0 0 0\n"
     )
     assert score("-o", "s.extxyz") == 0
-    assert ase.io.read("s.extxyz").info["driving_energy"] == pytest.approx(-2.5 * unit_eV)
+    info = ase.io.read("s.extxyz").info
+    assert info["driving_energy"] == pytest.approx(-2.5 * unit_eV) and "driven_by" not in info
 
 
 def test_trajectory_of_i_pi(folder, capsys):
@@ -178,3 +182,56 @@ def test_candidates_of_other_runs(folder, capsys):
     cells = [atoms.cell.array for atoms in others]
     assert len(chosen) == 2 and all(atoms.calc is None for atoms in chosen)
     assert all(any(np.allclose(atoms.cell, cell) for cell in cells) for atoms in chosen)
+
+
+SPRING = """
+import numpy as np
+from ase.calculators.calculator import Calculator
+class Spring(Calculator):
+    implemented_properties = ["energy", "forces"]
+    def calculate(self, atoms, *args):
+        super().calculate(atoms)
+        energy = 0.1 * (atoms.get_volume() - 48.0) ** 2 - 14
+        self.results = {"energy": energy, "forces": np.zeros((len(atoms), 3))}
+members = [Spring()]
+"""
+
+
+@pytest.mark.filterwarnings("ignore:.*is a single model")
+@pytest.mark.parametrize(("sampled_A3", "line"), [(48.0, "models drove"), (47.7, "frames drove")])
+def test_labels_that_did_or_did_not_drive(tmp_path, monkeypatch, capsys, sampled_A3, line):
+    """The model has the mean volume 48 Å³ and the labels 47.7 Å³; either may have driven."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "members.py").write_text(SPRING)
+    frames = []
+    for volume in np.random.default_rng(1).normal(sampled_A3, (units.kB * 600 / 0.2) ** 0.5, 300):
+        frames.append(bulk("Cu", "sc", a=volume ** (1 / 3)))
+        frames[-1].info["energy"] = 0.1 * (volume - 47.7) ** 2 - 2000
+    ase.io.write("run.extxyz", frames)
+
+    def volume(*words):
+        assert main(["reweight", *words, "--observable", "volume", "--json", "v.json"]) == 0
+        return json.loads((tmp_path / "v.json").read_text())["observables"][0]
+
+    assert score("-o", "s.extxyz") == 0
+    (advice,) = [x for x in capsys.readouterr().out.splitlines() if line in x]
+    right = volume(*advice.partition("quorum reweight")[2].replace("KELVIN", "600").split())
+    assert abs(right["mean"] - 48.0) < 3 * right["sampling_error"] < 0.15
+    assert right["verdict"] == "ok"
+    for words in (["s.extxyz", "--temperature", "600", "--record", "r.h5"], ["r.h5"]):
+        unsaid = volume(*words)
+        assert unsaid["verdict"] == "doubtful" and "--driven-by energy" in unsaid["reasons"][0]
+    if line == "frames drove":
+        assert score("-o", "said.extxyz", "--driven-by", "energy") == 0
+        said = volume("said.extxyz", "--temperature", "600")
+        assert said["verdict"] == "ok" and said["mean"] == right["mean"]
+
+
+def test_the_energy_of_a_member_is_no_label(folder, capsys):
+    assert score("-o", "scored.extxyz") == 0
+    assert not load_run("scored.extxyz", temperature_K=300).doubts
+    ase.io.write("run.extxyz", bulk("Cu"))
+    assert score("-o", "none.extxyz", "--driven-by", "energy") == 2
+    assert "has no energy at step 0" in capsys.readouterr().err
+    assert score("-o", "none.extxyz") == 0
+    assert "--driven-by mean|MEMBER" in capsys.readouterr().out

@@ -19,7 +19,7 @@ from ..errors import QuorumError, progress
 from ..models import Potential, load_potential
 from ..models.load import load_quietly, output_named, output_of
 from ..observables import load_function
-from ..runs.extxyz import POTENTIALS
+from ..runs.extxyz import _ASSUMED, DRIVING, POTENTIALS, SCORED
 from ..structures.beside import facts_beside
 from ..structures.formats import STATE
 from ..structures.read import iter_frames
@@ -28,6 +28,7 @@ from ..tables import PathLike
 from ..units import LAMMPS_UNITS
 
 _ATOMS_PER_CALL = 2000
+_OF_ENGINE = "energy of the run"  # key in `atoms.info` for the energy in eV that LAMMPS wrote
 # of names of properties, by which a reader knows whose members these are
 _ENDINGS = {None: "", "independent": "_ensemble", "paired": "_members"}
 
@@ -38,6 +39,8 @@ class Scored(NamedTuple):
     path: Path
     n_frames: int
     n_members: int
+    # the driving potential is "known", "assumed" to be that of the frames' energy, or "unknown"
+    driving: str = "known"
 
 
 def score(
@@ -61,8 +64,9 @@ def score(
     Args:
         trajectory: structures in any format.
         models, device, dtype, extensions: as in `load_potential`.
-        driven_by: the driving potential: "mean", a member (from 0), or another model. By default
-            the energy in the frames.
+        driven_by: the driving potential: "mean", a member (from 0), another model, or "energy"
+            for the energy in the frames. By default that is assumed, and averages are doubtful
+            unless it is the energy of a member or of their mean, or LAMMPS wrote it.
         stride: take every n-th frame.
         properties: further values to store: outputs of the models ("dipole") or of another file
             ("a.pt:dipole"), or functions ("my.py:f").
@@ -81,7 +85,7 @@ def score(
     driving: Any = driven_by
     if isinstance(driving, int):
         expect(0 <= driving < n_members, "--driven-by", driving, f"0 to {n_members - 1}")
-    elif driving not in (None, "mean"):
+    elif driving not in (None, "mean", DRIVING):
         driving = load_quietly(driving, *loading)
     functions = {}
     for name in properties:
@@ -104,7 +108,15 @@ def score(
             for atoms, prediction, energy in zip(batch, predictions, energies, strict=True):
                 info: dict[str, Any] = {"step": int(atoms.info["step"])}
                 info |= {key: x for key, x in atoms.info.items() if key.lower() in STATE}
-                info |= {} if energy is None else {"driving_energy": float(energy)}
+                if energy is not None:
+                    info[SCORED] = float(energy)
+                    if driving is None and _OF_ENGINE not in atoms.info:
+                        info.update([_ASSUMED])
+                elif driving == DRIVING:
+                    raise QuorumError(
+                        f"{source}: has no energy at step {info['step']}; give --driven-by mean, a "
+                        "member or a model"
+                    )
                 info |= {"energy_ensemble": prediction.member_energies_eV, "scored": mark}
                 info |= {POTENTIALS: " | ".join(names)} if names else {}
                 info |= {key: np.asarray(f(atoms), dtype=float) for key, f in functions.items()}
@@ -118,7 +130,13 @@ def score(
             bar.update(len(batch))
     if not n_frames:
         raise QuorumError(f"{source}: has no frame; give a trajectory with at least one")
-    return Scored(out, n_frames, n_members)
+    return Scored(out, n_frames, n_members, _driving_in(out))
+
+
+def _driving_in(out: Path) -> str:
+    """`Scored.driving` of a file, some of which an earlier call may have written."""
+    pairs = next(scan(out, lambda _: None)).header.pairs
+    return "unknown" if SCORED not in pairs else pairs.get(_ASSUMED[0], "known")
 
 
 def _property(name: str, potential: Potential, device: str, extensions: str | None) -> Any:
@@ -176,7 +194,7 @@ def _frames(source: Path, reading: Mapping[str, Any]) -> Iterator[Atoms]:
     for index, atoms in enumerate(iter_frames(source, **reading)):
         atoms.info.setdefault("step", index)
         if units and "Potential_energy" in atoms.info:
-            atoms.info.setdefault("energy", atoms.info["Potential_energy"] * units.energy_eV)
+            atoms.info[_OF_ENGINE] = atoms.info["Potential_energy"] * units.energy_eV
         yield atoms
 
 
@@ -191,9 +209,9 @@ def _next(frames: Iterator[Atoms], size: int | None) -> list[Atoms]:
 
 def _driving_eV(driving: Any, batch: list[Atoms], predictions: list[Any]) -> list[Any]:
     """Energies that drove the frames: those in them, of the mean or a member, or of a potential."""
-    if driving is None:
+    if driving is None or driving == DRIVING:
         known = [atoms.info | (atoms.calc.results if atoms.calc else {}) for atoms in batch]
-        return [info.get("energy") for info in known]
+        return [info.get(_OF_ENGINE, info.get(DRIVING)) for info in known]
     if driving == "mean":
         return [prediction.energy_eV for prediction in predictions]
     if isinstance(driving, int):

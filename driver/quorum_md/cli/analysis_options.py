@@ -127,7 +127,7 @@ def _add_combine(parser: Parser, add: Add) -> None:
 def add_score(parser: Parser, add: Add) -> None:
     """After an interruption, start the same command again to continue.
     Example:
-      quorum score run.extxyz --models a.pt b.pt c.pt -o scored.extxyz
+      quorum score run.extxyz --models a.pt b.pt c.pt --driven-by mean -o scored.extxyz
       quorum reweight scored.extxyz --temperature 300
     """
     parser.usage = "quorum score FILE --models MODEL [MODEL ...] -o OUT.extxyz [options]"
@@ -136,7 +136,7 @@ def add_score(parser: Parser, add: Add) -> None:
     scored = "file to write"
     add("-o", "--output", required=True, type=ScoredFile, metavar="OUT.extxyz", help=scored)
     add("--stride", type=int, default=1, metavar="N", help="take every N-th frame [1]")
-    by = "driving potential: mean, a member (from 0), or another model [the energy in the frames]"
+    by = "driving potential: mean, a member (from 0), a model, or energy (that in the frames)"
     add("--driven-by", type=driver, metavar="MODEL", help=by)
     what = "also compute an output of the models (dipole) or of a.pt:dipole, or my.py:f; repeatable"
     add("--property", action="append", default=[], metavar="NAME", help=what)
@@ -258,9 +258,9 @@ def add_curie(parser: Parser, add: Add) -> None:
 def add_cv(parser: Parser, add: Add) -> None:
     """The native backend knows FCCUBIC, Q4, Q6, LOCAL_Q4, LOCAL_Q6, LOCAL_AVERAGE,
     ENVIRONMENTSIMILARITY, COORDINATIONNUMBER, COORDINATION, DISTANCE, VOLUME, CELL, COMBINE,
-    RESTRAINT, UPPER_WALLS, LOWER_WALLS, UNITS, GROUP, INCLUDE, RESTART, FLUSH and PRINT (which
-    writes no file here). Anything else needs PLUMED's kernel: set PLUMED_KERNEL to the path of
-    libplumedKernel.so.
+    RESTRAINT, UPPER_WALLS, LOWER_WALLS, UNITS, GROUP, INCLUDE, RESTART, FLUSH and PRINT.
+    Anything else needs PLUMED's kernel: set PLUMED_KERNEL to the path of libplumedKernel.so. No
+    action writes a file here.
     Values are in the units of the input; positions are Å, bias eV, forces eV/Å and virial eV, or
     all as they stand with UNITS NATURAL. FILE of --forces has bias_forces (N, 3) and bias_virial
     (3, 3), [a, b] = Σ x_a dV/dx_b. With several frames, the first axis counts the frames.

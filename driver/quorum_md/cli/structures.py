@@ -2,6 +2,7 @@
 
 import argparse
 import io
+import shlex
 from typing import Any
 
 import numpy as np
@@ -20,7 +21,7 @@ from .reweight import stated_cell
 
 def run_cv(args: argparse.Namespace) -> None:
     """Evaluate a PLUMED input on all frames, and only then print or write."""
-    variables = open_variables(args.input, args.backend)
+    variables = open_variables(args.input, args.backend, read_only=True)
     results = [variables.evaluate(atoms) for atoms in read_frames(args.structure, **unsaid(args))]
     if args.forces is not None:
         if len({len(result.forces) for result in results}) > 1:
@@ -46,7 +47,7 @@ def run_cv(args: argparse.Namespace) -> None:
 
 def run_score(args: argparse.Namespace) -> None:
     """Evaluate all frames that the output does not have yet."""
-    out, n_frames, n_members = score(
+    out, n_frames, n_members, driving = score(
         args.trajectory,
         args.models,
         args.output,
@@ -60,7 +61,16 @@ def run_score(args: argparse.Namespace) -> None:
         reading=unsaid(args),
     )
     print(f"{out}: {n_frames} frames, {n_members} members")
-    print(f"next: quorum reweight {out} --temperature KELVIN")
+    command = f"quorum reweight {shlex.quote(str(out))} --temperature KELVIN"
+    if driving == "known":
+        print(f"next: {command}")
+        return
+    by_models = "mean" if n_members == 1 else "mean|MEMBER"
+    print(f"next, if the models drove the run: {command} --driven-by {by_models}")
+    if driving == "assumed":
+        print(f"next, if the energy in the frames drove it: {command} --driven-by energy")
+    else:
+        print("if another potential drove it, score again with --driven-by MODEL and another -o")
 
 
 def unsaid(args: argparse.Namespace) -> dict[str, Any]:

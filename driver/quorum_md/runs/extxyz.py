@@ -23,6 +23,9 @@ MEMBERS = "energy_ensemble"
 DRIVING = "energy"
 POTENTIALS = "potentials"  # key of `quorum score` for the names of the members
 SCORED = "driving_energy"  # key of `quorum score` for the energy that drove the run
+# key and value of `quorum score` if nobody has said that the energy in the frames drove the run
+_ASSUMED = "driven_by", "assumed"
+_ASSUMED_NOTE = "the energy that the frames had is taken for that of the driving potential"
 GPUMD_FILE = re.compile(r"observer[0-9]+\.out")
 WORDS = ColumnRoles(
     driving=DRIVING,
@@ -121,13 +124,33 @@ def load_run(
         potentials=potentials,
         trajectories=() if of_gpumd else (str(path),),
     )
+    if reference is not None:
+        run = replace(run, notes=tuple(note for note in notes if note != _ASSUMED_NOTE))
     run = _with_reference(run, reference)
     if not key:  # the potential energy is that of the reference
         driving_eV = reference_energies(energies_eV, run.reference)
         table.columns.append(Column(DRIVING, "electronvolt", driving_eV))
     if not names and run.reference_name == "mean":
         run = replace(run, reference_name=key)
-    return assemble(run, discard)
+    return _with_doubt_of_driving(assemble(run, discard))
+
+
+def _with_doubt_of_driving(run: Run) -> Run:
+    """Doubt an energy that is only assumed to have driven the run, unless it is that of a member
+    or their mean. Labels that were computed later look the same, and reverse the correction."""
+    if _ASSUMED_NOTE not in run.notes:
+        return run
+    driving_eV = reference_energies(run.energies_eV, run.reference)
+    candidates_eV = np.column_stack([run.energies_eV, run.energies_eV.mean(axis=1)])
+    least_eV = float((candidates_eV - driving_eV[:, None]).std(axis=0).min())
+    if least_eV <= 0.01 * run.kT_eV + 1e-7 * np.abs(driving_eV).max():
+        return run
+    doubt = (
+        f"the energy in the frames is not that of the models ({least_eV:.2g} eV rms), and may have "
+        "been computed after the run; give --driven-by energy if its potential drove the run, else "
+        "--driven-by mean or a member"
+    )
+    return replace(run, doubts=(doubt, *run.doubts))
 
 
 # the columns, the keys of the member energies, these energies (n, K) in eV, notes, and member names
@@ -158,6 +181,8 @@ def _read(path: PathLike, keys: str | None, every: int | None, units: str | None
         cells.extend(frame.header.cell)
         if not n_frames:
             names = _members(path, pairs, keys)
+            if pairs.get(_ASSUMED[0]) == _ASSUMED[1] and SCORED in pairs:
+                notes.append(_ASSUMED_NOTE)
             if POTENTIALS in pairs and names == (MEMBERS,):
                 potentials = tuple(pairs[POTENTIALS].strip('"').split(" | "))
             others = [k for k in pairs if k not in names and k.lower() not in _NO_NUMBERS]
@@ -250,7 +275,9 @@ def _ensembles(pairs: Iterable[str]) -> tuple[str, ...]:
 def _with_reference(run: Run, reference: str | int | None) -> Run:
     """Set the driving potential of a run, and compare it with the potential energy, if known."""
     table, key = run.table, run.roles.driving
-    if reference is None and table.has(SCORED):
+    if table.has(SCORED) and (
+        reference is None or (reference == DRIVING and not table.has(DRIVING))
+    ):
         reference = SCORED
     if isinstance(reference, str) and reference != "mean":
         tables.check_finite(table.path, run.steps, table.column(reference).values, f"a {reference}")

@@ -89,7 +89,8 @@ def read_runs(request: Request) -> list[Run]:
             raise QuorumError(
                 f"{name}: is a record; give it alone, and leave out --temperature and --driven-by"
             )
-        return read_records(files[0], discard=request.discard)
+        runs = read_records(files[0], discard=request.discard)
+        return [extxyz._with_doubt_of_driving(run) for run in runs]
     kind = kind if request.input_path is None else "i-PI"
     if kind in _NO_RUN:
         raise QuorumError(f"{name}: {_NO_RUN[kind]}")
