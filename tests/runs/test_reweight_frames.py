@@ -10,7 +10,10 @@ import pytest
 from test_ipi_files import replicas
 from test_pool import COLVAR, DOF, folder_of, oscillators, write_colvar, write_extxyz
 
+from quorum_md.analysis._loading import load_runs
 from quorum_md.cli import main
+from quorum_md.errors import QuorumError
+from quorum_md.runs.colvar import read_bias
 from quorum_md.units import BOLTZMANN_EV_K
 
 
@@ -132,6 +135,15 @@ def test_bias(two_runs, tmp_path, capsys):
         code = quorum(*wrong)
         error = capsys.readouterr().err
         assert code == 2 and message in error and len(error.splitlines()) == 1, error
+
+
+def test_colvar_of_i_pi_with_a_stride(two_runs, tmp_path, capsys):
+    """With STRIDE=10, i-PI's COLVAR has the steps 1, 11, 21, …, and its properties 0, 10, 20, …."""
+    run = folder_of(tmp_path / "b", 300, n=100, seed=4, bias=0.5)
+    write_colvar(tmp_path / "COLVAR", run, 0.5, range(1, 100, 10), step_ps=1.0)
+    frames = load_runs("b/input.xml", discard=0)[0].part(slice(0, None, 10))
+    with pytest.raises(QuorumError, match="one step late; run with STRIDE=1"):
+        read_bias(frames, "COLVAR", "restraint.bias", timestep_fs=1e3, time_unit="ps")
 
 
 def test_biases_of_frames_without_steps(tmp_path, monkeypatch, capsys):

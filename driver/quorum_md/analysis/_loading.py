@@ -2,13 +2,13 @@
 
 import os
 from collections.abc import Sequence
+from dataclasses import replace
 
 from ..errors import QuorumError
-from ..runs.colvar import own_timestep_fs, read_bias
-from ..runs.pool import without_bias
 from ..runs.read import Request, read_pool
 from ..runs.run import Run
-from ..tables import PathLike, energy_unit_eV
+from ..tables import PathLike
+from ._bias import BiasOptions, with_biases, without_biases
 
 
 def load_runs(
@@ -42,7 +42,8 @@ def load_runs(
         temperature_K: temperature, if the files do not say it.
         discard: frames to drop at the start: "auto", a number, or a fraction.
         driven_by: the driving potential: "mean", a member (from 0), or a column.
-        bias: energy of a bias to take off: a column of the run, or "COLVAR:COLUMN".
+        bias: energy of a bias to take off: a column of the run, or "COLVAR:COLUMN". That
+            is "COLVAR:metad.rbias" for metadynamics, and "COLVAR:opes.bias" for OPES.
         bias_unit: units of a COLVAR file: "kj/mol,ps", say.
         input_path: the i-PI input that belongs to a file of properties.
         committee: files with the members' energies: extras of i-PI, or logs of a rerun.
@@ -68,48 +69,16 @@ def load_runs(
         all_replicas=all_replicas,
         each=each,
         reference=driven_by,
-        discard=discard,
         committee_unit=committee_unit,
         lammps_units=lammps_units,
         every=stride,
     )
     others = [[run] if isinstance(run, str | os.PathLike) else run for run in pool]
-    runs = read_pool(first, others, every_state=every_state or bool(each))
+
+    def read(discard: str | float) -> list[Run]:
+        request = replace(first, discard=discard)
+        return read_pool(request, others, every_state=every_state or bool(each))
+
     if bias is None:
-        return runs
-    exchange = runs[0].exchange
-    if len(runs) > 1 and (":" in bias or {run.exchange for run in runs} != {exchange or None}):
-        raise QuorumError(
-            f"--bias: expected one run, or a column of one replica exchange, got {len(runs)} runs; "
-            "average them one by one"
-        )
-    return [_without_bias(run, bias, bias_unit, timestep_fs, stride) for run in runs]
-
-
-def _without_bias(
-    frames: Run, bias: str, bias_unit: str | None, timestep_fs: float | None, stride: int | None
-) -> Run:
-    path, colon, names = bias.rpartition(":")
-    stated, _, time_unit = (bias_unit or "").partition(",")
-    if colon:
-        own_fs = own_timestep_fs(frames)
-        step_fs = own_fs if timestep_fs is None else timestep_fs
-        if step_fs is None:
-            raise QuorumError(f"{path}: the time step is not known; give --timestep in fs")
-        if own_fs is None and frames.stride == 1 and stride is None:
-            where = frames.table.path
-            raise QuorumError(f"{where}: the steps between frames are not known; give --stride")
-        unit, time_unit = "", time_unit or "ps"
-        frames, values = read_bias(frames, path, names, timestep_fs=step_fs, time_unit=time_unit)
-    else:
-        column = frames.table.column(bias)
-        unit, values = column.unit, column.values
-    unit_eV = energy_unit_eV(stated or unit)
-    if stated and unit and unit_eV != energy_unit_eV(unit):
-        raise QuorumError(f"--bias-unit: got {stated}, but {bias} is in {unit}; leave it out")
-    if unit_eV is None:
-        raise QuorumError(
-            f"--bias {bias}: got {stated or unit or 'no unit'}, expected a unit of energy; "
-            "give --bias-unit (PLUMED: kj/mol, unless its UNITS say otherwise; LAMMPS: as pe)"
-        )
-    return without_bias(frames, values * unit_eV, bias)
+        return with_biases(read(discard))
+    return without_biases(read, discard, BiasOptions(bias, bias_unit, timestep_fs, stride))

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from ..averages import FreeEnergies, MeltingPoint, free_energies, melting_point
+from ..averages.verdict import worst
 from ..errors import QuorumError, warn
 from ..runs.pool import check_models, pooled
 from ..runs.run import check_atoms
@@ -67,6 +68,12 @@ def free_energies_of(
             weights=frames.frame_weights,
             order=order,
         )
+        if frames.doubts:
+            verdict, reasons = (
+                worst(energies.verdict, "doubtful"),
+                [*frames.doubts, *energies.reasons],
+            )
+            energies = replace(energies, verdict=verdict, reasons=reasons)
         origin = frames._origin("free energy", "eV/atom" if n_atoms else "eV")
         parts.append(replace(energies, origin=origin).per(n))
     return parts[0] if not minus else parts[0].minus(parts[1])

@@ -4,6 +4,8 @@ The header is "#! FIELDS time q6 restraint.bias". A restarted run writes it agai
 the later rows count. The file does not state its units; PLUMED's defaults are ps and kJ/mol.
 """
 
+from collections.abc import Collection
+
 import numpy as np
 from numpy.typing import NDArray
 
@@ -12,12 +14,24 @@ from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..tables import Column, PathLike, Table
 from ..units import _PLUMED_TIMES, ipi_unit
-from .ipi import BIAS
+from ._bias_energy import ENSEMBLE_BIAS, StatedBias
 from .run import Run
+
+_OF_OPES = ("zed", "neff", "nker")  # components that only OPES has
+_NO_BIAS = (*_OF_OPES, "rct", "work", "force2", "acc", "maxbias", "transbias")
 
 
 def read_colvar(path: PathLike) -> Table:
-    """Columns of a COLVAR file, without units; raises `QuorumError` for another kind of file."""
+    """Columns of a COLVAR file, without units; raises `QuorumError` for another kind of file, and
+    for one with the rows of several walkers or runs."""
+    table, mixture = _last_rows(path)
+    if mixture:
+        raise QuorumError(mixture)
+    return table
+
+
+def _last_rows(path: PathLike) -> tuple[Table, str]:
+    """The last row of each time, and a sentence if the others may be of other walkers or runs."""
     comments, values = tables.read_rows(path, "PLUMED")
     headers = [text.split()[2:] for text in comments if text.split()[:2] == ["#!", "FIELDS"]]
     names = headers[0] if headers else []
@@ -26,10 +40,26 @@ def read_colvar(path: PathLike) -> Table:
             f"{path}: has no line '#! FIELDS time …' of PLUMED for {values.shape[1]} columns, or "
             "another after a restart; split the file there"
         )
+    mixture = ""
     if "time" in names:
-        values = values[tables.current_branch(values[:, names.index("time")])]
+        time = values[:, names.index("time")]
+        mixture = _mixture(path, time, values)
+        values = values[tables.current_branch(time)]
     columns = [Column(name, "", values[:, k]) for k, name in enumerate(names)]
-    return Table((str(path),), columns, "add {} to ARG of PRINT")
+    return Table((str(path),), columns, "add {} to ARG of PRINT"), mixture
+
+
+def _mixture(path: PathLike, time: Array, rows: Array) -> str:
+    """A sentence if times are repeated in a way that no restart explains."""
+    cure = "as for several walkers or runs; give each run with its own file"
+    # a restart repeats a time once, and rows that are sorted by time repeat nearly all
+    differs = (np.diff(time) == 0) & (rows[1:] != rows[:-1]).any(axis=1)
+    if differs.sum() > max(2, 0.1 * len(time)):
+        return f"{path}: has other rows for the same time {time[1:][differs][0]:g}, {cure}"
+    anew = np.flatnonzero((np.diff(time) < 0) & (time[1:] <= time[0]))
+    if len(anew):
+        return f"{path}: begins anew in row {anew[0] + 2}, at time {time[anew[0] + 1]:g}, {cure}"
+    return ""
 
 
 def at_steps(
@@ -40,6 +70,14 @@ def at_steps(
     `time_unit` is that of the file: fs, ps, ns, or as i-PI spells it. Raises `QuorumError` for a
     missing time, an unknown unit, times between steps, or too few common steps.
     """
+    frames, rows = _common_rows(table, steps, timestep_fs, time_unit)
+    return frames, table.column(name).values[rows]
+
+
+def _common_rows(
+    table: Table, steps: Integers, timestep_fs: float, time_unit: str
+) -> list[NDArray[np.intp]]:
+    """Indices of the steps that a COLVAR file has, and of its rows at these."""
     unit = time_unit.lower()
     unit_fs = ipi_unit("time", _PLUMED_TIMES.get(unit, unit))
     if unit_fs is None:
@@ -53,14 +91,16 @@ def at_steps(
             "give the unit of TIME in its PLUMED input, or ps (--bias-unit kj/mol,ps)"
         )
     least = max(2, (min(len(steps), len(clock)) + 1) // 2)
-    frames, rows = tables.match_steps(("the run", steps), (table.path, clock), least=least)
-    return frames, table.column(name).values[rows]
+    return tables.match_steps(("the run", steps), (table.path, clock), least=least)
 
 
 def own_timestep_fs(run: Run) -> float | None:
     """Time by which PLUMED's clock advances in one step of a run; None if it is not known."""
-    # PLUMED in i-PI counts every step as 1 ps. Only i-PI has this column, also in records.
-    return 1e3 if BIAS in run.roles.no_observable else run.timestep_fs
+    return 1e3 if _is_of_i_pi(run) else run.timestep_fs  # i-PI counts every step as 1 ps
+
+
+def _is_of_i_pi(run: Run) -> bool:
+    return ENSEMBLE_BIAS in run.roles.no_observable  # only i-PI has this column, also in records
 
 
 def read_bias(
@@ -68,18 +108,102 @@ def read_bias(
 ) -> tuple[Run, Array]:
     """The frames of a run that a COLVAR file has, and their bias in the unit of the file.
 
-    The bias is the sum of the columns `names`, "a.bias,b.bias". Warns if other biases acted too.
+    The bias is the sum of the columns `names`, "a.bias,b.bias". That of metadynamics is its rbias,
+    if the file has that. Warns if other biases acted too.
     """
-    table = read_colvar(path)
-    columns = [table.column(name).name for name in names.split(",")]
-    parts = [
-        at_steps(table, name, run.steps, timestep_fs=timestep_fs, time_unit=time_unit)
-        for name in columns
-    ]
-    labels = {name.rpartition(".")[0] for name in columns}  # "" for a sum by COMBINE
-    for column in table.columns:
-        label, _, value = column.name.rpartition(".")
-        if value == "bias" and labels.isdisjoint((label, "")) and column.values.any():
-            both = f"{path}:{names},{column.name}"
-            warn(f"{path}: {column.name} acted too; --bias {both} takes off both")
-    return run.part(parts[0][0]), np.sum([values for _, values in parts], axis=0)
+    run, stated = _stated_bias(run, path, names, timestep_fs, time_unit, 1.0, ())
+    if stated.mixture:
+        raise QuorumError(stated.mixture)
+    return run, stated.weighting_eV
+
+
+def _stated_bias(
+    run: Run,
+    path: str,
+    names: str,
+    timestep_fs: float,
+    time_unit: str,
+    unit_eV: float,
+    opes: Collection[str],
+) -> tuple[Run, StatedBias]:
+    """The frames of a run that a COLVAR file has, and all that the file says of their bias.
+
+    `opes` are labels that are known to be of OPES.
+    """
+    table, mixture = _last_rows(path)
+    time = table.column("time").values
+    if (
+        _is_of_i_pi(run)
+        and not np.isin(time, run.steps).any()
+        and np.isin(time - 1, run.steps).any()
+    ):
+        raise QuorumError(
+            f"{path}: has the steps after those of the run, as PRINT in i-PI is one step late; "
+            "run with STRIDE=1 in PRINT"
+        )
+    frames, rows = _common_rows(table, run.steps, timestep_fs, time_unit)
+    table = table.take(rows)
+    split = [column.name.rpartition(".")[::2] for column in table.columns]
+    opes = {*opes, *(label for label, component in split if component in _OF_OPES)}
+    named = [name.rpartition(".")[::2] for name in names.split(",")]
+    labels = [label for label, _ in named]  # "" for a sum by COMBINE
+    if twice := [
+        x for x in named if named.count(x) > 1 or {(x[0], "bias"), (x[0], "rbias")} <= {*named}
+    ]:
+        raise QuorumError(
+            f"--bias {path}:{names}: has {twice[0][0] or twice[0][1]} twice; give one"
+        )
+    weighting, acted = zip(*(_energies(table, *name, opes) for name in named), strict=True)
+    normalised = [x for x, w, a in zip(labels, weighting, acted, strict=True) if w is not a]
+
+    unnamed = []
+    for label in dict.fromkeys(x for x, component in split if component in ("bias", "rbias")):
+        name = "bias" if table.has(f"{label}.bias") else "rbias"
+        other_weighting, other = _energies(table, label, name, ())
+        if {label, ""}.isdisjoint(labels) and other_weighting.any():
+            both = f"{path}:{names},{label}.{name}"
+            warn(f"{path}: {label}.{name} acted too; --bias {both} takes off both")
+            unnamed += [] if other is None else [other]
+
+    def total_eV(parts: Collection[Array]) -> Array | None:
+        return unit_eV * np.sum([*parts], axis=0) if parts else None
+
+    weighting_eV = unit_eV * np.sum(weighting, axis=0)
+    acted_eV = None if any(x is None for x in acted) else total_eV(acted)
+    of_opes = [table.get(f"{label}.rct") for label in labels if label in opes]
+    rct_eV = total_eV([column.values for column in of_opes if column])
+    if normalised and acted_eV is not None:
+        rct_eV = acted_eV - weighting_eV
+    stated = StatedBias(
+        f"{path}:{names}",
+        weighting_eV,
+        acted_eV,
+        total_eV(unnamed),
+        rct_eV,
+        tuple(normalised),
+        bool(of_opes) or ("" in labels and bool(opes)),
+        tuple(column for column in table.columns if column.name != "time"),
+        mixture,
+    )
+    return run.part(frames), stated
+
+
+def _energies(
+    table: Table, label: str, component: str, opes: Collection[str]
+) -> tuple[Array, Array | None]:
+    """The energy for the weights and the one that acted, for a column LABEL.COMPONENT.
+
+    They are one array for a static bias. The second is None if the file has rbias alone.
+    """
+    name = f"{label}.{component}" if label else component
+    if label and component in _NO_BIAS or (label in opes and component == "rbias"):
+        raise QuorumError(f"{table.path}: {name} is not the energy of a bias; give {label}.bias")
+    bias, rbias, rct = (table.get(f"{label}.{x}") for x in ("bias", "rbias", "rct"))
+    if component in ("bias", "rbias") and rbias and bias:
+        return rbias.values, bias.values
+    if component == "rbias" and rbias:
+        return rbias.values, rbias.values + rct.values if rct else None
+    if component == "rbias" and bias and rct:
+        return bias.values - rct.values, bias.values
+    values = table.column(name).values
+    return values, values

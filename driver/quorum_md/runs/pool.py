@@ -17,75 +17,44 @@ from ..averages import ensemble
 from ..averages.canonical import fluctuation_doubt, growth_ratio
 from ..errors import QuorumError
 from ..files import with_digests
-from ..tables import energy_unit_eV
+from ..tables import check_finite
 from ..units import EV_A3_BAR, thermal_energy_eV
-from .run import Bias, Run, exchanges_of_runs, positive_temperature, volumes_A3
+from ._bias_changes import doubt_of_change
+from ._bias_energy import StatedBias, taken_off
+from .run import Run, exchanges_of_runs, positive_temperature, volumes_A3
 
 
 def without_bias(run: Run, bias_eV: Array, name: str) -> Run:
     """Remove a bias (n,) from a run, by weighting its frames with e^{+V_bias/kT}.
 
     `name` is the column of the bias, or FILE:COLUMN. Raises `QuorumError` for weighted frames, a
-    bias of another length, or if it is unclear whether the energies contain it.
+    bias of another length, one that contradicts the run's own column, or if it is unclear whether
+    the energies contain it. A bias that changes with time makes all averages doubtful.
     """
+    return _freed(run, StatedBias(name, bias_eV, bias_eV))[0]
+
+
+def _freed(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
+    """The run without a bias, and the bias with what the run adds to it."""
+    name, bias_eV = stated.name, stated.weighting_eV
     if run.weights is not None:
         raise QuorumError(f"{run.table.path}: its frames are weighted already; give one bias")
     if bias_eV.shape != run.steps.shape:
         raise QuorumError(f"{name}: got {bias_eV.shape} values, expected {run.steps.shape}")
-    run = _taken_off(run, bias_eV, name)
+    for energy_eV in (bias_eV, stated.acted_eV, stated.unnamed_eV, stated.rct_eV):
+        if energy_eV is not None:
+            check_finite(name, run.steps, energy_eV, "a bias")
+    freed, stated = taken_off(run, stated)
     weights = ensemble.bias_weights(bias_eV, kT_eV=run.kT_eV)
     weights = replace(weights, exchanges=exchanges_of_runs([run]))
     n_effective = weights.values.sum() ** 2 / (weights.values**2).sum()
+    how = "weights from rbias = bias − c(t), " if stated.normalised else ""
     note = (
-        f"freed of the bias {name} ({bias_eV.min():.3g} to {bias_eV.max():.3g} eV): "
+        f"freed of the bias {name} ({how}{bias_eV.min():.3g} to {bias_eV.max():.3g} eV): "
         f"{n_effective:.0f} of {len(bias_eV)} frames are left"
     )
-    return replace(run, weights=weights, bias_eV=bias_eV).with_note(note)
-
-
-def _taken_off(run: Run, bias_eV: Array, name: str) -> Run:
-    """Subtract a bias from the energies that contain it, and drop it from `Run.biases`."""
-    column = name.split("[")[0]
-    same = [bias for bias in run.biases if bias.column == name]
-    same = same or [bias for bias in run.biases if _is_energy_of(bias, run, bias_eV, name)]
-    known = [bias for bias in run.biases if bias.column]
-    likely = same or [bias for bias in known if bias.column == column] or known[: len(known) == 1]
-    if not likely:
-        held = [bias for bias in run.biases if bias.in_energies]
-        if not held:
-            return run
-        raise QuorumError(
-            f"--bias {name}: {run.roles.driving} holds the energies of "
-            f"{', '.join(bias.name for bias in held)}; give the column of one, {held[0].column}"
-        )
-    removed = likely[0]
-    if same or not run.table.has(removed.column):  # otherwise it may be a part of that bias
-        run = replace(run, biases=tuple(bias for bias in run.biases if bias is not removed))
-    if not removed.in_energies:
-        return run
-    reference = run.reference
-    return replace(
-        run,
-        energies_eV=run.energies_eV - bias_eV[:, None],
-        reference=reference - bias_eV if isinstance(reference, np.ndarray) else reference,
-    )
-
-
-def _is_energy_of(bias: Bias, run: Run, bias_eV: Array, name: str) -> bool:
-    """True if `bias_eV` equals the column of a bias; raises `QuorumError` for a wrong unit."""
-    column = run.table.get(bias.column)
-    unit_eV = column and energy_unit_eV(column.unit)
-    if not column or not unit_eV or not bias_eV.any():
-        return False
-    energy = column.values * unit_eV
-    ratio = float(energy @ bias_eV) / max(float(energy @ energy), 1e-300)
-    close = np.abs(bias_eV - ratio * energy).max() <= 1e-3 * np.abs(bias_eV).max()
-    if close and abs(ratio - 1) > 0.01:
-        raise QuorumError(
-            f"--bias {name}: is {ratio:.4g} times the column {bias.column} ({column.unit}) of the "
-            f"run; correct --bias-unit, or give {bias.column}"
-        )
-    return bool(close)
+    doubts = tuple(filter(None, (doubt_of_change(run, stated), *freed.doubts)))
+    return replace(freed, weights=weights, bias_eV=bias_eV, doubts=doubts).with_note(note), stated
 
 
 def interleaved(runs: Sequence[Run]) -> Run:

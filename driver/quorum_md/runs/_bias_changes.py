@@ -1,0 +1,182 @@
+"""Find biases that change with time, and the start of a run in which they change fast.
+
+The weights e^{+V/kT} undo a static bias. PLUMED's manual reweights metadynamics with rbias and OPES
+with its bias, both without the start, in which the bias is not yet quasi-static.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import numpy as np
+
+from ..arrays import Array
+from ..averages.equilibration import transient
+from ..averages.timeseries import variance_of_mean
+from ..errors import QuorumError
+from ..tables import Column, fluctuates
+from ._bias_energy import StatedBias, is_of_plumed
+from .run import Run, _transient, rms
+
+if TYPE_CHECKING:  # `order_parameters` imports ASE, so functions import it when they need it
+    from ..order_parameters import Statement
+
+_FEWEST = 80  # frames in which a change is sought
+_DIFFERENT = 4.5  # standard errors between the first and the last quarter of a run
+_HARMLESS_KT = 0.2  # change of a bias over a run that does not count
+_UNCERTAIN_KT = 1.0  # the same for c(t), which is only an estimate, and the same for all states
+_FAST = 8.0  # rate at which c(t) changes during the start, relative to the second half of the run
+_WINDOW = 8  # frames over which a moving restraint counts as fixed
+_CURE = "for metadynamics print rbias (CALC_RCT), and give --bias COLVAR:LABEL.rbias"
+
+
+def actions_of(run: Run) -> list[Statement]:
+    """Actions of the PLUMED inputs that a LAMMPS log names, if these can be read beside it."""
+    actions = []
+    for bias in filter(is_of_plumed, run.biases):
+        words = bias.definition.split()
+        for key, name in zip(words, words[1:], strict=False):
+            path = Path(run.table.files[0]).parent / name
+            if key in ("file", "plumedfile") and path.is_file():
+                from ..order_parameters import PlumedInput
+
+                with suppress(QuorumError):  # the energies are tested in any case
+                    actions += PlumedInput(path).statements
+    return actions
+
+
+def opes_labels(actions: list[Statement]) -> set[str]:
+    """Labels of the biases of OPES."""
+    from ..order_parameters._actions import is_opes
+
+    return {action.label for action in actions if is_opes(action.action)}
+
+
+def doubt_of_change(run: Run, stated: StatedBias | None) -> str:
+    """A sentence if a bias of a run changes with time and its weights do not allow for that.
+
+    `run` has all its biases yet. `stated` is the one to take off, if any.
+    """
+    return next(_doubts(run, stated), "")
+
+
+def _doubts(run: Run, stated: StatedBias | None) -> Iterator[str]:
+    normalised = stated.normalised if stated else ()
+    for action in actions_of(run):
+        if _changes(action, run) and {action.label, ""}.isdisjoint(normalised):
+            cure = _CURE.replace("LABEL", action.label or "LABEL")
+            cure = cure if action.action == "METAD" else "run with a bias that is held fixed"
+            yield (
+                f"{action.action} in {action.file} changes with time, but is taken for a static "
+                f"bias; {cure}"
+            )
+    if stated is None:
+        for bias in run.biases:
+            has_memory = is_of_plumed(bias) or "(colvars)" in bias.name
+            column = run.table.get(bias.column)
+            if has_memory and column and (unit_eV := run.unit_eV(column)):
+                yield from _drift(bias.column, column.values * unit_eV, run.kT_eV)
+    elif normalised or stated.is_opes:
+        yield from _drift_of_weights(stated, run.kT_eV)
+    else:
+        yield from _drift(stated.name, stated.weighting_eV, run.kT_eV)
+    for column in stated.columns if stated else ():
+        moves = column.name.endswith(("_cntr", "_kappa")) and fluctuates(column)
+        if moves or (stated and not stated.is_opes and _is_moving(stated, column, run.kT_eV)):
+            yield (
+                f"the bias on {column.name} changes with time, but is taken for a static one; run "
+                f"with a bias that is held fixed, or {_CURE}"
+            )
+
+
+def _changes(action: Statement, run: Run) -> bool:
+    """True for a bias that changes during the frames, according to its keywords."""
+    from ..order_parameters._actions import changes
+
+    values = {key.upper(): x for key, _, x in (word.partition("=") for word in action.words)}
+    if not changes(action.action) or "UPDATE_UNTIL" in values:
+        return False
+    with suppress(ValueError):  # a finished bias is read, and gets no further hills
+        if not float(values.get("HEIGHT", 1)) or float(values.get("PACE", 0)) > run.steps[-1]:
+            return False
+    return True
+
+
+def _drift(name: str, bias_eV: Array, kT_eV: float) -> Iterator[str]:
+    """A static bias has the same mean in all parts of a run."""
+    if len(bias_eV) < _FEWEST:
+        return
+    (first_eV, first_error), (last_eV, last_error) = map(_mean, np.array_split(bias_eV, 4)[::3])
+    change_eV, error_eV = last_eV - first_eV, float(np.hypot(first_error, last_error))
+    if abs(change_eV) > max(_DIFFERENT * error_eV, _HARMLESS_KT * kT_eV):
+        yield (
+            f"the bias {name} changes by {change_eV / kT_eV:.2g} ± {error_eV / kT_eV:.1g} kT "
+            f"during the run, but is taken for a static one; --discard more, or {_CURE}"
+        )
+
+
+def _drift_of_weights(stated: StatedBias, kT_eV: float) -> Iterator[str]:
+    """Weights that allow for the growth of a bias have the same mean in all parts of a run."""
+    if len(stated.weighting_eV) < _FEWEST:
+        return
+    logarithms, errors = [], []
+    for part_eV in np.array_split(stated.weighting_eV, 4)[::3]:
+        mean, error = _mean(np.exp((part_eV - part_eV.max()) / kT_eV))
+        logarithms.append(np.log(mean) + part_eV.max() / kT_eV)
+        errors.append(error / mean)
+    change, error = logarithms[1] - logarithms[0], float(np.linalg.norm(errors))
+    if abs(change) > max(_DIFFERENT * error, _UNCERTAIN_KT):
+        yield (
+            f"the bias {stated.name} has not converged: c(t) of its weights changes by "
+            f"{change:.2g} ± {error:.1g} kT during the run; --discard more, or run longer"
+        )
+
+
+def _mean(series: Array) -> tuple[float, float]:
+    """Mean of a series, and its error from the scatter around a straight line."""
+    time = np.linspace(-1, 1, len(series))
+    scatter = series - time * (time @ series) / (time @ time)
+    return float(series.mean()), float(variance_of_mean(scatter)) ** 0.5
+
+
+def _is_moving(stated: StatedBias, variable: Column, kT_eV: float) -> bool:
+    """True if a bias is a parabola in a variable over a few frames, but not one function of it."""
+    every = max(1, len(variable.values) // 1000)
+    values, bias_eV = variable.values[::every], stated.weighting_eV[::every]
+    if stated.normalised or len(values) < 5 * _FEWEST or not np.isfinite(values).all():
+        return False
+    roughness_eV = rms(np.diff(bias_eV[np.argsort(values)])) / 2**0.5
+    if roughness_eV < max(0.3 * bias_eV.std(), _HARMLESS_KT * kT_eV):
+        return False
+    n = len(values) // _WINDOW * _WINDOW
+    x, windows_eV = (series[:n].reshape(-1, _WINDOW, 1) for series in (values, bias_eV))
+    x = (x - x.mean(axis=1, keepdims=True)) / np.maximum(x.std(axis=1, keepdims=True), 1e-300)
+    powers = x ** np.arange(3)
+    rest_eV = windows_eV - powers @ (np.linalg.pinv(powers) @ windows_eV)
+    # frames that follow each other closely lie on a parabola in any variable
+    are_apart = rms(np.diff(bias_eV)) > 0.5 * bias_eV.std()
+    return are_apart and bool(np.mean(rest_eV.var(axis=1) < 0.05 * windows_eV.var(axis=1)) > 0.5)
+
+
+def frames_of_filling(stated: StatedBias, kT_eV: float) -> int:
+    """Number of frames at the start in which c(t) changes fast, at most half of all."""
+    if stated.rct_eV is None or len(stated.rct_eV) < _FEWEST:
+        return 0
+    blocks = np.array_split(stated.rct_eV, min(100, len(stated.rct_eV) // 8))
+    changes_eV = np.diff([block.mean() for block in blocks], prepend=blocks[0][0])
+    # c(t) of metadynamics only rises, but has noise if it is from an energy that is a step late
+    way_eV = np.cumsum(changes_eV if stated.normalised else np.abs(changes_eV))
+    half = len(blocks) // 2
+    late_rate_eV = (way_eV[-1] - way_eV[half]) / (len(blocks) - 1 - half)
+    lead_eV = (way_eV - _FAST * late_rate_eV * np.arange(1, len(blocks) + 1))[:half]
+    end = int(np.argmax(lead_eV))
+    return sum(map(len, blocks[: end + 1])) if lead_eV[end] > 0 and way_eV[end] > kT_eV else 0
+
+
+def frames_of_start(freed: Run, stated: StatedBias) -> int:
+    """Number of frames in which a bias fills its basins, or the run without it equilibrates."""
+    filling = frames_of_filling(stated, freed.kT_eV)
+    return max(filling, transient(stated.weighting_eV), _transient(freed))

@@ -1,0 +1,265 @@
+"""Compare a bias with the energy that its run reports, and take it off the run's energies.
+
+Two energies belong to a bias that grows. The bias V(s, t) acted, and may be part of the potential
+energy. The weights need V(s, t) − c(t), PLUMED's rbias (Tiwary & Parrinello, J. Phys. Chem. B 119,
+736 (2015), doi:10.1021/jp504920s).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+import numpy as np
+
+from ..arrays import Array
+from ..errors import QuorumError
+from ..tables import Column, energy_unit_eV
+from .run import Bias, Run, rms
+
+ENSEMBLE_BIAS = "ensemble_bias"  # i-PI's column
+# Allowed difference between two statements of a bias, in units of its fluctuation. That of another
+# run is √2.
+_SAME_STEP, _NEXT_STEP = 0.01, 0.8
+_SAME_KT = 0.01  # allowed besides, in kT
+
+
+@dataclass(frozen=True)
+class StatedBias:
+    """A bias as a file or a column states it for the n frames of a run."""
+
+    name: str  # COLUMN, or FILE:COLUMN
+    weighting_eV: Array  # (n,) frames have the weight e^{+this/kT}
+    acted_eV: Array | None  # (n,) the bias at that moment; None if only rbias is known
+    unnamed_eV: Array | None = None  # (n,) other biases in the file, which stay
+    rct_eV: Array | None = None  # (n,) c(t) of metadynamics or OPES
+    normalised: tuple[str, ...] = ()  # labels of the biases without their c(t); "" for all
+    is_opes: bool = False
+    columns: tuple[Column, ...] = ()  # the other columns of the file
+    mixture: str = ""  # an error unless the run confirms the bias: the file may hold several runs
+
+
+def is_of_plumed(bias: Bias) -> bool:
+    """True for a bias that may come from a PLUMED input."""
+    named = any(word in bias.name.lower() for word in ("plumed", "(quorum/bias)"))
+    return named or bias.column == ENSEMBLE_BIAS
+
+
+def taken_off(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
+    """Subtract a bias from the energies that contain it, and drop it from `Run.biases`.
+
+    Returns the run, and the bias with what the run adds to it. Raises `QuorumError` if the run
+    contradicts it, or if it is unclear what the energies contain.
+    """
+    for bias in run.biases:
+        if bias.column == stated.name:
+            run = _noted_if_late(run, bias, "for exact weights give --bias COLVAR:COLUMN")
+            return _subtracted(run, bias, stated.weighting_eV, is_whole=True), stated
+    reports = {bias: report for bias in run.biases if (report := _report(run, bias))}
+    for bias, report in reports.items():
+        if match := report.match(stated):
+            acted_eV, is_whole = match
+            return _subtracted(run, bias, acted_eV, is_whole), _with_rct(stated, acted_eV, run)
+    for report in reports.values():
+        report.check_unit(stated)
+    if stated.mixture:
+        raise QuorumError(stated.mixture)
+    sources = [bias for bias in run.biases if bias.column]
+    if run.table.has(stated.name):  # it may be a part of a bias
+        sources = [bias for bias in sources if bias.column == stated.name.split("[")[0]] or sources
+    else:
+        sources = list(filter(is_of_plumed, sources)) or sources
+        if contradicted := [bias for bias in sources if bias in reports]:
+            bias = contradicted[0]
+            raise QuorumError(
+                f"{reports[bias].contradiction(stated)}; give the file of this run and walker, "
+                f"with all its biases, or --bias {bias.column}"
+            )
+    return _unconfirmed(run, stated, sources)
+
+
+def _unconfirmed(run: Run, stated: StatedBias, sources: list[Bias]) -> tuple[Run, StatedBias]:
+    """Take off a bias that is one of `sources` or a part of one, but equals no column of a run."""
+    if len(sources) != 1:
+        if held := [bias for bias in run.biases if bias.in_energies]:
+            raise QuorumError(
+                f"--bias {stated.name}: {run.roles.driving} holds the energies of "
+                f"{', '.join(bias.name for bias in held)}; give the column of one, {held[0].column}"
+            )
+        return run, stated
+    (bias,) = sources
+    acted_eV, is_whole = stated.acted_eV, stated.unnamed_eV is None
+    if run.table.has(bias.column):
+        is_whole = False
+    elif (rest := _rest_of_energy(run, bias)) and (match := rest.match(stated)):
+        acted_eV, is_whole = match
+        stated = _with_rct(stated, acted_eV, run)
+    else:
+        if bias.in_energies:
+            run = _noted_if_late(run, bias, f"for exact energies add {bias.column} to thermo_style")
+        if rest and rest.is_bias_alone(stated) and not run.table.has(stated.name):
+            rest.check_unit(stated)
+            doubt = (
+                f"{rest.contradiction(stated)}, as if of another run or walker; give the file of "
+                f"this one, or add {bias.column} to thermo_style"
+            )
+            run = replace(run, doubts=(*run.doubts, doubt))
+    if acted_eV is None and bias.in_energies:
+        label = stated.normalised[0]
+        raise QuorumError(
+            f"--bias {stated.name}: {run.roles.driving} holds {label}.bias, which is rbias + c(t); "
+            f"print {label}.bias or {label}.rct too, or the column {bias.column} of the run"
+        )
+    return _subtracted(run, bias, acted_eV, is_whole), stated
+
+
+def _noted_if_late(run: Run, bias: Bias, advice: str) -> Run:
+    note = f"{bias.name} reports the bias of the step before; {advice}"
+    return run.with_note(note) if "(plumed)" in bias.name else run
+
+
+def _subtracted(run: Run, bias: Bias, acted_eV: Array | None, is_whole: bool) -> Run:
+    if is_whole:
+        run = replace(run, biases=tuple(other for other in run.biases if other is not bias))
+    if not bias.in_energies or acted_eV is None:
+        return run
+    reference = run.reference
+    return replace(
+        run,
+        energies_eV=run.energies_eV - acted_eV[:, None],
+        reference=reference - acted_eV if isinstance(reference, np.ndarray) else reference,
+    )
+
+
+def _with_rct(stated: StatedBias, acted_eV: Array, run: Run) -> StatedBias:
+    """Set c(t), if only the run's own energy shows that one has been subtracted."""
+    rct_eV = acted_eV - stated.weighting_eV
+    # means of tenths hold little of the noise of an energy that is a step late
+    tenths_eV = [part.mean() for part in np.array_split(rct_eV, min(10, len(rct_eV)))]
+    grows = tenths_eV[-1] - tenths_eV[0] > 0.2 * run.kT_eV + 2 * rms(np.diff(rct_eV))
+    if stated.rct_eV is not None or not (stated.normalised or grows):
+        return stated
+    return replace(stated, rct_eV=rct_eV, normalised=stated.normalised or ("",))
+
+
+class _Report(NamedTuple):
+    """The energy of a bias according to the run itself."""
+
+    name: str  # for messages
+    energy_eV: Array  # (n,)
+    rounding_eV: float
+    kT_eV: float
+    # `fix plumed` reports the bias of the step before, and i-PI that with the newest hill
+    is_shifted: bool
+    may_hold_more: bool = False  # it may contain other energies too
+
+    def match(self, stated: StatedBias) -> tuple[Array, bool] | None:
+        """The part of this energy that is the stated bias, and True if that is all of it.
+
+        The two may differ by a function of time. None if they differ by more.
+        """
+        tests = [(self._misfit, stated.acted_eV), (self._misfit_of_changes, stated.weighting_eV)]
+        for misfit, values_eV in tests:
+            if values_eV is None:
+                continue
+            fits = [(misfit(part, values_eV), part, whole) for part, whole in self._parts(stated)]
+            least, part_eV, is_whole = min(fits, key=lambda fit: fit[0])
+            if least <= 1:
+                return part_eV, is_whole
+        return None
+
+    def check_unit(self, stated: StatedBias) -> None:
+        """Raise `QuorumError` if the stated bias is a multiple of this energy."""
+        acted_eV, energy_eV = stated.acted_eV, self.energy_eV
+        if acted_eV is None or not acted_eV.any() or not energy_eV.any():
+            return
+        if stated.unnamed_eV is not None:
+            acted_eV = acted_eV + stated.unnamed_eV
+        ratio = float(energy_eV @ acted_eV / (energy_eV @ energy_eV))
+        if ratio > 0 and self._misfit(energy_eV, acted_eV / ratio) <= 1:
+            raise QuorumError(
+                f"--bias {stated.name}: is {ratio:.4g} times {self.name}; correct --bias-unit"
+            )
+
+    def contradiction(self, stated: StatedBias) -> str:
+        """The first half of a sentence on the difference from the stated bias."""
+        difference_eV = self.energy_eV - (
+            stated.weighting_eV if stated.acted_eV is None else stated.acted_eV
+        )
+        return (
+            f"--bias {stated.name}: differs from {self.name} by {rms(difference_eV):.3g} eV (rms)"
+        )
+
+    def is_bias_alone(self, stated: StatedBias) -> bool:
+        """False if this energy may hold others, and changes much more than the stated bias."""
+        changes_eV = rms(np.diff(self.energy_eV)), rms(np.diff(stated.weighting_eV))
+        return not self.may_hold_more or changes_eV[0] <= 2 * changes_eV[1]
+
+    def _parts(self, stated: StatedBias) -> Iterator[tuple[Array, bool]]:
+        yield self.energy_eV, True
+        if stated.unnamed_eV is not None:
+            yield self.energy_eV - stated.unnamed_eV, False
+
+    def _misfit(self, own_eV: Array, stated_eV: Array) -> float:
+        """Difference of two energies, in units of what is allowed."""
+        rounding_eV = self.rounding_eV + _rounding_eV(stated_eV, self.kT_eV)
+        if self.is_shifted:  # it is 0 at the first step
+            own_eV, stated_eV = own_eV[1:], stated_eV[1:]
+        part = _NEXT_STEP if self.is_shifted else _SAME_STEP
+        allowed_eV = part * min(_fluctuation_eV(own_eV), _fluctuation_eV(stated_eV))
+        allowed_eV += _SAME_KT * self.kT_eV + rounding_eV + 1e-4 * rms(own_eV)
+        return rms(own_eV - stated_eV) / allowed_eV
+
+    def _misfit_of_changes(self, own_eV: Array, stated_eV: Array) -> float:
+        """The same for the changes from frame to frame, in which c(t) is small and has one sign."""
+        own_changes_eV, changes_eV = np.diff(own_eV[1:]), np.diff(stated_eV[1:])
+        if len(changes_eV) < 10 or not (own_changes_eV.any() and changes_eV.any()):
+            return np.inf
+        size_eV, rest_eV = min(rms(own_changes_eV), rms(changes_eV)), own_changes_eV - changes_eV
+        misfit = rms(rest_eV) / (_NEXT_STEP * size_eV)
+        if self.is_shifted:
+            return misfit
+        allowed_eV = 3 * _SAME_STEP * size_eV + self.rounding_eV
+        allowed_eV += _rounding_eV(stated_eV, self.kT_eV)
+        backwards_eV = min(rms(np.minimum(rest_eV, 0)), rms(np.maximum(rest_eV, 0)))
+        return max(misfit, backwards_eV / allowed_eV)
+
+
+def _report(run: Run, bias: Bias) -> _Report | None:
+    """The column of a bias; None if the run lacks it."""
+    column = run.table.get(bias.column)
+    unit_eV = column and energy_unit_eV(column.unit)
+    if not column or not unit_eV:
+        return None
+    energy_eV, name = column.values * unit_eV, f"the column {bias.column} of {run.table.path}"
+    rounding_eV = _rounding_eV(energy_eV, run.kT_eV)
+    return _Report(name, energy_eV, rounding_eV, run.kT_eV, _is_shifted(bias))
+
+
+def _rest_of_energy(run: Run, bias: Bias) -> _Report | None:
+    """The part of LAMMPS's potential energy that no style explains, if one bias is in it."""
+    names = [name for name in ("PotEng", "E_pair", "E_mol") if run.table.has(name)]
+    held = [other for other in run.biases if other.in_energies]
+    if names[:2] != ["PotEng", "E_pair"] or held != [bias]:
+        return None
+    total_eV, *parts_eV = map(run.table.energy_eV, names)
+    rounding_eV = 2 * _rounding_eV(total_eV, run.kT_eV)
+    name, rest_eV = f"{' − '.join(names)} of {run.table.path}", total_eV - sum(parts_eV)
+    return _Report(name, rest_eV, rounding_eV, run.kT_eV, _is_shifted(bias), "E_mol" not in names)
+
+
+def _is_shifted(bias: Bias) -> bool:
+    return is_of_plumed(bias) and "(quorum/bias)" not in bias.name
+
+
+def _fluctuation_eV(energy_eV: Array) -> float:
+    """Standard deviation of an energy without its slow growth."""
+    lag = max(1, len(energy_eV) // 20)
+    return rms(energy_eV[lag:] - energy_eV[:-lag]) / 2**0.5 if len(energy_eV) > 1 else 0.0
+
+
+def _rounding_eV(energy_eV: Array, kT_eV: float) -> float:
+    """Upper bound of the last digit with which an energy was printed: its smallest gap."""
+    gaps_eV = np.diff(np.unique(energy_eV))
+    return min(float(gaps_eV.min()), 0.5 * kT_eV) if len(gaps_eV) > 2 else 0.0
