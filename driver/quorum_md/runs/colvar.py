@@ -17,6 +17,7 @@ from ..units import _PLUMED_TIMES, ipi_unit
 from ._bias_energy import ENSEMBLE_BIAS, StatedBias
 from .run import Run
 
+_BIAS = ("bias", "rbias")
 _OF_OPES = ("zed", "neff", "nker")  # components that only OPES has
 _NO_BIAS = (*_OF_OPES, "rct", "work", "force2", "acc", "maxbias", "transbias")
 
@@ -131,38 +132,28 @@ def _stated_bias(
     `opes` are labels that are known to be of OPES.
     """
     table, mixture = _last_rows(path)
-    time = table.column("time").values
-    if (
-        _is_of_i_pi(run)
-        and not np.isin(time, run.steps).any()
-        and np.isin(time - 1, run.steps).any()
-    ):
-        raise QuorumError(
-            f"{path}: has the steps after those of the run, as PRINT in i-PI is one step late; "
-            "run with STRIDE=1 in PRINT"
-        )
+    if _is_of_i_pi(run):
+        _check_stride(table, run.steps)
     frames, rows = _common_rows(table, run.steps, timestep_fs, time_unit)
     table = table.take(rows)
-    split = [column.name.rpartition(".")[::2] for column in table.columns]
-    opes = {*opes, *(label for label, component in split if component in _OF_OPES)}
-    named = [name.rpartition(".")[::2] for name in names.split(",")]
+    present = [_parts(column.name) for column in table.columns]
+    opes = {*opes, *(label for label, component in present if component in _OF_OPES)}
+    named = [_parts(name) for name in names.split(",")]
     labels = [label for label, _ in named]  # "" for a sum by COMBINE
-    if twice := [
-        x for x in named if named.count(x) > 1 or {(x[0], "bias"), (x[0], "rbias")} <= {*named}
-    ]:
-        raise QuorumError(
-            f"--bias {path}:{names}: has {twice[0][0] or twice[0][1]} twice; give one"
-        )
+    biases = [
+        x if x and component in _BIAS else f"{x}.{component}".strip(".") for x, component in named
+    ]
+    if twice := [bias for bias in biases if biases.count(bias) > 1]:
+        raise QuorumError(f"--bias {path}:{names}: has {twice[0]} twice; give it once")
     weighting, acted = zip(*(_energies(table, *name, opes) for name in named), strict=True)
     normalised = [x for x, w, a in zip(labels, weighting, acted, strict=True) if w is not a]
 
     unnamed = []
-    for label in dict.fromkeys(x for x, component in split if component in ("bias", "rbias")):
-        name = "bias" if table.has(f"{label}.bias") else "rbias"
-        other_weighting, other = _energies(table, label, name, ())
+    for label, component in dict(x for x in present if x[0] and x[1] in _BIAS).items():
+        other_weighting, other = _energies(table, label, component, ())
         if {label, ""}.isdisjoint(labels) and other_weighting.any():
-            both = f"{path}:{names},{label}.{name}"
-            warn(f"{path}: {label}.{name} acted too; --bias {both} takes off both")
+            name = f"{label}.{component}"
+            warn(f"{path}: {name} acted too; --bias {path}:{names},{name} takes off both")
             unnamed += [] if other is None else [other]
 
     def total_eV(parts: Collection[Array]) -> Array | None:
@@ -188,6 +179,22 @@ def _stated_bias(
     return run.part(frames), stated
 
 
+def _check_stride(table: Table, steps: Integers) -> None:
+    """Raise `QuorumError` if i-PI printed the steps 1, 11, 21, … for a run with 0, 10, 20, …."""
+    time = table.column("time").values
+    if not np.isin(time, steps).any() and np.isin(time - 1, steps).any():
+        raise QuorumError(
+            f"{table.path}: has the steps after those of the run, as PRINT in i-PI is one step "
+            "late; run with STRIDE=1 in PRINT"
+        )
+
+
+def _parts(name: str) -> tuple[str, str]:
+    """Label and component of a column; the label is "" if the name has no dot."""
+    label, _, component = name.rpartition(".")
+    return label, component
+
+
 def _energies(
     table: Table, label: str, component: str, opes: Collection[str]
 ) -> tuple[Array, Array | None]:
@@ -196,10 +203,10 @@ def _energies(
     They are one array for a static bias. The second is None if the file has rbias alone.
     """
     name = f"{label}.{component}" if label else component
-    if label and component in _NO_BIAS or (label in opes and component == "rbias"):
+    if (label and component in _NO_BIAS) or (label in opes and component == "rbias"):
         raise QuorumError(f"{table.path}: {name} is not the energy of a bias; give {label}.bias")
     bias, rbias, rct = (table.get(f"{label}.{x}") for x in ("bias", "rbias", "rct"))
-    if component in ("bias", "rbias") and rbias and bias:
+    if component in _BIAS and rbias and bias:
         return rbias.values, bias.values
     if component == "rbias" and rbias:
         return rbias.values, rbias.values + rct.values if rct else None
