@@ -75,9 +75,9 @@ def faults_of_currents(
         heat: the currents are heat fluxes, not shear stresses.
     """
     if (offset := _offset(currents)) > _MOST_OFFSET:  # it also looks like a slow relaxation
-        cause = "stop the drift of all atoms by `velocity all zero linear` before the run"
-        cause = cause if heat else f"see that the system is a liquid, and {cause}"
-        yield "invalid", f"the mean of its current is {offset:.0f} errors from 0; {cause}"
+        remedy = "stop any drift of all atoms by `velocity all zero linear`, or run longer"
+        remedy = remedy if heat else f"see that the system is a liquid, {remedy}"
+        yield "invalid", f"the mean of its current is {offset:.0f} errors from 0; {remedy}"
     elif times < _TIMES_DOUBTFUL:
         yield (
             "invalid" if times < _TIMES_INVALID else "doubtful",

@@ -249,7 +249,7 @@ def _samples_of(
     runs: Sequence[ThermoTable], name: str, flux: str | None, timestep_fs: float | None
 ) -> tuple[list[Sample], list[str]]:
     """The runs that count for a coefficient, with their currents; and notes on the others."""
-    heat, samples, problems = name == CONDUCTIVITY, [], {}
+    heat, samples, problems = name == CONDUCTIVITY, list[Sample](), dict[str, str]()
     for run in runs:
         try:
             samples += filter(None, [_currents.sample_of(run, heat, flux, timestep_fs)])
