@@ -119,6 +119,10 @@ CASES = {  # name: the function that writes its data, and its command
         phases,
         f"free-energy {BOTH} --melting-point 300 4 --enthalpy 0.1 0.01 --json -",
     ),
+    "combine": (
+        phases,
+        "combine a-b a=solid/input.xml b=liquid/input.xml --observable volume --json -",
+    ),
     "transport": (currents, "transport log.0 --member log.1 --member log.2 --json -"),
     "curie": (magnet, "curie fe.dat --structure fe.xyz --spins 128 --measurements 200 --json -"),
     "pin-analyse": (pinned, "pin analyse pin --json -"),
