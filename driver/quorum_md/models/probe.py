@@ -75,8 +75,8 @@ def say_first_use(path: Path) -> None:
     if not is_known(path):
         say(
             # pair_setup.cpp has the same words
-            f"{path} is a program: opening it runs what is in it as you; open files of people "
-            "you trust (this is said at the first use of a file)"
+            f"{path} is a program: it can run any code with your permissions; open files of "
+            "people you trust (this is said at the first use of a file)"
         )
 
 

@@ -131,8 +131,8 @@ std::string PairQuorum::open_file(const quorum::Options &options,
   }, who);
   const bool shipped = options.file.rfind(QUORUM_DATA_FOLDER "/", 0) == 0;
   if (comm->me == 0 && !shipped && quorum::is_first_use(sha256))
-    std::fprintf(stderr, "%s is a program: opening it runs what is in it as you; open files of people "
-                 "you trust (this is said at the first use of a file)\n", options.file.c_str());
+    std::fprintf(stderr, "%s is a program: it can run any code with your permissions; open files of "
+                 "people you trust (this is said at the first use of a file)\n", options.file.c_str());
   together([&] {
     std::string problem;
     model.reset(opener_(options, problem));
