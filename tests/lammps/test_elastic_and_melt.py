@@ -88,9 +88,8 @@ def test_fluctuations_against_strained_runs_and_runs_of_members(tmp_path):
     for name, less, more in zip(("C11", "C12", "C44"), *stresses, strict=True):
         compare(name, constants.part(name), (less - more) / 0.02 / 1e4)
 
-    # the members that differ most in C44, each in a run of its own
-    order = np.argsort(constants.members[:, 2])
-    for k in order[[0, -1]]:
+    # a soft and a stiff member, each in a run of its own
+    for k in (24, 16):
         model = tmp_path / f"member-{k}.pt"
         assert main(["import", "nbmotaw2", "--member", str(k), "-o", str(model)]) == 0
         text = ELASTIC.replace("quorum nbmotaw2", f"quorum {model}").replace(" c_members[*]", "")
@@ -100,6 +99,7 @@ def test_fluctuations_against_strained_runs_and_runs_of_members(tmp_path):
         )
         error = np.hypot(own.sampling_error, constants.members_statistical_error[k])
         scores[f"member {k}"] = (constants.members[k] - own.mean) / error
-        assert abs(own.mean[2] - constants.mean[2]) > constants.model_error[2] > 0
+        # the comparison tells a member from the mean
+        assert np.abs((own.mean - constants.mean) / error).max() > 3.5
     z = np.hstack([*scores.values()])
     assert np.abs(z).max() < 3.5 and np.sqrt(np.mean(z**2)) < 1.8, scores

@@ -213,6 +213,7 @@ def test_names_are_checked_without_a_run(tmp_path):
     folder = tmp_path / "my cells, new"
     folder.mkdir()
     write(cell := folder / "cell.xyz", CELLS["hcp"])
+    cell.write_text(cell.read_text().rstrip())  # as typed by hand
     write(tmp_path / "run.xyz", shaken(CELLS["hcp"], np.random.default_rng(7), strain=0.0)[0])
     options = {"columns": ["Volume"], "unit_cell": cell, "one_number": True}
     complete = check_observable("c/a", **options)

@@ -8,10 +8,10 @@ import numpy as np
 
 from ..errors import QuorumError
 from ..observables import MOVING, RECIPES, _options_of, _resolve, parse
+from ..observables._crystal import structure_in
 from ..runs._fluctuations import FLUCTUATIONS, fluctuation_named
 from ..runs.run import Run
 from ..structures.frames import Frames
-from ..structures.trajectory import first_structure
 from ..tables import PathLike
 from ._trajectories import needs_positions
 
@@ -89,7 +89,7 @@ def check_observable(
     of_run: dict[str, Any] = {"timestep_fs": 1.0} if "timestep_fs" in _options_of(recipe) else {}
     _, build, options = _resolve((name, of_run | stated))
     if unit_cell is not None and build not in MOVING:
-        values = _tried(name, build, options, first_structure(unit_cell))
+        values = _tried(name, build, options, structure_in(unit_cell))
         if one_number and values.size != 1:
             advice = (
                 "such as a, c or c/a" if recipe in ("cell", "unit_cell") else "or other options"

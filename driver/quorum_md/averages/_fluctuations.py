@@ -116,7 +116,15 @@ def average_response(
     response: Response, run: CommitteeRun, *, method: str = "auto", order: int = 1
 ) -> Reweighted:
     """A response with both errors and a verdict; `method` and `order` are as in `reweight`."""
+    return response_and_noise(response, run, method, order)[0]
+
+
+def response_and_noise(
+    response: Response, run: CommitteeRun, method: str, order: int
+) -> tuple[Reweighted, Array]:
+    """`average_response`, and sampling errors (K, m) of each member's difference to the others."""
     method, overlaps = check_method(method, order), overlap(run)
+    noises: dict[str, Array] = {}  # by method
     # products have half the memory of their variables, but no more independent frames
     variables = response.variables.mean(axis=1).T
     memories = [memory(condense(x[:, None], run, direct=False)) for x in variables]
@@ -141,9 +149,12 @@ def average_response(
         more: dict[str, Any] = {"inefficiency": inefficiency, "relaxations": relaxations}
         about = run.kT_eV, run.n_frames, method, order, linearised.shape
         more["least_error2"] = np.array(least)
-        return summarise(MemberAverages(*joined), overlaps, *about, **more)
+        averages = MemberAverages(*joined)
+        noises[method] = np.sqrt(averages.sampling_centred)
+        return summarise(averages, overlaps, *about, **more)
 
-    return by_method(method, average)
+    result = by_method(method, average)
+    return result, noises[result.method]
 
 
 def _least_error2(y: Array, run: CommitteeRun, overlap: Overlap) -> float:

@@ -19,8 +19,8 @@ from numpy.typing import NDArray
 
 from ..arrays import Array, Integers
 from ..errors import QuorumError
-from ..structures.frames import Frames
-from ..structures.trajectory import first_structure
+from ..structures.frames import Frames, frames_of
+from ..tables import PathLike
 from ..values import meant, path
 
 CUBIC = ("sc", "bcc", "fcc", "diamond", "rocksalt", "zincblende")
@@ -149,6 +149,13 @@ def lattice_or_file(text: str) -> str:
     return file
 
 
+def structure_in(file: PathLike) -> Frames:
+    """The first structure in a file, which may be typed by hand."""
+    from ..structures.read import read_frames
+
+    return frames_of(read_frames(file, "0"), np.zeros(1, dtype=np.int64))
+
+
 def crystal_named(name: str) -> Crystal:
     """The conventional cell of a lattice of `LATTICES`, or the first structure in a file."""
     if name in LATTICES:
@@ -159,7 +166,7 @@ def crystal_named(name: str) -> Crystal:
         atoms = bulk(formula, name, a=1.0, **shape)
         cell, positions, elements = atoms.cell.array, atoms.positions, tuple(atoms.symbols)
     else:
-        frames = first_structure(name)
+        frames = structure_in(name)
         if not frames.pbc.all() or not frames.volumes_A3[0] > 0:
             raise QuorumError(f"{name}: is not periodic in all directions, expected a unit cell")
         cell, positions = frames.cells[0], frames.positions[0]

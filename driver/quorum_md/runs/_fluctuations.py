@@ -10,7 +10,7 @@ import numpy as np
 
 from ..arrays import Array
 from ..averages import _elasticity, _fluctuations
-from ..averages._fluctuations import Response, average_response
+from ..averages._fluctuations import Response, average_response, response_and_noise
 from ..averages.ensemble import CommitteeRun, ensemble
 from ..averages.reweighting import Reweighted
 from ..averages.verdict import worst
@@ -84,8 +84,8 @@ class Fluctuation(NamedTuple):
 
     def average(self, run: _Run, frames: CommitteeRun, method: str, order: int) -> Reweighted:
         """The observable with both errors; `frames` has the energies and weights of the run."""
-        result = average_response(self.response(run), frames, method=method, order=order)
-        return _of_crystal(result, run, frames, self) if self.symmetry else result
+        result, noise = response_and_noise(self.response(run), frames, method, order)
+        return _of_crystal(result, noise, run, frames, self) if self.symmetry else result
 
 
 def converted(table: Table, name: str, kind: str) -> Array:
@@ -172,7 +172,7 @@ def _elastic_constants(run: _Run, own: Fluctuation) -> Response:
 
 
 def _of_crystal(
-    result: Reweighted, run: _Run, frames: CommitteeRun, own: Fluctuation
+    result: Reweighted, noise: Array, run: _Run, frames: CommitteeRun, own: Fluctuation
 ) -> Reweighted:
     """Check the symmetry of elastic constants, and sharpen them by the stresses of the run."""
     boxes = _boxes(run, own)
@@ -200,11 +200,14 @@ def _of_crystal(
         return replace(result, notes=[*result.notes, f"for a much smaller sampling error {add}"])
     pressures_GPa += np.tril(pressures_GPa, -1).swapaxes(1, 2)
     regression = _elasticity.stress_on_strain(boxes, pressures_GPa * _BAR_GPA, own.symmetry)
-    return _sharpened(result, average_response(regression, driving, method="cumulant"))
+    return _sharpened(result, noise, average_response(regression, driving, method="cumulant"))
 
 
-def _sharpened(of_box: Reweighted, of_stress: Reweighted) -> Reweighted:
-    """Constants from the stress, from which members differ as they do in those from the box."""
+def _sharpened(of_box: Reweighted, noise: Array, of_stress: Reweighted) -> Reweighted:
+    """Constants from the stress, from which members differ as they do in those from the box.
+
+    `noise` (K, m) is the sampling error of these differences.
+    """
     change, error = of_stress.mean - of_box.mean, of_stress.sampling_error
     verdict, reasons = of_box.verdict, of_box.reasons
     if _is_off(change, np.abs(of_stress.mean).max(), np.hypot(error, of_box.sampling_error)):
@@ -215,7 +218,6 @@ def _sharpened(of_box: Reweighted, of_stress: Reweighted) -> Reweighted:
             "temperature, or run longer",
             *reasons,
         ]
-    noise2 = np.nan_to_num(of_box.model_error_noise) ** 2 * (1 - 1 / of_box.n_members)
     return replace(
         of_box,
         mean=of_stress.mean,
@@ -223,7 +225,7 @@ def _sharpened(of_box: Reweighted, of_stress: Reweighted) -> Reweighted:
         statistical_error=error,
         statistical_inefficiency=of_stress.statistical_inefficiency,
         members=of_box.members + change,
-        members_statistical_error=np.tile(np.sqrt(error**2 + noise2), (of_box.n_members, 1)),
+        members_statistical_error=np.hypot(error, noise),
         verdict=verdict,
         reasons=reasons,
     )
