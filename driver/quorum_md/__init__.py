@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from .models import load_potential
     from .models.calibrate import calibrate
     from .models.density.fit import fit_potential
+    from .verification import verify
 
 _MODULES = {
     **dict.fromkeys(("average", "averages_of", "combine", "load_runs"), "analysis"),
@@ -36,6 +37,7 @@ _MODULES = {
     "score": "analysis.score",
     "select_frames": "analysis.select",
     "transport_of": "analysis.transport",
+    "verify": "verification",
 }
 __all__ = [
     "QuorumError",
@@ -52,6 +54,7 @@ __all__ = [
     "score",
     "select_frames",
     "transport_of",
+    "verify",
 ]
 
 

@@ -86,6 +86,7 @@ NAMES = {  # former module: names that it had, and the modules that have them no
     )
     | {"coefficient": "former_adapters"}
     | dict.fromkeys(("at_one_temperature", "exchanged_K"), "runs.lammps._temper"),
+    "runs.run": dict.fromkeys(("assemble", "heat_ratio", "work_ratio"), "runs._assembly"),
     "runs.read": {
         **dict.fromkeys(("at_steps", "read_colvar"), "runs.colvar"),
         **dict.fromkeys(
@@ -118,6 +119,7 @@ NAMES = {  # former module: names that it had, and the modules that have them no
     "learning.cells": dict.fromkeys(
         ("free_atoms", "random_packings", "with_close_pairs"), "learning._former_cells"
     ),
+    "models.metatomic": {"SEEN_KEY": "models._built_in"},
     "models.density.fit": {"CALIBRATION_MIN": "models.density._judge"},
     "models.load": {
         "read_frames": "structures.read",

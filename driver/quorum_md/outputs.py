@@ -159,6 +159,13 @@ class SelectionFile(OutputFile):
     )
 
 
+class _FramesToVerifyFile(OutputFile):
+    """Frames of `quorum verify` to be computed. Added results protect the file."""
+
+    holds = "frames of `quorum verify` without results"
+    pattern = rb"(?!(?s:.*)(?i:energy|forces))\d+\n.*\bconfig_type=verify\b"
+
+
 class ScoredFile(OutputFile):
     """Frames with the energies of all members, which an interrupted command may have cut short.
 

@@ -52,30 +52,25 @@ def slope_heat_capacity(temperatures_K, energies, n_atoms):
     fit = np.linalg.pinv(design / sigma[:, None]) / sigma
     coefficients = np.stack([np.zeros_like(T), np.ones_like(T), 2 * T], axis=1) @ fit  # dE/dT
     per_kB = 1e-3 / BOLTZMANN_EV_K
-    members = per_kB * coefficients @ np.stack([e.members for e in energies])  # (n, K)
-    noise = per_kB**2 * coefficients**2 @ [e.model_error_noise**2 for e in energies]
     kinetic = 1.5 * (n_atoms - 1) / n_atoms  # the centre of mass is at rest
-    spread = members.var(axis=1, ddof=1)
-    return [
-        {
-            "mean": float(kinetic + per_kB * coefficients[t] @ [e.mean for e in energies]),
-            "sampling_error": float(per_kB * np.sqrt(coefficients[t] ** 2 @ sigma**2)),
-            "model_error": float(np.sqrt(max(0.0, spread[t] - noise[t]))),
-            "model_error_noise": float(np.sqrt(noise[t])),
-            "members": (kinetic + members[t]).tolist(),
-        }
-        for t in range(len(T))
-    ]
+    slopes = (
+        sum(c * energy for c, energy in zip(row, energies, strict=True)) for row in coefficients
+    )
+    return [errors_of(kinetic + per_kB * slope) for slope in slopes]
+
+
+def errors_of(result):
+    """Mean, both errors and members of any result."""
+    names = "mean", "sampling_error", "model_error", "model_error_bound", "model_error_noise"
+    return {name: float(getattr(result, name)) for name in names} | {
+        "members": result.members.tolist()
+    }
 
 
 def numbers(result, scale=1.0, shift=0.0):
     """The parts of a result that go into results.json."""
     return {
-        "mean": shift + scale * result.mean,
-        "sampling_error": scale * result.statistical_error,
-        "model_error": scale * result.model_error,
-        "model_error_noise": scale * result.model_error_noise,
-        "members": (shift + scale * result.members).tolist(),
+        **errors_of(shift + scale * result),
         "method": result.method,
         "effective_samples": [float(x) for x in result.effective_samples],
         "second_to_first_order": result.second_to_first_order,
@@ -129,7 +124,7 @@ def analyse(folder, model="nbmotaw2"):
 def cell(entry, digits):
     """value ± sampling ± model; a model error below what the run resolves as its bound"""
     resolved = entry["model_error"] > 0
-    model = entry["model_error"] if resolved else entry["model_error_noise"]
+    model = entry["model_error"] if resolved else entry["model_error_bound"]
     return (
         f"{entry['mean']:.{digits}f} ± {entry['sampling_error']:.{digits}f} ± "
         f"{'' if resolved else '<'}{model:.{digits}f}"
@@ -186,7 +181,7 @@ def figure(report, path):
         # the heat capacity is the slope of the energies, and has their verdicts
         verdicts = [row[key].get("verdict", row["energy_meV_per_atom"]["verdict"]) for row in rows]
         bounds = model == 0  # not resolved, as in the table
-        model = np.where(bounds, [row[key]["model_error_noise"] for row in rows], model)
+        model = np.where(bounds, [row[key]["model_error_bound"] for row in rows], model)
         numbers = mean - zero, sampling, model, members - zero[:, None]
         series[key] = Averages(T, *numbers, label=label, verdicts=tuple(verdicts), bounds=bounds)
     with style():

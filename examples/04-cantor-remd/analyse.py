@@ -82,6 +82,7 @@ def curves(found, n_atoms):
                 "sampling": values("sampling_error"),
                 "model": values("model_error"),
                 "noise": values("model_error_noise"),
+                "bound": values("model_error_bound"),
                 "members": values("members", shift=shift),
                 "verdict": [s["verdict"] for s in series],
             }
@@ -98,7 +99,7 @@ def cell(one, t, decimals):
     """Mean and errors; of a model error that the run does not resolve, its bound."""
     model = "–"
     if one["model"] is not None:
-        shown = one["model"][t] or one["noise"][t]
+        shown = one["model"][t] or one["bound"][t]
         model = f"{shown:.{decimals}f}" if one["model"][t] else f"< {shown:.{decimals}f}"
     return f"{one['mean'][t]:.{decimals}f} ± {one['sampling'][t]:.{decimals}f} ± {model}"
 

@@ -21,6 +21,7 @@ from typing import Any
 import measure
 import model_errors
 import numpy as np
+import verified
 from measure import HERE, QUORUM, Result, call
 from numpy.typing import ArrayLike
 
@@ -34,7 +35,11 @@ COVERAGE_HEADER = (
     *("quantity", "committees", "truth", "rms miss", "± sampling", "± model"),
     *("within ± model", "within 1 error", "within 2", "rms z"),
 )
-RUNS = {**measure.RUNS, "committees": model_errors.committees}
+VERIFIED_HEADER = (
+    *("quantity", "committees", "truth", "rms miss before", "rms miss after"),
+    *("± single points", "± run", "within 1 error", "within 2", "rms z"),
+)
+RUNS = {**measure.RUNS, "committees": model_errors.committees, "verified": verified.verified}
 Measured = dict[str, dict[str, Any]]  # by run: "seconds" of the processor, and its results
 
 
@@ -150,7 +155,46 @@ def coverages_of(measured: Measured) -> list[Coverage]:
     return coverages
 
 
-def table(header: tuple[str, ...], rows: Sequence[Row | Coverage]) -> str:
+@dataclass(frozen=True)
+class Correction:
+    """Results of several committees for one quantity after `quorum verify`, and its truth."""
+
+    quantity: str
+    truth: Result
+    entries: list[verified.Entry]
+
+    @property
+    def z(self) -> list[float]:
+        """Each verified value minus the truth, over all errors together."""
+        return [
+            (value - self.truth.value) / math.hypot(of_points, of_run, self.truth.sampling)
+            for _, value, of_points, of_run, _ in self.entries
+        ]
+
+    def line(self) -> str:
+        """The comparison as a line of a table in Markdown."""
+        *columns, verdicts = zip(*self.entries, strict=True)
+        before, after, of_points, of_run = map(np.array, columns)
+        misses = before - self.truth.value, after - self.truth.value
+        sizes = map(rms, (*misses, of_points, np.hypot(of_run, self.truth.sampling)))
+        cells = [f"{x:.{digits_of(rms(misses[1]))}f}" for x in (self.truth.value, *sizes)]
+        others = [f"{verdicts.count(x)} *{x}*" for x in ("doubtful", "invalid") if x in verdicts]
+        total = f"{len(verdicts)}, of which {' and '.join(others)}" if others else len(verdicts)
+        z = np.abs(self.z)
+        return line_of(self.quantity, total, *cells, sum(z <= 1), sum(z <= 2), f"{rms(z):.1f}")
+
+
+def corrections_of(measured: Measured) -> list[Correction]:
+    """The comparisons of verified results with their truth, if these runs are done."""
+    lists = measured.get("verified", {})
+    return [
+        Correction(title, Result(*lists[name][0]), lists[name][1:])
+        for name, title in verified.TITLES.items()
+        if name in lists
+    ]
+
+
+def table(header: tuple[str, ...], rows: Sequence[Row | Coverage | Correction]) -> str:
     """A table in Markdown; empty without rows."""
     lines = [line_of(*header), "|---" * len(header) + "|", *(row.line() for row in rows)]
     return "\n".join(lines) + "\n" if rows else ""
@@ -161,6 +205,7 @@ def with_tables(page: str, measured: Measured) -> str:
     rows = rows_of(measured)
     tables = {row.table: table(HEADER, [r for r in rows if r.table == row.table]) for row in rows}
     tables["committees"] = table(COVERAGE_HEADER, coverages_of(measured))
+    tables["verified"] = table(VERIFIED_HEADER, corrections_of(measured))
     return re.sub(
         r"(<!-- table (\w+) -->\n\n)(\|.*\n)*", lambda mark: mark[1] + tables[mark[2]], page
     )
@@ -221,6 +266,7 @@ def main() -> None:
     measured = {name: run(name, args.ranks) for name in args.runs or RUNS}
     print("", table(HEADER, rows_of(measured)), sep="\n")
     print(table(COVERAGE_HEADER, coverages_of(measured)), end="")
+    print(table(VERIFIED_HEADER, corrections_of(measured)), end="")
     if rows_of(measured):
         draw(rows_of(measured), HERE / "results.png")
     if args.page:

@@ -16,6 +16,7 @@ INPUTS = {
     "pin": "analyse folder",
     "reweight": "log",
     "transport": "log",
+    "verify": "log",
 }
 FORMS = {
     "": None,

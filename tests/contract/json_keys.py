@@ -104,6 +104,20 @@ def pinned():
     write(stiff, Path("pin"))
 
 
+def single_points():
+    """A run of argon, and the results of another potential for ten of its frames."""
+    import ase.io
+
+    from argon_tools import argon, run_argon
+    from quorum_md.learning.calculate import calculate
+    from quorum_md.verification import frames_to_verify
+
+    run_argon(Path.cwd(), "small", steps=2000)
+    frames = frames_to_verify("log.small", "vol", 10, trajectories="small.dump")
+    ase.io.write("done.extxyz", [calculate(atoms, argon(1.005)) for atoms in frames])
+
+
+ARGON = "log.small --trajectory small.dump"
 BOTH = "solid/input.xml --minus liquid/input.xml --atoms 20"
 SCORED = "scored.extxyz --temperature 3000 --discard 0"
 CASES = {  # name: the function that writes its data, and its command
@@ -127,6 +141,7 @@ CASES = {  # name: the function that writes its data, and its command
     "curie": (magnet, "curie fe.dat --structure fe.xyz --spins 128 --measurements 200 --json -"),
     "pin-analyse": (pinned, "pin analyse pin --json -"),
     "pin-liquidus": (melts, "pin analyse pin --discard 0 --json -"),
+    "verify": (single_points, f"verify {ARGON} --observable vol --dft done.extxyz --json"),
     "cv": (frames, "cv plumed.dat start.extxyz --json"),
     "check": (frames, "check fitted.pt start.extxyz --json"),
     "fit": (labelled, f"fit data.extxyz -o new.pt --cutoff 4 --threads 1 {SMALL} --json out.json"),

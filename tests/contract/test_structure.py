@@ -25,6 +25,7 @@ ORDER = [
     "ipi",
     "pinning",
     "learning",
+    "verification",
     "cli",
 ]
 # parts that import nothing of `HEAVY`

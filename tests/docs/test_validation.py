@@ -26,7 +26,7 @@ def script(monkeypatch):
     """The names of validate.py."""
     monkeypatch.syspath_prepend(FOLDER)
     yield runpy.run_path(str(FOLDER / "validate.py"))
-    for name in ("measure", "model_errors", "zhou"):
+    for name in ("measure", "model_errors", "verified", "zhou"):
         del sys.modules[name]
 
 

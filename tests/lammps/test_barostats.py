@@ -9,8 +9,8 @@ import pytest
 import lammps
 from lammps_tools import run_lammps
 from quorum_md.averages.timeseries import variance_of_mean
+from quorum_md.runs._assembly import heat_ratio, work_ratio
 from quorum_md.runs.lammps import load_run
-from quorum_md.runs.run import heat_ratio, work_ratio
 
 INPUTS = Path(__file__).parents[2] / "inputs" / "lammps"
 POTENTIALS = Path(lammps.__file__).parent / "share" / "lammps" / "potentials"

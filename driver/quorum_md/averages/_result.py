@@ -386,7 +386,7 @@ def _combined(
     groups = _sharing_frames([term for term in terms.values() if np.any(term.up != term.down)])
     for group in groups:
         effects = [np.abs(term.up - term.down)[..., None] / 2 * term.errors for term in group]
-        changes, noises = np.moveaxis(effects, -1, 0)
+        changes, noises = np.moveaxis(np.array(effects), -1, 0)
         # The correlation within a group is unknown. Assume the largest sampling error, and the
         # least noise, which leaves the largest model error.
         sampling2 += changes.sum(axis=0) ** 2

@@ -45,6 +45,7 @@ _GROUPS = {
     },
     "analysis": {
         "reweight": "compute averages of a run with sampling error and model error",
+        "verify": "correct an average or a melting point to your own DFT, by single points",
         "combine": "compute a formula over the results of several runs, member by member",
         "score": "compute the energies of a committee for the frames of a finished run",
         "plot": "draw averages against temperature, or how well replicas exchange",
@@ -66,6 +67,7 @@ _MODULES = {
     "reweight": ("plot",),
     "_check": ("check",),
     "_combine": ("combine",),
+    "_verify": ("verify",),
     "properties": ("free-energy", "transport", "curie"),
 }
 

@@ -1,5 +1,6 @@
 """Options of the commands that analyse runs. Docstrings of `add_COMMAND` end its --help."""
 
+import argparse
 from typing import Any
 
 from ..outputs import (
@@ -10,6 +11,7 @@ from ..outputs import (
     ScoredFile,
     SelectionFile,
     TableFile,
+    _FramesToVerifyFile,
 )
 from ._types import ELECTRONVOLT, KELVIN, OBSERVABLE, TEXT
 from .options import (
@@ -100,6 +102,51 @@ def add_reweight(parser: Parser, add: Add) -> None:
     frames = "write the frames as HDF5, for later averages"
     add("--record", type=RecordFile, metavar="FILE", help=frames)
     add_shared(add, "--json", "--style")
+
+
+def _add_verify(parser: Parser, add: Add) -> None:
+    """A few frames of the run are computed with DFT. They give the average at the level of DFT,
+    with a measured error, for any model. --observable free_energy gives the shift of the free
+    energy. docs/how-to/verify.md says what is covered.
+    Examples:
+      quorum verify log.lammps --trajectory run.dump --observable vol -o check.extxyz
+      quorum verify log.lammps --trajectory run.dump --observable vol --dft check-done.extxyz
+      quorum verify log.lammps --trajectory run.dump --observable vol --dft dft.py:calculator
+      quorum verify pin.toml --atoms 32 --dft dft.py:calculator --k-points 3 3 3 --error 10
+    """
+    parser.usage = "quorum verify RUN|pin.toml (-o FILE | --dft DFT) [options]"
+    add_run(parser, add)
+    for action in parser._actions:
+        action.help = _OF_VERIFY.get(action.dest, action.help)
+    frames: dict[str, Any] = {"type": _FramesToVerifyFile, "metavar": "FILE"}
+    add("-o", "--output", **frames, help="write the frames for DFT as extended XYZ")
+    dft = "files of results; or dft.py:calculator, or a command with {input} and {output}"
+    add("--dft", type=TEXT, nargs="+", default=[], metavar="DFT", help=dft)
+    add("-n", type=int, default=20, metavar="N", help="single points, of each phase [20]")
+    aim = "compute more until each error is at most X; exit with 1 if it is not"
+    add("--error", type=float, metavar="X", help=aim)
+    add("--model", metavar="MODEL", help="potential that drove the run, if the run does not say")
+    add("--atoms", type=int, metavar="N", help="for pin.toml: least atoms in the cells [32]")
+    large = "a larger run of the same state, and its trajectory: its averages get the shifts"
+    add("--add-to", nargs="+", metavar="FILE", help=large)
+    add_figure(add, "draw the results against the number of single points, and the fit")
+    add_shared(add, "--json")
+    add = parser.add_argument_group("DFT and small cells").add_argument
+    mesh = "mesh of k-points with Γ, for atoms.info as in `quorum learn`"
+    add("--k-points", type=int, nargs=3, default=(), metavar="N", help=mesh)
+    add("--at-once", type=int, default=1, metavar="N", help="calculations side by side [1]")
+    add("--most", type=int, default=200, metavar="N", help="most single points for --error [200]")
+    add("--folder", default="verify", help="place of calculations and small cells [verify]")
+    add("--python", default="", metavar="PATH", help="Python that has the calculator [this one]")
+
+
+_OF_VERIFY = {  # help of the options of a run, where it differs
+    "files": "a run as for `quorum reweight`, or the pin.toml of a melting point",
+    "observable": "a column, a function of the positions, or free_energy; repeatable",
+    "at_temperature": "temperature of the run to verify, if there are several",
+    "bias": argparse.SUPPRESS,
+    "bias_unit": argparse.SUPPRESS,
+}
 
 
 def _add_combine(parser: Parser, add: Add) -> None:

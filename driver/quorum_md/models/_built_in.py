@@ -9,6 +9,8 @@ from .torchscript import StoredObject
 NETWORK = re.compile(r"__torch__\.quorum_md\.models\.density\.(\w+\.)?DensityPotential")
 COMMITTEE = re.compile(r"__torch__\.quorum_md\.models\.committee\.(\w+\.)?Committee")
 _ELECTRONS = re.compile(r"__torch__\.quorum_md\.models\.electrons\.(\w+\.)?HotElectrons")
+# key in the metadata of a model file
+SEEN_KEY = "quorum:fitted_to"  # digests (`labels.digest_of`) of the training data, as a JSON list
 
 
 def class_of(module: Any) -> str:

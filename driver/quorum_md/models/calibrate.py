@@ -16,11 +16,12 @@ from ..structures.consistency import better_unit
 from ..structures.labels import digest_of, groups_of, is_free_atom, take_results
 from ..structures.read import read_frames
 from ..tables import PathLike
+from ._built_in import SEEN_KEY
 from .committee import assemble
 from .compiled import compiled
 from .density.fit import FIT_KEY
 from .load import find_model
-from .metatomic import SEEN_KEY, MetatomicPotential
+from .metatomic import MetatomicPotential
 
 
 @dataclass(frozen=True)

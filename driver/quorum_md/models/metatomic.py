@@ -48,7 +48,6 @@ from .systems import DTYPES, SystemBatch, SystemPotential, call_model
 # keys in mta.ModelMetadata.extra that belong to this package
 ALPHA_KEY, ALPHA_ERROR_KEY = "quorum:alpha", "quorum:alpha_error"
 SIGMA_KEY = "quorum:baseline_sigma_eV"
-SEEN_KEY = "quorum:fitted_to"  # digests (`labels.digest_of`) of the training data, as a JSON list
 
 
 @contextlib.contextmanager

@@ -18,8 +18,9 @@ from ..averages.equilibration import transient
 from ..averages.timeseries import variance_of_mean
 from ..errors import QuorumError
 from ..tables import Column, fluctuates
+from ._assembly import _transient
 from ._bias_energy import StatedBias, is_of_plumed
-from .run import Run, _transient, rms
+from .run import Run, rms
 
 if TYPE_CHECKING:  # `order_parameters` imports ASE, so functions import it when they need it
     from ..order_parameters import Statement

@@ -17,7 +17,8 @@ from ..structures.formats import value_of
 from ..structures.scan import scan
 from ..tables import Column, NumberRows, PathLike, Table
 from ..units import LAMMPS_UNITS
-from .run import REPLICA, ColumnRoles, Run, assemble, positive_temperature
+from ._assembly import assemble
+from .run import REPLICA, ColumnRoles, Run, positive_temperature
 
 MEMBERS = "energy_ensemble"
 DRIVING = "energy"

@@ -21,9 +21,10 @@ from ..errors import QuorumError, warn
 from ..tables import Column, PathLike, Table
 from ..units import HARTREE_EV, ipi_unit
 from . import _departures, ipi_files
+from ._assembly import assemble
 from .ipi_files import Force, IpiInput, IpiSystem
 from .pool import interleaved
-from .run import ALLOWED_KT, REPLICA, Bias, ColumnRoles, Run, assemble, positive_temperature, rms
+from .run import ALLOWED_KT, REPLICA, Bias, ColumnRoles, Run, positive_temperature, rms
 
 DRIVING = "potential"
 # all properties of i-PI 3.3

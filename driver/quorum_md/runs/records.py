@@ -41,9 +41,10 @@ from ..errors import QuorumError
 from ..files import add_seal, check_seal, write_atomically
 from ..outputs import RECORD_FORMAT, RecordFile
 from ..tables import Column, PathLike, Table
+from ._assembly import assemble
 from ._departures import Departure
 from .lammps.script import ALIASES
-from .run import Bias, ColumnRoles, Run, assemble
+from .run import Bias, ColumnRoles, Run
 
 if TYPE_CHECKING:
     import h5py

@@ -6,13 +6,11 @@
 
 from __future__ import annotations
 
-import hashlib
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import pairwise, product
-from pathlib import Path
+from itertools import product
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -22,16 +20,13 @@ from .._unit_symbols import symbol
 from ..arrays import Array, Integers
 from ..averages import ensemble
 from ..averages._origin import Origin
-from ..averages.canonical import barostat_doubt, covariance_ratio, thermostat_doubt
 from ..averages.ensemble import ExchangeFrames, FrameWeights
-from ..averages.equilibration import frames_to_discard, transient
 from ..averages.reweighting import Reweighted, function_of_average, reweight
-from ..averages.timeseries import variance_of_mean
 from ..averages.verdict import worst
 from ..checks import expect
-from ..errors import QuorumError, warn
+from ..errors import QuorumError
 from ..tables import Column, Table, check_finite, fluctuates
-from ..units import ENERGY_EV, EV_A3_BAR, energy_unit_eV, ipi_unit, thermal_energy_eV
+from ..units import ENERGY_EV, energy_unit_eV, thermal_energy_eV
 from ._departures import Departure
 from ._fluctuations import Fluctuation, converted, fluctuation_named
 
@@ -41,7 +36,6 @@ if TYPE_CHECKING:
 
 REPLICA = "replica"  # column with the replica that each frame of a replica exchange is from
 HEAT_CAPACITY = "heat_capacity"  # an observable without a column
-_KINETIC = ("KinEng", "kinetic_md", "kinetic")  # columns with the kinetic energy
 ALLOWED_KT = 0.1  # error of the driving energy, in kT, that does not change averages visibly
 _RESIDUAL = 1e-3  # relative residual below which a column is linear in the potential energy
 
@@ -459,119 +453,6 @@ def exchanges_of_runs(runs: Sequence[Run]) -> tuple[ExchangeFrames, ...]:
 def volumes_A3(run: Run) -> Array:
     """(n,) volumes of the frames; raises `QuorumError` without them, or for an unknown unit."""
     return converted(run.table, run.roles.volume, "volume")
-
-
-def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run:
-    """Finish reading a run: discard its first frames, and check its ensemble and temperature.
-
-    `returns` are steps at which the run comes back from another state. With `discard="auto"`, the
-    equilibration after each of them is discarded too.
-    """
-    n_frames = len(run.steps)
-    starts = [0, *np.searchsorted(run.steps, returns)] if discard == "auto" else [0]
-    keep = np.ones(n_frames, dtype=bool)
-    for start, end in pairwise([*starts, n_frames]):
-        part = run.part(slice(start, end))
-        skip = (
-            _transient(part) if discard == "auto" else frames_to_discard(discard, n_frames=n_frames)
-        )
-        keep[start : start + skip] = False
-    if not run.exchange and run.table.has(REPLICA):
-        run = replace(run, exchange=str(Path(run.table.files[0]).parent))
-    run = replace(run.part(np.flatnonzero(keep)), n_discarded=int((~keep).sum()))
-    run = _without_early_departures(replace(run, digests=_digests(run)))
-    return _checked(run) if len(run.steps) >= 20 else run
-
-
-def _digests(run: Run) -> tuple[str, ...]:
-    """Marks that two results share if they are from the same run, or the same replica exchange.
-
-    A run is known by its last energies, which neither a copy nor a longer equilibration changes.
-    """
-    marks = [run.energies_eV[-1:].tobytes()]
-    if run.exchange:
-        marks.append(bytes(Path(run.exchange).resolve()))
-    return tuple(hashlib.sha256(mark).hexdigest()[:16] for mark in marks)
-
-
-def _without_early_departures(run: Run) -> Run:
-    """Keep the stretches outside the model's data that touch the frames, and note earlier ones."""
-    early = [x for x in run.departures if len(run.steps) and x.end_step <= run.steps[0]]
-    if not early:
-        return run
-    run = run.with_note(
-        f"outside the data of the model from step {early[0].step} ({early[0].finding}), but back "
-        "before the frames that are averaged"
-    )
-    return replace(run, departures=tuple(x for x in run.departures if x not in early))
-
-
-def _transient(run: Run) -> int:
-    """Number of frames in which the energy, the volume or the members' differences equilibrate."""
-    mean = run.energies_eV.mean(axis=1)
-    skip = max(transient(mean), *(transient(member - mean) for member in run.energies_eV.T))
-    volume = run.table.get(run.roles.volume)
-    return max(skip, transient(volume.values)) if volume and fluctuates(volume) else skip
-
-
-_UNKNOWN = 1.0, np.inf  # a ratio and its error, where columns for it are missing
-
-
-def _checked(run: Run) -> Run:
-    """Compare the ensemble that was sampled with the one that is stated."""
-    heat = ratio, uncertainty = heat_ratio(run)
-    doubts = *(run.doubts or [barostat_doubt(*work_ratio(run))]), thermostat_doubt(*heat)
-    run = replace(run, doubts=tuple(filter(None, doubts)))
-    column = run.table.get(run.roles.temperature)
-    if not column or column.unit != "kelvin" or column.values.ndim != 1:
-        return run
-    # this finds a temperature in the wrong unit, or of another run
-    mean_K, error_K = column.values.mean(), np.sqrt(float(variance_of_mean(column.values)))
-    deviation = abs(mean_K / run.temperature_K - 1)
-    allowed = max(0.03, 5 * error_K / run.temperature_K)
-    if deviation <= allowed or abs(ratio - 1) + 2 * uncertainty < deviation:
-        return run  # fixed atoms lower the mean, but the fluctuations show the right T
-    sentence = (
-        f"{run.table.path}: the column {column.name} averages to {mean_K:.0f} ± {error_K:.0f} K, "
-        f"but {run.temperature_K:g} K is used for the averages; give that of the run"
-    )
-    if deviation <= 0.2:  # a long time step has this effect
-        return run.with_note(sentence)
-    warn(sentence)
-    return replace(run, doubts=())  # the wrong temperature explains them
-
-
-def heat_ratio(run: Run) -> tuple[float, float]:
-    """cov(K, K + U)/(⟨K⟩ kT) and its error, of kinetic energy K; 1 in a canonical ensemble."""
-    for name in (*_KINETIC, run.roles.temperature):
-        column = run.table.get(name)
-        if not column or column.values.ndim > 1 or not fluctuates(column) or run.n_beads > 1:
-            continue
-        unit_eV = run.unit_eV(column)
-        if name == run.roles.temperature:
-            unit_eV = thermal_energy_eV(1.5 * (run.n_atoms or 0))
-        if unit_eV:
-            kinetic_eV = unit_eV * column.values
-            total_eV = kinetic_eV + ensemble.reference_energies(run.energies_eV, run.reference)
-            return covariance_ratio(total_eV, kinetic_eV, float(kinetic_eV.mean()) * run.kT_eV)
-    return _UNKNOWN
-
-
-def work_ratio(run: Run) -> tuple[float, float]:
-    """−cov(V, P)/kT and its error; 1 in an ensemble at constant pressure."""
-    volume, pressures_bar = run.table.get(run.roles.volume), []
-    for name in run.roles.pressures:
-        column = run.table.get(name)
-        unit_bar = column and ipi_unit("pressure", column.unit)
-        if not column or not unit_bar:
-            return _UNKNOWN
-        pressures_bar.append(column.values * unit_bar)
-    # a bias may act on the volume without being in the pressure
-    known = pressures_bar and run.pressure_bar is not None and run.n_beads == 1 and not run.biases
-    if not known or not volume or not fluctuates(volume):
-        return _UNKNOWN
-    pressure_bar = np.mean(pressures_bar, axis=0)
-    return covariance_ratio(volumes_A3(run), -pressure_bar, run.kT_eV * EV_A3_BAR)
 
 
 def check_atoms(given: int, known: int | None, path: str) -> None:

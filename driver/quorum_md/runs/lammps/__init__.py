@@ -12,7 +12,8 @@ from ...averages.canonical import barostat_doubt
 from ...errors import QuorumError, few, warn
 from ...tables import Column, PathLike, Table, check_finite, match_steps
 from ...units import LAMMPS_UNITS, thermal_energy_eV
-from ..run import ALLOWED_KT, Bias, Run, assemble, positive_temperature
+from .._assembly import assemble
+from ..run import ALLOWED_KT, Bias, Run, positive_temperature
 from ._columns import accumulated
 from ._damping import damping_time_fs, damps
 from ._temper import at_one_temperature, exchanged_K

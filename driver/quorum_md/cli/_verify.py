@@ -1,0 +1,170 @@
+"""``quorum verify``: the result that the user's own DFT would have given."""
+
+import argparse
+import math
+import sys
+import textwrap
+from functools import partial
+from typing import Any
+
+import numpy as np
+
+from ..analysis import load_runs
+from ..averages._rounding import rounded
+from ..errors import QuorumError
+from ..figures import save
+from ..files import STOPPED
+from ..structures._write import write_frames
+from ..verification import (
+    Dft,
+    Verification,
+    Verified,
+    frames_of_both_phases,
+    frames_to_verify,
+    verify,
+    verify_melting_point,
+)
+from ..verification._figure import figure
+from ..verification._single_points import is_code
+from . import write_report
+from .learn import _signals_as_ctrl_c
+from .reweight import _reading, runs_of
+
+_MOST_PARTS = 120  # named numbers that are printed
+_WRAP = textwrap.TextWrapper(
+    98, subsequent_indent="    ", break_on_hyphens=False, break_long_words=False
+)
+_OF_RUNS = ("observable", "trajectory", "model", "at_temperature", "add_to", "pool", "temperature")
+_tell = partial(print, file=sys.stderr, flush=True)
+
+
+def run_verify(args: argparse.Namespace) -> int:
+    """Write frames for DFT, or correct results by DFT; 1 if --error is not reached."""
+    dft = _dft(args)
+    is_melting = len(args.files) == 1 and args.files[0].endswith(".toml")
+    inputs, options = _of_melting(args) if is_melting else _of_run(args)
+    try:
+        with _signals_as_ctrl_c():
+            if args.output is not None:
+                choose: Any = frames_of_both_phases if is_melting else frames_to_verify
+                _write(
+                    args, choose(*inputs, args.n, results=dft, k_points=args.k_points, **options)
+                )
+                return 0
+            correct: Any = verify_melting_point if is_melting else verify
+            options |= {"n": args.n, "error": args.error, "most": args.most, "tell": _tell}
+            verification = correct(*inputs, dft, **options)
+    except KeyboardInterrupt:
+        _tell("interrupted; the same command goes on")
+        return STOPPED
+    if args.plot is not None:
+        save(figure(verification), args.plot)
+    if not write_report(args.json, verification.report()):
+        print(*_table(verification), sep="\n")
+    return int(not verification.is_met)
+
+
+def _dft(args: argparse.Namespace) -> Dft | list[str]:
+    """The code, or the files of results, that --dft names."""
+    if not args.dft and args.output is None:
+        raise QuorumError(
+            "verify: give -o to write frames for DFT, or --dft with results or a code"
+        )
+    if args.output is not None and (args.error is not None or args.json or args.plot):
+        raise QuorumError("-o: only writes frames; leave out --error, --json and --plot, or -o")
+    if not any(map(is_code, args.dft)):
+        return list(args.dft)
+    if len(args.dft) > 1 or args.output is not None:
+        raise QuorumError("--dft: a code must stand alone, in quotes and without -o")
+    return Dft(args.dft[0], args.folder, args.at_once, args.k_points, args.python)
+
+
+def _of_melting(args: argparse.Namespace) -> tuple[list[Any], dict[str, Any]]:
+    for name in _OF_RUNS:
+        if getattr(args, name, None) is not None:
+            raise QuorumError(
+                f"--{name.replace('_', '-')}: is not for {args.files[0]}; leave it out"
+            )
+    n_atoms = 32 if args.atoms is None else args.atoms
+    return args.files, {"n_atoms": n_atoms, "folder": args.folder, "tell": _tell}
+
+
+def _of_run(args: argparse.Namespace) -> tuple[list[Any], dict[str, Any]]:
+    if args.atoms is not None:
+        raise QuorumError("--atoms: is for pin.toml; for a large run, verify a small one: --add-to")
+    kelvin, *more = args.at_temperature or [None]
+    if more:
+        raise QuorumError("--at-temperature: got several, expected one; verify each by itself")
+    options = {"trajectories": args.trajectory or (), "model": args.model, "at_K": kelvin}
+    options["reading"] = _reading(args)
+    if args.add_to is not None:
+        large, *positions = args.add_to
+        options["add_to"] = load_runs(large, every_state=True, temperature_K=args.temperature)
+        options["add_to_trajectories"] = positions
+    return [runs_of(args), args.observable or ()], options
+
+
+def _write(args: argparse.Namespace, frames: list[Any]) -> None:
+    if not frames:
+        raise QuorumError(f"-n: got {args.n}, but --dft has as many results; give more, or no -o")
+    write_frames(args.output, frames)
+    print(f"{args.output}: {len(frames)} frames of {len(frames[0])} atoms")
+    results = " ".join([*args.dft, "RESULTS"])
+    print(
+        f"next: compute their energies, forces and stress; then give --dft {results} in place of -o"
+    )
+
+
+def _table(verification: Verification) -> list[str]:
+    rows = [["observable", "model", "± model", "DFT", "± single points", "± run", "verdict"]]
+    reasons: list[list[str]] = [[]]
+    for name, result in verification.results.items():
+        lines = _rows(f"{name}/{result.unit}" if result.unit else name, result)
+        new = [reason for reason in result.reasons if not any(reason in x for x in reasons)]
+        rows += lines
+        reasons += [new + ["as above"] * (len(new) < len(result.reasons)), *[[]] * (len(lines) - 1)]
+    if all(row[2] in ("", "–") for row in rows[1:]):  # no committee
+        rows = [row[:2] + row[3:] for row in rows]
+    widths, text = [max(map(len, column)) for column in zip(*rows, strict=True)], []
+    for (title, *cells, verdict), sentences in zip(rows, reasons, strict=True):
+        aligned = [cell.rjust(width) for cell, width in zip(cells, widths[1:], strict=False)]
+        text.append("   ".join([title.ljust(widths[0]), *aligned, verdict]).rstrip())
+        text += [_WRAP.fill(f"  {sentence}") for sentence in sentences]
+    notes = [*_shifts_in_model_errors(verification), *verification.notes]
+    return [*text, "", *(_WRAP.fill(note).replace("\u00a0", " ") for note in notes)]
+
+
+def _rows(title: str, result: Verified) -> list[list[str]]:
+    """Cells of one result; several numbers have a line each below the first."""
+    model = result.of_model
+    fields = model.mean, model.model_error_or_bound, result.mean
+    numbers = np.stack(
+        [np.ravel(x) for x in (*fields, result.single_point_error, result.run_error)], 1
+    )
+    if not np.ndim(result.mean):
+        return [[title, *_cells(*numbers[0]), result.verdict]]
+    names = result.origin.parts if len(numbers) <= _MOST_PARTS else ()
+    head = [title, "", "", "" if names else "see --json", "", "", result.verdict]
+    return [
+        head,
+        *([f"  {name}", *_cells(*row), ""] for name, row in zip(names, numbers, strict=False)),
+    ]
+
+
+def _cells(model: float, model_error: float, mean: float, *errors: float) -> list[str]:
+    """Five numbers, with the digits that the errors of DFT's value deserve."""
+    whole = math.hypot(*errors)
+    return [
+        "–" if np.isnan(number) else rounded(number, whole, np.nan, 0.0)[0]
+        for number in (model, model_error, mean, *errors)
+    ]
+
+
+def _shifts_in_model_errors(verification: Verification) -> list[str]:
+    sentences = []
+    for name, result in verification.results.items():
+        error = result.of_model.model_error_or_bound
+        if not np.ndim(error) and error > 0 and result.unit not in ("eV", "Ha", "kcal/mol"):
+            size = abs(result.mean - result.of_model.mean) / error
+            sentences.append(f"{name}: DFT is {size:.1f} model errors from the committee")
+    return sentences

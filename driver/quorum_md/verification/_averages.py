@@ -1,0 +1,399 @@
+"""Averages and free energies of a run at the level of DFT."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+import numpy as np
+from ase import Atoms
+
+from ..analysis import averages_of
+from ..analysis._sections import as_runs, files_by_run, trajectory_of_each
+from ..analysis._trajectories import TrajectoryFiles, needs_positions, opened
+from ..arrays import Array
+from ..averages import Result
+from ..averages._result import from_members
+from ..averages.ensemble import reference_energies
+from ..errors import QuorumError
+from ..observables import MOVING, RECIPES, Trajectory
+from ..runs._assembly import work_ratio
+from ..runs.pool import check_models, pooled
+from ..runs.read import kind_of
+from ..runs.run import Observable, Run, _is_one_of
+from ..tables import PathLike
+from ..units import EV_A3_BAR, ipi_unit
+from ._frames import RunFrames, read_run_frames
+from ._model import driving_model
+from ._results import (
+    Verification,
+    Verified,
+    corrected,
+    doubts_on,
+    doubts_on_choice,
+    notes_on,
+)
+from ._sample import Sample, at_frames, driving_energies_eV
+from ._shifts import Barostat, Shift, shift_of_average, shift_of_free_energy
+from ._single_points import frames_wanted, verified
+
+FREE_ENERGY = "free_energy"
+_LIKE_VOLUME = 0.9  # correlation above which an observable gains more from stress than by extremes
+_OTHER_SIZE = 0.02  # part by which cells of two sizes may differ, beyond their sampling errors
+_Runs = PathLike | Run | Sequence[Run]
+_Trajectories = PathLike | Trajectory | TrajectoryFiles
+
+
+class _Target(NamedTuple):
+    """A quantity to verify."""
+
+    of_model: Result  # with the committee's model error
+    of_driving: Result  # of the potential that drove the run
+    values: Array | None  # (M, m) in the frames of the sample; None for the free energy
+    share: float = 0.0  # derivative by the potential energy, per eV
+    scale: float = 1.0  # of the shift, if the results are those of a larger run
+
+
+class _Study(NamedTuple):
+    """A run, and what is asked of it."""
+
+    sample: Sample
+    targets: dict[str, _Target]
+    barostat: Barostat | None
+    temperature_K: float
+    notes: list[str]
+
+
+def frames_to_verify(
+    runs: _Runs,
+    observables: str | Sequence[str],
+    n: int = 20,
+    *,
+    results: Any = (),
+    k_points: Sequence[int] = (),
+    **options: Any,
+) -> list[Atoms]:
+    """Choose frames of a run, whose DFT results `verify` then takes.
+
+    Args:
+        runs, observables, n: as in `verify`.
+        results: files or structures with results that are there already; they count towards n.
+        k_points: as in `Dft`.
+        options: `trajectories`, `model`, `at_K`, `add_to` and the like, as in `verify`.
+    """
+    return frames_wanted([_study(runs, observables, **options).sample], n, results, k_points)
+
+
+def verify(
+    runs: _Runs,
+    observables: str | Sequence[str],
+    dft: Any,
+    *,
+    trajectories: _Trajectories = (),
+    n: int = 20,
+    error: float | None = None,
+    most: int = 200,
+    model: Any = None,
+    at_K: float | None = None,
+    add_to: _Runs | None = None,
+    add_to_trajectories: _Trajectories = (),
+    reading: Mapping[str, Any] | None = None,
+    tell: Callable[[str], None] | None = None,
+) -> Verification:
+    """The averages that DFT would have given for a run, from single points on some of its frames.
+
+    Args:
+        runs, trajectories, reading: as in `averages_of`. Several runs must be of one state.
+        observables: columns and functions of the positions, as in `averages_of`; energies and
+            enthalpies; or "free_energy", which gives that of DFT less that of the model.
+        dft: results for the frames of `frames_to_verify`, as files or structures. Or the code that
+            computes them: a `Dft` or its text, an ASE calculator, or a function of the atoms that
+            returns one.
+        n: number of single points that a code computes.
+        error, most: a code goes on until each error is at most this, up to `most` single points.
+        model: the potential that drove the run, as in `load_potential`, if the run does not name
+            it. Without one, only the energies are compared.
+        at_K: the temperature whose runs are verified, if there are several.
+        add_to, add_to_trajectories: a larger run of the same state, whose averages get the shifts.
+        tell: takes a line on the progress.
+
+    Raises:
+        QuorumError: as `averages_of`; a path integral, a bias, or an observable of motion, forces
+            or fluctuations; results of other structures, or of frames that the model was fitted to.
+    """
+    study = _study(
+        runs, observables, trajectories, model, at_K, add_to, add_to_trajectories, reading
+    )
+    return verified([study.sample], lambda: _judged(study), dft, n, error, most, tell)
+
+
+def _judged(study: _Study) -> Verification:
+    sample, difference = study.sample, study.sample.difference()
+    notes = [*notes_on(sample, difference), *study.notes]
+    if (
+        study.barostat
+        and difference.has_forces
+        and not np.isfinite(difference.rest_virials_eV).all()
+    ):
+        notes.append("the stress is not known; with it the error of a volume would be smaller")
+    return Verification(
+        _results(study, None),
+        study.temperature_K,
+        len(difference.rows),
+        difference.force_error,
+        notes,
+        _differences={sample.name: difference},
+        _with_first=lambda n: _results(study, n),
+    )
+
+
+def _results(study: _Study, n: int | None) -> dict[str, Verified]:
+    """The results from the first n single points, or from all."""
+    sample, results = study.sample, {}
+    difference = sample.difference(n)
+    is_even = sample.extreme_in is None or sample.frames.are_even(sample.rows)
+    for name, target in study.targets.items():
+        if target.values is None:
+            shift = shift_of_free_energy(difference, sample.kT_eV)
+        else:
+            barostat = study.barostat if is_even else None
+            shift = shift_of_average(
+                target.values, difference, sample.kT_eV, target.share, barostat
+            )
+        doubts = doubts_on(sample, difference, shift.parts) + doubts_on_choice(sample)
+        shift = Shift(*(target.scale * numbers for numbers in shift))
+        origin = target.of_model.origin
+        results[name] = corrected(target.of_model, target.of_driving, shift, doubts, origin)
+    return results
+
+
+# --- The run --------------------------------------------------------------------------------------
+
+
+def _study(
+    runs: _Runs,
+    observables: str | Sequence[str],
+    trajectories: _Trajectories = (),
+    model: Any = None,
+    at_K: float | None = None,
+    add_to: _Runs | None = None,
+    add_to_trajectories: _Trajectories = (),
+    reading: Mapping[str, Any] | None = None,
+) -> _Study:
+    """Read a run, and check that it can be verified."""
+    names = [*dict.fromkeys([observables] if isinstance(observables, str) else observables)]
+    if not names:
+        raise QuorumError("--observable: got none; name the average that you want to verify")
+    chosen, files = _one_state(runs, trajectories, at_K, reading)
+    if not files:
+        raise QuorumError(
+            f"{chosen[0].table.path}: does not say where its positions are; give --trajectory"
+        )
+    averages = _averages(chosen, names, files)
+    frames = read_run_frames(chosen, files)
+    targets = {name: _target(frames, chosen, *average) for name, average in averages.items()}
+    energies_eV, run = driving_energies_eV(frames, chosen), chosen[0]
+    driving = driving_model(model, run, frames.structures, energies_eV)
+    sample = Sample(run.table.path, frames, energies_eV, run.kT_eV, driving)
+    sample.extreme_in = _extreme_in([*targets.values()], frames)
+    barostat, notes = _barostat(frames, chosen), []
+    if any(target.share for target in targets.values()):
+        notes.append("energies are on the zero of DFT; subtract only those of the same settings")
+    if add_to is not None:
+        large, files = _one_state(add_to, add_to_trajectories, run.temperature_K, reading)
+        targets = _of_larger_run(
+            targets, run, sample.n_atoms, large, _averages(large, names, files)
+        )
+        notes.append(f"the shifts of this run are added to the averages of {large[0].table.path}")
+    return _Study(sample, targets, barostat, run.temperature_K, notes)
+
+
+def _one_state(
+    runs: _Runs, trajectories: _Trajectories, at_K: float | None, reading: Mapping[str, Any] | None
+) -> tuple[list[Run], list[Trajectory]]:
+    """The runs of one state, each with its trajectory; no trajectories if some are not known."""
+    files = files_by_run(trajectories)
+    runs = as_runs(runs, every_state=at_K is not None, all_replicas=False)
+    for run in runs:
+        where = run.table.path
+        if run.n_beads > 1:
+            raise QuorumError(f"{where}: path integrals cannot be verified; give a classical run")
+        if run.biases or run.weights is not None:
+            raise QuorumError(f"{where}: biased runs cannot be verified; give a run without a bias")
+    files = trajectory_of_each(runs, files) or [_own_files(run) for run in runs]
+    kelvins = sorted({run.temperature_K for run in runs})
+    near = [kelvin for kelvin in kelvins if at_K is None or abs(kelvin - at_K) < 1e-3 * kelvin]
+    if len(near) != 1:
+        raise QuorumError(
+            f"{runs[0].table.path}: has runs at {', '.join(f'{x:g}' for x in kelvins)} K; choose "
+            "one of these with --at-temperature"
+        )
+    pairs = [(run, own) for run, own in zip(runs, files, strict=True) if run.temperature_K in near]
+    if len({run.pressure_bar for run, _ in pairs}) > 1:
+        raise QuorumError(f"{runs[0].table.path}: has runs at several pressures; give those of one")
+    if any(len(own) > 1 for _, own in pairs):
+        raise QuorumError("--trajectory: got several files for one run; join them (cat a b > all)")
+    known = [opened(own[0], reading) for _, own in pairs] if all(x for _, x in pairs) else []
+    return [run for run, _ in pairs], known
+
+
+def _own_files(run: Run) -> Sequence[PathLike]:
+    """The trajectory that a record names, or the file of a run that has positions itself."""
+    first = run.table.files[0]
+    return run.trajectories or ([first] if kind_of(first) == "extxyz" else [])
+
+
+class _Average(NamedTuple):
+    """An observable in the frames of pooled runs that have it, with the model's average."""
+
+    part: Run
+    observable: Observable | None  # None for the free energy
+    result: Result
+
+
+def _averages(runs: list[Run], names: list[str], files: list[Trajectory]) -> dict[str, _Average]:
+    """Averages of the model, by name; raises `QuorumError` for those that cannot be verified."""
+    run, averages = runs[0], {}
+    for name in names:
+        if RECIPES.get(name.partition(":")[0]) in MOVING and not run.table.has(name):
+            raise QuorumError(f"{name}: dynamics cannot be verified; choose a static average")
+        if run._fluctuation(name):
+            raise QuorumError(
+                f"{name}: fluctuations cannot be verified; verify energy or volume in two states, "
+                "and take their difference with `quorum combine`"
+            )
+    if plain := [name for name in names if name != FREE_ENERGY]:
+        positions = any(needs_positions(name) and not run.table.has(name) for name in plain)
+        (section,) = averages_of(runs, plain, trajectories=[[x] for x in files if positions])
+        for part, (observable, result) in zip(section.parts, section.results, strict=True):
+            averages[observable.name] = _Average(part, observable, result)
+    if FREE_ENERGY in names:
+        part = pooled(runs)
+        averages[FREE_ENERGY] = _Average(part, None, no_free_energy(part))
+    return averages
+
+
+def no_free_energy(run: Run) -> Result:
+    """The model's free energy relative to itself, which is 0, with the verdict on its run."""
+    alone = _alone(run)
+    energy = alone.average(Observable("energy", "", alone.energies_eV[:, 0], None, ""))
+    origin = run._origin(FREE_ENERGY, "eV")
+    others = {"verdict": energy.verdict, "reasons": energy.reasons, "origin": origin}
+    return from_members(0.0, 0.0, np.empty(0), np.nan, **others)
+
+
+def _alone(run: Run) -> Run:
+    """A run whose only member is the potential that drove it."""
+    driving_eV = reference_energies(run.energies_eV, run.reference)
+    return replace(run, energies_eV=driving_eV[:, None], reference="mean", potentials=())
+
+
+def _of_driving(part: Run, observable: Observable) -> tuple[Result, Array, float]:
+    """Average and values (n, …) of an observable under the driving potential, and its `share`."""
+    name, values, share = observable.name, observable.values, 0.0
+    column = part.table.get(name)
+    if column is not None and part.is_of_driving(column):
+        raise QuorumError(
+            f"{name}: is computed from forces or parts of the potential, which cannot be verified; "
+            "in place of a pressure, verify the volume of a run at constant pressure"
+        )
+    if column is not None and _is_one_of(
+        column.name, part.roles.momenta + part.roles.no_observable
+    ):
+        raise QuorumError(f"{name}: does not depend on the potential; choose another observable")
+    alone = _alone(part)
+    if observable.committee is not None:
+        if column is None or column.committee:
+            raise QuorumError(f"{name}: is predicted by a committee; DFT does not correct that")
+        unit_eV = part.unit_eV(column)
+        share = 1 / unit_eV if unit_eV and name == part.roles.driving else part._share(column)
+        values = values[:, 0] + share * (alone.energies_eV - part.energies_eV)[:, 0]
+    return alone.average(replace(observable, values=values, committee=None)), values, share
+
+
+def _target(
+    frames: RunFrames, runs: list[Run], part: Run, observable: Observable | None, result: Result
+) -> _Target:
+    if observable is None:
+        return _Target(result, result, None)
+    of_driving, values, share = _of_driving(part, observable)
+    ends = np.cumsum(part.weights.lengths if part.weights and len(runs) > 1 else ())[:-1].astype(
+        int
+    )
+    pieces = zip(np.split(part.steps, ends), np.split(values, ends), strict=True)
+    in_frames = at_frames(frames, [*pieces])
+    return _Target(result, of_driving, in_frames.reshape(len(in_frames), -1), share)
+
+
+def _extreme_in(targets: Sequence[_Target], frames: RunFrames) -> Array | None:
+    """The values whose extremes give the smallest error; None if frames must be spread evenly.
+
+    Extremes serve one number, unless it holds the energy or follows the volume.
+    """
+    first = targets[0]
+    if len(targets) > 1 or first.values is None or first.values.shape[1] > 1 or first.share:
+        return None
+    values, volumes = first.values[:, 0], [atoms.cell.volume for atoms in frames.structures]
+    covariance = np.cov(values, volumes)
+    is_like_volume = covariance[0, 1] ** 2 > _LIKE_VOLUME**2 * covariance[0, 0] * covariance[1, 1]
+    return None if is_like_volume and np.ptp(volumes) > 1e-6 * volumes[0] else values
+
+
+def _barostat(frames: RunFrames, runs: Sequence[Run]) -> Barostat | None:
+    """Pressures and volumes of the frames, if the runs print them and all three edges are free."""
+    lengths_A = np.array([atoms.cell.lengths() for atoms in frames.structures])
+    is_free = (np.ptp(lengths_A, axis=0) > 1e-5 * lengths_A.mean()).all()
+    if not is_free or not all(np.isfinite(work_ratio(run)[1]) for run in runs):
+        return None
+    parts = []
+    for run in runs:
+        columns = [run.table.column(name) for name in run.roles.pressures]
+        pressures_bar = [x.values * (ipi_unit("pressure", x.unit) or 0.0) for x in columns]
+        parts.append((run.steps, np.mean(pressures_bar, axis=0) / EV_A3_BAR))
+    volumes_A3 = np.array([atoms.cell.volume for atoms in frames.structures])
+    return Barostat(at_frames(frames, parts), volumes_A3)
+
+
+def _of_larger_run(
+    targets: dict[str, _Target],
+    small: Run,
+    n_atoms: int,
+    large: Sequence[Run],
+    averages: dict[str, _Average],
+) -> dict[str, _Target]:
+    """Targets whose averages are those of a larger run, which must agree with the small one."""
+    where, moved = large[0].table.path, {}
+    check_models([small, *large])
+    if large[0].pressure_bar != small.pressure_bar or not large[0].n_atoms:
+        raise QuorumError(
+            f"{where}: is at another pressure than {small.table.path}, or does not say its number "
+            "of atoms; give runs of one state"
+        )
+    ratio = large[0].n_atoms / n_atoms
+    for (name, target), (part, observable, result) in zip(
+        targets.items(), averages.values(), strict=True
+    ):
+        if observable is None:
+            moved[name] = _Target(result, result, None, scale=ratio)
+            continue
+        ours, theirs = target.of_driving, _of_driving(part, observable)[0]
+        if np.shape(ours.mean) != np.shape(theirs.mean):
+            raise QuorumError(
+                f"{name}: has other parts in {where}; give options that suit both runs"
+            )
+        # a quantity is either independent of the size, or grows with the number of atoms
+        misses = {scale: _miss(ours, theirs, scale) for scale in (1.0, ratio)}
+        scale = min(misses, key=misses.__getitem__)
+        if misses[scale] > 1:
+            raise QuorumError(
+                f"{name}: is {theirs} in {where}, but {ours} in {small.table.path}; expected the "
+                "same, or the same per atom: give runs of one state"
+            )
+        moved[name] = target._replace(of_model=result, of_driving=theirs, scale=scale)
+    return moved
+
+
+def _miss(small: Result, large: Result, scale: float) -> float:
+    """The rms difference of two averages over what sampling and the size may explain."""
+    errors = np.hypot(scale * small.sampling_error, large.sampling_error)
+    allowed = 4 * np.linalg.norm(errors) + _OTHER_SIZE * np.linalg.norm(large.mean)
+    return float(np.linalg.norm(scale * small.mean - large.mean) / max(allowed, 1e-300))

@@ -1,0 +1,83 @@
+"""The figure of `quorum verify`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import numpy as np
+
+from ..figures import BLUE, DARK, GREY, ORANGE, legend, new_panels
+from ..figures.quantities import quantity
+from ._results import Verification, Verified
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+_MOST_PANELS = 5
+_FIRST_POINTS = 6  # the fewest single points from which a result is drawn
+
+
+def figure(verification: Verification) -> Figure:
+    """Draw each result beside the model's, and the fit against the single points.
+
+    A single number is drawn against the number of single points, several along their axis.
+    """
+    results = dict([*verification.results.items()][:_MOST_PANELS])
+    drawn, panels = new_panels(len(results) + 1)
+    n = verification.n_single_points
+    counts = np.unique(np.linspace(min(n, _FIRST_POINTS), n, 8).round().astype(int))
+    assert verification._with_first is not None
+    earlier = [verification._with_first(int(count)) for count in counts[:-1]]
+    for ax, (name, result) in zip(panels, results.items(), strict=False):
+        if np.ndim(result.mean):
+            _draw_parts(ax, result)
+        else:
+            _draw_course(ax, counts, [*(step[name] for step in earlier), result])
+        ax.set_ylabel(quantity(name, result.unit))
+        ax.set_title("" if result.verdict == "ok" else result.verdict)
+    _draw_fit(panels[-1], verification)
+    legend(drawn, panels)
+    return drawn
+
+
+def _draw_course(ax: Axes, counts: np.ndarray, results: list[Verified]) -> None:
+    of_model = results[-1].of_model
+    ax.axhline(of_model.mean, color=DARK, label="model")
+    if np.isfinite(error := of_model.model_error_or_bound):
+        band = of_model.mean - error, of_model.mean + error
+        ax.axhspan(*band, color=GREY, alpha=0.3, lw=0, label="its model error")
+    means, errors = zip(*((x.mean, x.sampling_error) for x in results), strict=True)
+    ax.errorbar(counts, means, errors, fmt="o", color=BLUE, label="DFT")
+    ax.set_xlabel("single points")
+    ax.xaxis.get_major_locator().set_params(integer=True)  # type: ignore[call-arg]
+
+
+def _draw_parts(ax: Axes, result: Verified) -> None:
+    mean, error, model = map(np.ravel, (result.mean, result.sampling_error, result.of_model.mean))
+    axes, names = result.origin.axes, result.origin.parts
+    if len(axes) == 1 and not names:
+        x, unit = np.array(axes[0]["values"], dtype=float), axes[0]["unit"]
+        ax.plot(x, model, color=DARK, label="model")
+        ax.fill_between(x, mean - error, mean + error, color=BLUE, alpha=0.3, lw=0)
+        ax.plot(x, mean, color=BLUE, label="DFT")
+        ax.set_xlabel(quantity(axes[0]["name"], unit))
+        return
+    ax.plot(model, "_", color=DARK, ms=8, label="model")
+    ax.errorbar(np.arange(len(mean)), mean, error, fmt="o", color=BLUE, label="DFT")
+    if 0 < len(names) <= 24:
+        ax.set_xticks(range(len(names)), names, rotation=90)
+
+
+def _draw_fit(ax: Axes, verification: Verification) -> None:
+    """The fit of the difference in frames that it has not seen; without a fit, the difference."""
+    differences = verification._differences
+    has_fit = any(difference.fit_eV.any() for difference in differences.values())
+    for (name, difference), color in zip(differences.items(), (ORANGE, "C2"), strict=False):
+        measured_eV = difference.energies_eV - difference.rest_eV.mean()
+        x = difference.held_out_eV if has_fit else difference.rows
+        ax.plot(x, measured_eV, "o", color=color, label=name if len(differences) > 1 else None)
+    if has_fit:
+        ax.axline((0, 0), slope=1, color=GREY, lw=0.6, zorder=0)
+    ax.set_xlabel("fit without this frame / eV" if has_fit else "frame")
+    ax.set_ylabel("DFT − model, less its mean / eV")

@@ -1,0 +1,133 @@
+"""The frames of a run from which single points are taken: read, chosen, and found again."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from ase import Atoms
+
+from ..analysis._same_run import Watched, check_same_run
+from ..arrays import Array, Integers
+from ..errors import QuorumError
+from ..learning._dft.match import matched
+from ..observables import Series, Trajectory
+from ..runs.run import Run, most_common_stride
+
+_MOST_FRAMES = 4000  # of one run; more would be correlated, and each costs milliseconds
+_FEWEST_FRAMES = 50
+_GOLDEN = (5**0.5 - 1) / 2
+_ENDS = 0.06  # part of the frames that counts as each extreme of an observable
+_WAVES = np.array([[1, 0, 0], [0, 1, 0], [0, 0, 1], [1, 1, 0], [0, 1, 1], [1, 0, 1], [1, 2, 3]])
+
+
+@dataclass(frozen=True)
+class RunFrames:
+    """M frames of one or more runs of one state, in their order."""
+
+    structures: list[Atoms]
+    runs: Integers  # (M,) number of the run
+    steps: Integers  # (M,)
+    # (M,) between 0 and 1. The frames below any limit are spread evenly over their run. A frame
+    # keeps its key if the run grows or more of its start is discarded.
+    keys: Array
+
+    def evenly(self) -> Integers:
+        """All rows, in an order of which every beginning is spread evenly over the runs."""
+        return np.argsort(self.keys, kind="stable")
+
+    def extremes_first(self, values: Array) -> Integers:
+        """All rows, beginning in turn with the lowest and the highest of the values (M,)."""
+        bands = self._depths(values) // _ENDS
+        is_high = self._ranks(values) >= 0.5
+        turns = np.empty(len(values))
+        for side in (is_high, ~is_high):
+            rows = np.flatnonzero(side)
+            turns[rows[np.lexsort((self.keys[rows], bands[rows]))]] = np.arange(len(rows))
+        return np.lexsort((is_high, turns))
+
+    def are_even(self, rows: Integers) -> bool:
+        """True for frames from the beginning of `evenly`, or at equal distances in each run."""
+        gaps = np.diff(np.sort(rows))
+        is_regular = np.ptp(gaps) <= 1 and np.ptp(rows) > 0.7 * len(self.keys)
+        return bool(is_regular or np.isin(rows, self.evenly()[: 2 * len(rows) + 5]).all())
+
+    def are_extreme(self, rows: Integers, values: Array) -> bool:
+        """True for frames from the beginning of `extremes_first`."""
+        return bool(self._depths(values)[rows].max() < 2 * _ENDS + len(rows) / len(values))
+
+    def _ranks(self, values: Array) -> Array:
+        """(M,) between 0 for the lowest value and 1 for the highest."""
+        return (np.argsort(np.lexsort((self.keys, values))) + 0.5) / len(values)
+
+    def _depths(self, values: Array) -> Array:
+        return 0.5 - np.abs(self._ranks(values) - 0.5)
+
+    def find(self, results: Sequence[Atoms]) -> list[tuple[int, Atoms] | None]:
+        """For each result the row of its frame, and the frame with its numbers; or None.
+
+        The atoms of a result may be wrapped or sorted, and its cell turned.
+        """
+        marks = np.array([_fingerprint(atoms, atoms) for atoms in self.structures])
+        return [self._find(result, marks) for result in results]
+
+    def _find(self, result: Atoms, marks: Array) -> tuple[int, Atoms] | None:
+        first = self.structures[0]
+        if len(result) != len(first):
+            return None
+        for cell_of in (result, first):  # a code may write no cell, or other edges
+            distances = np.abs(marks - _fingerprint(result, cell_of)).sum(axis=1)
+            row = int(distances.argmin())
+            try:
+                return row, matched(self.structures[row], result)
+            except QuorumError:
+                continue
+        return None
+
+
+def _fingerprint(atoms: Atoms, cell_of: Atoms) -> Array:
+    """Fourier components of the nuclear charge, which wrapping and sorting do not change."""
+    edges = cell_of.cell.complete().array if cell_of.pbc.any() else 10 * np.eye(3)
+    phases = 2 * np.pi * atoms.positions @ np.linalg.inv(edges) @ _WAVES.T
+    return np.asarray(atoms.numbers @ np.hstack([np.cos(phases), np.sin(phases)]))
+
+
+def read_run_frames(runs: Sequence[Run], trajectories: Sequence[Trajectory]) -> RunFrames:
+    """The frames of runs whose positions are known; raises `QuorumError` if they cannot serve."""
+    structures, numbers, keys = list[Atoms](), list[int](), list[float]()
+    for number, (run, trajectory) in enumerate(zip(runs, trajectories, strict=True)):
+        kept = _kept_frames(run, trajectory, number)
+        structures += [atoms for _, atoms in kept]
+        keys += [key for key, _ in kept]
+        numbers += [number] * len(kept)
+    where = trajectories[0].path
+    if len(structures) < _FEWEST_FRAMES:
+        raise QuorumError(
+            f"{where}: has {len(structures)} frames at the steps that are averaged, expected "
+            f"{_FEWEST_FRAMES} or more; write positions more often, or run longer"
+        )
+    if len({np.sort(atoms.numbers).tobytes() for atoms in structures}) > 1:
+        raise QuorumError(
+            f"{where}: the composition changes, and with it the zero of DFT's energy; verify a run "
+            "at one composition"
+        )
+    steps = np.array([atoms.info["step"] for atoms in structures])
+    return RunFrames(structures, np.array(numbers), steps, np.array(keys))
+
+
+def _kept_frames(run: Run, trajectory: Trajectory, number: int) -> list[tuple[float, Atoms]]:
+    """The frames of one run with the lowest keys, by step, each with its key."""
+    watched, first = Watched(trajectory), trajectory.first()
+    if first.group or run.n_atoms not in (None, first.n_atoms):
+        raise QuorumError(f"{trajectory.path}: lacks atoms of the run, but DFT needs all; dump all")
+    stride, kept = int(np.lcm(most_common_stride(first.steps) or 1, run.stride)), {}
+    for frames in watched.chunks():
+        for row in np.flatnonzero(np.isin(frames.steps, run.steps)):
+            step = int(frames.steps[row])  # of a step that a restart repeats, the last counts
+            kept[step] = ((step / stride + number / np.pi) * _GOLDEN % 1, frames.atoms(int(row)))
+        if len(kept) > _MOST_FRAMES:
+            kept = dict(sorted(kept.items(), key=lambda item: item[1][0])[:_MOST_FRAMES])
+    steps, volumes = np.array(sorted(kept), dtype=np.int64), None
+    if kept and first.pbc.all():
+        volumes = Series("volume", steps, np.array([kept[x][1].get_volume() for x in steps]), "")
+    check_same_run(run, watched, volumes)
+    return [kept[step] for step in steps]

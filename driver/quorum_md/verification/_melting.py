@@ -1,0 +1,133 @@
+"""The melting point of DFT: that of the model, moved by the free energies of both phases.
+
+δT_m = (δG_melt − δG_crystal) / ΔS, all per atom
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+from ase import Atoms
+
+from .. import _limits
+from .._limits import at_most
+from ..averages import MeltingPoint
+from ..averages.free_energy import SHIFT_DOUBTFUL
+from ..checks import at_least
+from ..errors import QuorumError
+from ..pinning import analyse
+from ..pinning.input import read_pin
+from ..tables import PathLike
+from ..units import BOLTZMANN_EV_K
+from ._cells import samples_of_cells
+from ._results import Verification, Verified, corrected, doubts_on, doubts_on_choice, notes_on
+from ._sample import Sample
+from ._shifts import Shift, shift_of_free_energy
+from ._single_points import Dft, frames_wanted, is_code, verified
+
+
+class _Phases(NamedTuple):
+    """The melting point of the model, and small cells of both phases at that temperature."""
+
+    melting: MeltingPoint
+    samples: list[Sample]  # crystal and melt
+
+
+def frames_of_both_phases(
+    pin: PathLike,
+    n: int = 20,
+    *,
+    n_atoms: int = 32,
+    folder: PathLike = "verify",
+    results: Any = (),
+    k_points: Sequence[int] = (),
+    tell: Callable[[str], None] | None = None,
+) -> list[Atoms]:
+    """Choose frames of crystal and melt, whose DFT results `verify_melting_point` then takes.
+
+    The arguments are those of `verify_melting_point` and `frames_to_verify`.
+    """
+    return frames_wanted(_phases(pin, n_atoms, folder, tell).samples, n, results, k_points)
+
+
+def verify_melting_point(
+    pin: PathLike,
+    dft: Any,
+    *,
+    n_atoms: int = 32,
+    folder: PathLike = "verify",
+    n: int = 20,
+    error: float | None = None,
+    most: int = 200,
+    tell: Callable[[str], None] | None = None,
+) -> Verification:
+    """The melting point that DFT would have given, from single points of crystal and melt.
+
+    LAMMPS runs small cells of both phases at the melting point of the model.
+
+    Args:
+        pin: the input of a finished `quorum pin run`.
+        n_atoms: smallest number of atoms in the cells.
+        folder: place of their runs, which are made once.
+        dft, n, error, most, tell: as in `verify`; the numbers of single points are for each phase.
+
+    Raises:
+        QuorumError: as `verify`; no melting point; a cell that does not stay in its phase.
+    """
+    phases = _phases(pin, n_atoms, folder, tell)
+    dft = Dft(dft, folder) if isinstance(dft, str) and is_code(dft) else dft
+    return verified(phases.samples, lambda: _judged(phases), dft, n, error, most, tell)
+
+
+def _phases(
+    pin: PathLike, n_atoms: int, folder: PathLike, tell: Callable[[str], None] | None
+) -> _Phases:
+    at_least("--atoms", n_atoms, 2)
+    at_most("--atoms", n_atoms, _limits.DFT_ATOMS)
+    file = read_pin(str(pin))
+    melting = analyse(file.folder).melting
+    if melting is None:
+        raise QuorumError(f"{pin}: has no melting point yet; `quorum pin analyse {pin}` says why")
+    cells = Path(folder).resolve() / f"cells-{n_atoms}"
+    samples = samples_of_cells(file, melting.mean, n_atoms, cells, tell or (lambda _: None))
+    return _Phases(melting, samples)
+
+
+def _judged(phases: _Phases) -> Verification:
+    differences = {sample.name: sample.difference() for sample in phases.samples}
+    return Verification(
+        _results(phases, None),
+        phases.samples[0].kT_eV / BOLTZMANN_EV_K,
+        min(len(difference.rows) for difference in differences.values()),
+        max(difference.force_error for difference in differences.values()),
+        [note for x in phases.samples for note in notes_on(x, differences[x.name])],
+        _differences=differences,
+        _with_first=lambda n: _results(phases, n),
+    )
+
+
+def _results(phases: _Phases, n: int | None) -> dict[str, Verified]:
+    """The melting point from the first n single points of each phase, or from all."""
+    melting, shifts, doubts = phases.melting, [], []
+    for sample, sign in zip(phases.samples, (-1, 1), strict=True):
+        difference = sample.difference(n)
+        of_cell = shift_of_free_energy(difference, sample.kT_eV)
+        doubts += doubts_on(sample, difference, of_cell.parts) + doubts_on_choice(sample)
+        shifts.append(Shift(*(sign * x / sample.n_atoms / melting.slope_eV_K for x in of_cell)))
+    crystal, melt = shifts
+    value_K = crystal.value + melt.value
+    # the entropy of fusion has its own error, and that of DFT differs as the forces do
+    force_error = max(sample.difference(n).force_error for sample in phases.samples)
+    of_slope_K = value_K * np.hypot(melting.slope_error_eV_K / melting.slope_eV_K, force_error / 2)
+    run_error_K = np.sqrt(crystal.run_error**2 + melt.run_error**2 + of_slope_K**2)
+    if abs(value_K[0]) > SHIFT_DOUBTFUL * melting.mean:
+        reason = (
+            f"DFT melts {abs(value_K[0]):.0f} K away, too far for a constant entropy of fusion; "
+            "fit the model to these single points, and pin again"
+        )
+        doubts.append(("doubtful", reason))
+    shift = Shift(value_K, np.vstack([crystal.parts, melt.parts]), run_error_K)
+    origin = replace(melting.origin, name="melting_point")
+    return {origin.name: corrected(melting, melting, shift, doubts, origin)}

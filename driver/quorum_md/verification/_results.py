@@ -1,0 +1,213 @@
+"""Results of a verification, and their verdict."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import numpy as np
+
+from ..analysis._reports import as_json
+from ..arrays import Array
+from ..averages._origin import Origin
+from ..averages._result import PlainResult, Result
+from ..averages.verdict import MOST_OF_ALL, worst
+from ._difference import Difference
+from ._sample import Sample
+from ._shifts import Shift
+
+FEWEST_POINTS = 3
+_POINTS_DOUBTFUL, _POINTS_INVALID = 20, 10
+_FORCE_ERROR_DOUBTFUL, _FORCE_ERROR_INVALID = 0.2, 0.35
+_FAR = 4.0  # rest of one frame, in standard deviations of the others, that may be a fault of DFT
+
+
+@dataclass(frozen=True, eq=False)
+class Verified(PlainResult):
+    """A result at the level of DFT. Its `sampling_error` holds both of the errors below.
+
+    It has no members and no model error: the measured errors take their place.
+
+    Attributes:
+        single_point_error: the error that more single points reduce.
+        run_error: the error that a longer run, or a better model, reduces.
+        of_model: the result of the model, with the committee's model error if there is one.
+        shift: `mean` less the result of the potential that drove the run.
+    """
+
+    single_point_error: Any
+    run_error: Any
+    of_model: Result
+    shift: Any
+
+    def numbers(self) -> dict[str, Any]:
+        """The keys of every result in JSON, and these."""
+        own = {name: getattr(self, name) for name in ("single_point_error", "run_error", "shift")}
+        shape = {"paired": False, "axes": self.origin.axes, "names": self.origin.parts}
+        return super().numbers() | own | shape | {"of_model": self.of_model.numbers()}
+
+
+def corrected(
+    of_model: Result,
+    of_driving: Result,
+    shift: Shift,
+    doubts: Sequence[tuple[str, str]],
+    origin: Origin,
+) -> Verified:
+    """The result of the driving potential plus a shift; `doubts` are verdicts with reasons."""
+    shape = np.shape(of_driving.mean)
+    value, point_error, run_error = (
+        x.reshape(shape)[()] for x in (shift.value, shift.point_error, shift.run_error)
+    )
+    run_error = np.hypot(run_error, of_driving.sampling_error)
+    unknown = np.full(shape, np.nan)[()]
+    return Verified(
+        mean=of_driving.mean + value,
+        sampling_error=np.hypot(point_error, run_error),
+        model_error=unknown,
+        model_error_noise=unknown,
+        members=np.empty((0, *shape)),
+        verdict=worst(of_driving.verdict, *(verdict for verdict, _ in doubts)),
+        reasons=[*dict.fromkeys([*(reason for _, reason in doubts), *of_driving.reasons])],
+        origin=replace(origin, models={}, potentials=()),
+        single_point_error=point_error,
+        run_error=run_error,
+        of_model=of_model,
+        shift=value,
+    )
+
+
+def doubts_on(sample: Sample, difference: Difference, parts: Array) -> list[tuple[str, str]]:
+    """Verdicts and reasons against a shift, whose error has these parts (n, m) from each point."""
+    n, error, doubts = len(difference.rows), difference.force_error, []
+    if n < _POINTS_DOUBTFUL:
+        reason = f"{n} single points do not tell their error, expected {_POINTS_DOUBTFUL}; raise -n"
+        doubts.append(("invalid" if n < _POINTS_INVALID else "doubtful", reason))
+    if error > _FORCE_ERROR_DOUBTFUL:
+        reason = (
+            f"the forces of {sample.name} are off by {error:.0%} (limit "
+            f"{_FORCE_ERROR_DOUBTFUL:.0%}), too far for a correction; improve the model first"
+        )
+        doubts.append(("invalid" if error > _FORCE_ERROR_INVALID else "doubtful", reason))
+    squares = np.sum(parts**2, axis=1)
+    heaviest = int(squares.argmax())
+    others_eV = np.delete(difference.rest_eV, heaviest)
+    is_far = abs(difference.rest_eV[heaviest] - others_eV.mean()) > _FAR * others_eV.std(ddof=1)
+    if n >= _POINTS_INVALID and is_far and squares[heaviest] > MOST_OF_ALL * squares.sum():
+        reason = (
+            f"the frame at step {sample.frames.steps[difference.rows[heaviest]]} of {sample.name} "
+            f"makes {squares[heaviest] / squares.sum():.0%} of the squared error; check its "
+            "calculation, and look at it"
+        )
+        doubts.append(("doubtful", reason))
+    return doubts
+
+
+def doubts_on_choice(sample: Sample) -> list[tuple[str, str]]:
+    """A doubt unless the single points are those that this command chooses, or evenly spaced."""
+    rows, values = sample.rows, sample.extreme_in
+    if sample.frames.are_even(rows) or np.isin(rows, sample.choice[: 2 * len(rows) + 5]).all():
+        return []
+    if values is not None and sample.frames.are_extreme(rows, values):
+        return []
+    reason = (
+        "these frames were not chosen for this request, and a choice by another property biases "
+        "the result; let -o write frames for it"
+    )
+    return [("doubtful", reason)]
+
+
+@dataclass(frozen=True)
+class Verification:
+    """Results at the level of DFT, and the evidence for them.
+
+    Attributes:
+        results: by the name of the observable.
+        temperature_K: temperature of the run.
+        n_single_points: number of single points; for a melting point, of the phase with fewer.
+        force_error: rms error of the model's forces over their size; without forces an estimate.
+        notes: sentences on the method, and on what would reduce the errors.
+        is_met: False if an error was asked for, and a result is above it or not "ok".
+        n_needed: single points that would give that error; infinite if none would.
+    """
+
+    results: dict[str, Verified]
+    temperature_K: float
+    n_single_points: int
+    force_error: float
+    notes: list[str]
+    is_met: bool = True
+    n_needed: float = 0.0
+    # for the figure: the difference of each sample, and the results from the first n points
+    _differences: dict[str, Difference] = field(default_factory=dict, repr=False)
+    _with_first: Callable[[int], dict[str, Verified]] | None = field(default=None, repr=False)
+
+    def report(self) -> dict[str, Any]:
+        """The content of `quorum verify --json`, which has the form of `quorum reweight`."""
+        names = "temperature_K", "n_single_points", "force_error", "notes", "is_met"
+        inputs = {name: getattr(self, name) for name in names}
+        observables = [result.numbers() for result in self.results.values()]
+        return dict(as_json({"inputs": inputs, "observables": observables}))
+
+    def _in_short(self) -> str:
+        return "; ".join(f"{name} = {result}" for name, result in self.results.items())
+
+    def _with_aim(self, error: float | None) -> Verification:
+        """Compare the results with an error that was asked for."""
+        if error is None:
+            return self
+        results, n = self.results.values(), self.n_single_points
+        is_small = all(np.max(x.sampling_error) <= error for x in results)
+        if is_small and all(x.verdict == "ok" for x in results):
+            return replace(self, notes=[*self.notes, f"± {error:g}: reached"])
+        needed = float(max(_POINTS_DOUBTFUL, *(_needed(x, n, error) for x in results)))
+        if self.force_error > _FORCE_ERROR_DOUBTFUL or needed <= n:
+            needed, why = math.inf, "the verdict is not ok, and more single points do not mend that"
+        elif math.isinf(needed):
+            why = "the error of the run alone is larger; run longer, or improve the model"
+        else:
+            why = f"that takes about {needed:.0f} single points"
+        notes = [*self.notes, f"± {error:g}: not reached; {why}"]
+        return replace(self, is_met=False, n_needed=needed, notes=notes)
+
+    def _with_advice(self, samples: Sequence[Sample], labels: str) -> Verification:
+        """Add the command that improves a model which is too far from DFT."""
+        if not self.force_error > _FORCE_ERROR_DOUBTFUL:
+            return self
+        model = samples[0].model
+        how = f"fine-tune the model on {labels or 'these single points'}"
+        if labels and model and model.name:
+            how = f"quorum fit {labels} --fine-tune {model.name} -o tuned.pt".replace(" ", "\u00a0")
+        advice = f"next: {how}; then run again with it, and verify the new run"
+        return replace(self, notes=[*self.notes, advice])
+
+
+def _needed(result: Verified, n: int, error: float) -> float:
+    """Single points that would bring all numbers of a result to an error."""
+    room = error**2 - np.square(result.run_error)
+    if np.any(room <= 0):
+        return math.inf
+    return math.ceil(n * np.max(np.square(result.single_point_error) / room))
+
+
+def notes_on(sample: Sample, difference: Difference) -> list[str]:
+    """Sentences on the single points of a sample, and on what the fit makes of them."""
+    spread_eV, error = difference.energies_eV.std(ddof=1), difference.force_error
+    facts = [
+        f"{sample.name}: {len(difference.rows)} single points in {len(sample.energies_eV)} frames "
+        f"of {sample.n_atoms} atoms",
+        f"DFT less model scatters by {spread_eV / sample.kT_eV:.2g} kT",
+    ]
+    if difference.fit_eV.any():
+        facts[-1] += f", of which a fit leaves {difference.rest_eV.std(ddof=1) / spread_eV:.0%}"
+    if difference.has_forces:
+        return ["; ".join([*facts, f"forces are off by {error:.0%}"])]
+    missing = (
+        "--model, the potential that drove the run" if sample.model is None else "forces of DFT"
+    )
+    return [
+        "; ".join([*facts, f"so forces should be off by about {error:.0%}"]),
+        f"energies alone were used; with {missing}, the error would be smaller",
+    ]

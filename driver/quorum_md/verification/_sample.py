@@ -1,0 +1,130 @@
+"""A sample: the frames of one state with what the model says of them, and its single points."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+
+import numpy as np
+from ase import Atoms
+
+from ..arrays import Array, Integers
+from ..averages.ensemble import reference_energies
+from ..errors import QuorumError, progress
+from ..learning._dft.inputs import bare
+from ..runs.run import Run
+from ..structures.labels import digest_of
+from ._difference import Difference, Forces, Point, difference_of
+from ._features import Features
+from ._frames import RunFrames
+from ._model import Model
+
+CONFIG_TYPE = "verify"
+
+
+@dataclass
+class Sample:
+    """Frames of one state, from which single points are taken in the order of `choice`."""
+
+    name: str  # for messages
+    frames: RunFrames
+    energies_eV: Array  # (M,) of the driving potential
+    kT_eV: float
+    model: Model | None
+    extreme_in: Array | None = None  # (M,) an observable whose extremes are chosen first
+    points: dict[int, Point] = field(default_factory=dict)  # by row
+
+    @property
+    def n_atoms(self) -> int:
+        """Number of atoms in a frame."""
+        return len(self.frames.structures[0])
+
+    @cached_property
+    def choice(self) -> list[int]:
+        """Rows of the frames that may be computed, best first."""
+        frames, values = self.frames, self.extreme_in
+        order = frames.evenly() if values is None else frames.extremes_first(values)
+        return [int(row) for row in order if not self._is_fitted_to(frames.structures[row])]
+
+    def wanted(self, n: int) -> list[tuple[int, Atoms]]:
+        """The rows and structures that are still to be computed for n single points."""
+        if n > len(self.choice):
+            raise QuorumError(
+                f"-n: got {n}, but {self.name} has {len(self.choice)} frames that the model was "
+                "not fitted to; take fewer, or run longer"
+            )
+        rows = [row for row in self.choice if row not in self.points]
+        return [(row, self._for_dft(row)) for row in rows[: max(0, n - len(self.points))]]
+
+    def _for_dft(self, row: int) -> Atoms:
+        atoms = self.frames.structures[row]
+        state = {key: x for key, x in atoms.info.items() if key != "step"}  # charge and spin
+        return bare(atoms, config_type=CONFIG_TYPE, step=atoms.info["step"], **state)
+
+    def _is_fitted_to(self, atoms: Atoms) -> bool:
+        seen = self.model.fitted_to if self.model else ()
+        return bool(seen) and digest_of(atoms) in seen
+
+    def add(self, row: int, result: Atoms) -> None:
+        """Take the result of DFT for a frame, whose atoms are in the order of the frame."""
+        if self._is_fitted_to(result):
+            raise QuorumError(
+                f"{self.name}: the model was fitted to the frame at step {self.frames.steps[row]}, "
+                "so that it errs less there than elsewhere; let -o write other frames"
+            )
+        results = result.calc.results
+        energy_eV = float(results.get("free_energy", results["energy"]))  # it belongs to the forces
+        if self.model is None:
+            self.points[row] = Point(row, energy_eV - float(self.energies_eV[row]))
+            return
+        own, virial_eV, forces = self.model.result_in(row), np.nan, None
+        if "stress" in results and np.any(results["stress"]):
+            virial_eV = -np.trace(result.get_stress(voigt=False)) * result.get_volume()
+        if "forces" in results:
+            design, virials_eV = self._features.gradients(result)
+            design = np.column_stack([design, own.forces_eV_A.ravel()])
+            missed = (results["forces"] - own.forces_eV_A).ravel()
+            sizes = float(missed @ missed), float(np.sum(own.forces_eV_A**2))
+            virials_eV = np.append(virials_eV, np.nan_to_num(own.virial_eV))
+            forces = Forces(design.T @ design, design.T @ missed, *sizes, virials_eV)
+        self.points[row] = Point(row, energy_eV - own.energy_eV, virial_eV - own.virial_eV, forces)
+
+    @property
+    def rows(self) -> Integers:
+        """Rows of the single points, in the order of `choice`."""
+        return np.array([row for row in self.choice if row in self.points], dtype=np.int64)
+
+    def difference(self, n: int | None = None) -> Difference:
+        """DFT less the model, from the first n single points or from all."""
+        points = [self.points[row] for row in self.rows[:n]]
+        table = self._table if all(point.forces for point in points) else None
+        return difference_of(points, len(self.energies_eV), table, self.kT_eV, self.n_atoms)
+
+    @cached_property
+    def _features(self) -> Features:
+        return Features(self.frames.structures[0])
+
+    @cached_property
+    def _table(self) -> Array:
+        """(M, P) features of all frames. The last is the energy of the model itself."""
+        rows = []
+        with progress(len(self.energies_eV), self.name, "frames") as bar:
+            for atoms in self.frames.structures:
+                rows.append(self._features.values(atoms))
+                bar.update()
+        return np.column_stack([rows, self.energies_eV])
+
+
+def at_frames(frames: RunFrames, parts: Sequence[tuple[Integers, Array]]) -> Array:
+    """(M, …) values in the frames, from the steps and the values of each run."""
+    pieces = []
+    for number, (steps, values) in enumerate(parts):
+        own, order = frames.steps[frames.runs == number], np.argsort(steps, kind="stable")
+        pieces.append(values[order[np.searchsorted(steps, own, sorter=order)]])
+    return np.concatenate(pieces)
+
+
+def driving_energies_eV(frames: RunFrames, runs: Sequence[Run]) -> Array:
+    """(M,) energies of the potential that drove the frames."""
+    return at_frames(
+        frames, [(x.steps, reference_energies(x.energies_eV, x.reference)) for x in runs]
+    )

@@ -1,0 +1,148 @@
+"""Shifts from the model to DFT, by perturbation theory in ΔV = g + r; β = 1/kT, δx = x − ⟨x⟩.
+
+    ⟨a⟩_DFT − ⟨a⟩ = −β cov(a, ΔV) + β²/2 ⟨δa δΔV²⟩ − …
+    G_DFT − G     = ⟨ΔV⟩ − β/2 var ΔV + β²/6 ⟨δΔV³⟩ − …
+
+Terms of the fit g are averages over the run. Terms of the rest r are means over the single points.
+
+Source: R. W. Zwanzig, J. Chem. Phys. 22, 1420 (1954), doi:10.1063/1.1740409.
+"""
+
+from typing import NamedTuple
+
+import numpy as np
+
+from ..arrays import Array
+from ..averages.timeseries import variance_of_mean
+from ._difference import Difference
+
+_NEXT_ORDER = 2.0  # the next order is about this times the error of the forces times the last one
+
+
+class Shift(NamedTuple):
+    """DFT less the model, for m numbers."""
+
+    value: Array  # (m,)
+    parts: Array  # (n, m) the part of each single point in the error; they add in squares
+    run_error: Array  # (m,) sampling error of the fit's terms, and the orders that are left out
+
+    @property
+    def point_error(self) -> Array:
+        """(m,) the error that more single points reduce."""
+        return np.asarray(np.linalg.norm(self.parts, axis=0))
+
+
+class Barostat(NamedTuple):
+    """Series (M,) of a run in which all lengths change at constant pressure."""
+
+    pressures_eV_A3: Array  # of the model, with the kinetic part
+    volumes_A3: Array
+
+
+def shift_of_free_energy(difference: Difference, kT_eV: float) -> Shift:
+    """The shift of the free energy of the whole cell, in eV. The points must be spread evenly."""
+    rest, parts = _rest_of_free_energy(difference, kT_eV)
+    h = difference.fit_eV[:, None] / kT_eV
+    second = rest - difference.rest_eV.mean() - kT_eV * h.var() / 2
+    size = _NEXT_ORDER * difference.force_error * np.abs([second])
+    series, following = kT_eV * (h - h * h / 2), kT_eV * (h**3 - 3 * h.var() * h) / 6
+    of_fit, run_error = _with_next_order(series, following, size)
+    return Shift(rest + of_fit, parts, run_error)
+
+
+def shift_of_average(
+    values: Array,
+    difference: Difference,
+    kT_eV: float,
+    share: float = 0.0,
+    barostat: Barostat | None = None,
+) -> Shift:
+    """The shift of the average of an observable.
+
+    Args:
+        values: (M, m) the observable in the frames of the run.
+        share: its derivative by the potential energy, per eV, if it contains that energy.
+        barostat: lets the stress of DFT take the place of much of the noisy energy term.
+
+    With `share` or `barostat` the points must be spread evenly, not taken from extremes.
+    """
+    a, h = values - values.mean(axis=0), difference.fit_eV[:, None] / kT_eV
+    rest, parts = _rest_of_average(a, difference, kT_eV, barostat)
+    size = _NEXT_ORDER * difference.force_error * np.abs(rest - np.mean(a * h, axis=0))
+    series, following = -a * h, a * (h * h - h.var()) / 2
+    # the rest is a slope times the variance of `a`, which has a sampling error too
+    unseen2 = variance_of_mean(a * a) * (rest / np.maximum(a.var(axis=0), 1e-300)) ** 2
+    if share:
+        # The energy itself changes by ΔV, whose average under DFT is ⟨ΔV⟩ − β var ΔV. The next
+        # order of `a` gives back between none and all of this variance: half of it is counted
+        # here, as in the free energy, and the other half is a part of the next order.
+        of_energy, of_points = _rest_of_free_energy(difference, kT_eV)
+        rest, parts = rest + share * of_energy, parts + share * of_points
+        half = share * kT_eV * h * h / 2
+        series, following = series + share * kT_eV * h - half, following - half
+        size = np.hypot(size, half.mean())
+        unseen2 += (share * (of_energy - difference.rest_eV.mean())) ** 2  # that half, of the rest
+    of_fit, run_error = _with_next_order(series, following, size)
+    return Shift(rest + of_fit, parts, np.sqrt(run_error**2 + unseen2))
+
+
+def _rest_of_free_energy(difference: Difference, kT_eV: float) -> tuple[float, Array]:
+    """⟨r⟩ − β cov(g, r) − β/2 var r in eV, and the part (n, 1) of each point in its error."""
+    n, rest_eV = len(difference.rows), difference.rest_eV - difference.rest_eV.mean()
+    second_eV = (difference.held_out_eV * rest_eV + rest_eV**2 / 2) / kT_eV * n / (n - 1)
+    terms_eV = difference.rest_eV - second_eV
+    return float(terms_eV.mean()), (terms_eV - terms_eV.mean())[:, None] / np.sqrt(n * (n - 1))
+
+
+def _rest_of_average(
+    a: Array, difference: Difference, kT_eV: float, barostat: Barostat | None
+) -> tuple[Array, Array]:
+    """−β cov(a, r) (m,), and the part (n, m) of each point in its error.
+
+    At constant pressure, β cov(P, r) is the mean pressure that r causes. So the part of `a` that
+    follows the model's pressure P can be had from the stress too. Both ways are mixed so that the
+    error is least.
+    """
+    value, parts = _by_slope(a, difference, kT_eV)
+    n, virials_eV = len(difference.rows), difference.rest_virials_eV
+    if barostat is None or not np.isfinite(virials_eV).all():
+        return value, parts
+    pressures = barostat.pressures_eV_A3 - barostat.pressures_eV_A3.mean()
+    levers = -pressures @ a / (pressures @ pressures)
+    terms = np.outer(virials_eV / (3 * barostat.volumes_A3[difference.rows]), levers)
+    other, other_parts = _by_slope(a + np.outer(pressures, levers), difference, kT_eV)
+    change = other + terms.mean(axis=0) - value
+    changes = other_parts + (terms - terms.mean(axis=0)) / (n - 1) - parts
+    mixing = -np.sum(parts * changes, axis=0) / np.maximum(np.sum(changes**2, axis=0), 1e-300)
+    mixing = np.clip(mixing, 0.0, 1.0)
+    # the mixing is fitted to the same points
+    return value + mixing * change, (parts + mixing * changes) * np.sqrt(n / (n - 2))
+
+
+def _by_slope(a: Array, difference: Difference, kT_eV: float) -> tuple[Array, Array]:
+    """−β cov(a, r), as var(a) times the slope of r against a; errors by leaving out each point."""
+    rows, n = difference.rows, len(difference.rows)
+    x, rest_eV = a[rows] - a[rows].mean(axis=0), difference.rest_eV - difference.rest_eV.mean()
+    squares = np.sum(x * x, axis=0)
+    # A number that is the same in all points, as in the tail of a curve, has no known slope. Any
+    # slope is possible up to that of a perfect correlation.
+    is_known = squares > 1e-6 * a.var(axis=0)
+    squares = np.where(is_known, squares, np.inf)
+    slopes = rest_eV @ x / squares
+    leverages = np.minimum(1 / n + x * x / squares, 1 - 1 / n**2)
+    left_out = x * (rest_eV[:, None] - slopes * x) / (1 - leverages) / squares * a.var(axis=0)
+    left_out = np.where(is_known, left_out, np.outer(rest_eV, a.std(axis=0)) / np.sqrt(n))
+    return -a.var(axis=0) * slopes / kT_eV, -left_out / kT_eV
+
+
+def _with_next_order(series: Array, following: Array, size: Array) -> tuple[Array, Array]:
+    """Mean (m,) and error of an expansion. Its next order counts as far as the run resolves it.
+
+    `size` is what is expected of that order beforehand. It becomes the error if the run is noisy,
+    or if there is no fit.
+    """
+    if not series.any():
+        return np.zeros(len(size)), size
+    own, noise = variance_of_mean(series), variance_of_mean(following)
+    weight = size**2 / np.maximum(size**2 + noise, 1e-300)
+    return series.mean(axis=0) + weight * following.mean(axis=0), np.sqrt(own + weight * noise)

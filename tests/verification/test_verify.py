@@ -1,0 +1,256 @@
+"""`quorum verify` on real runs of argon, against the exact answers of corresponding states."""
+
+import json
+import math
+from dataclasses import replace
+from pathlib import Path
+
+import ase.io
+import numpy as np
+import pytest
+from ase.calculators.singlepoint import SinglePointCalculator
+
+from argon_tools import KELVIN, argon, run_argon, write_python
+from quorum_md import QuorumError, combine, load_runs, verify
+from quorum_md.cli import main
+from quorum_md.learning.calculate import calculate
+from quorum_md.structures.labels import digest_of
+from quorum_md.units import thermal_energy_eV
+from quorum_md.verification import _averages, frames_to_verify
+
+LENGTH = 1.005  # of DFT's argon; at 0 bar its volume is larger by the cube, its energy the same
+RUN = "log.small", "--trajectory", "small.dump"
+NAMES = "vol", "pe", "free_energy"
+OF_SMALL = {"trajectories": "small.dump", "model": argon()}
+
+
+@pytest.fixture(scope="module")
+def runs(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("argon")
+    run_argon(folder, "small", steps=10_000)
+    run_argon(folder, "large", cells=3, steps=5000)
+    write_python(folder / "model.py")
+    write_python(folder / "dft.py", LENGTH)
+    frames = frames_to_verify(folder / "log.small", NAMES, trajectories=folder / "small.dump")
+    ase.io.write(folder / "done.extxyz", [calculate(atoms, argon(LENGTH)) for atoms in frames])
+    return folder
+
+
+@pytest.fixture
+def here(runs, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for file in runs.iterdir():
+        if file.is_file():
+            Path(file.name).write_bytes(file.read_bytes())
+
+
+def quorum(capsys, *words, code=0):
+    assert main(["verify", *map(str, words)]) == code
+    captured = capsys.readouterr()
+    return " ".join((captured.err if code == 2 else captured.out).split())
+
+
+def z_scores(results, n_atoms=32):
+    """Misses of the shifts, over their errors without that of the model's own average."""
+    exact = {
+        "Volume": (LENGTH**3 - 1) * results["Volume"].of_model.mean,
+        "PotEng": 0.0,
+        "free_energy": -3 * n_atoms * math.log(LENGTH) * thermal_energy_eV(KELVIN),
+    }
+    return [
+        (x.shift - exact[name]) / math.sqrt(x.sampling_error**2 - x.of_model.sampling_error**2)
+        for name, x in results.items()
+    ]
+
+
+def test_volume_energy_and_free_energy(here):
+    verification = verify("log.small", NAMES, "done.extxyz", **OF_SMALL)
+    plain = verify("log.small", NAMES, "done.extxyz", trajectories="small.dump")
+    assert np.abs([z_scores(x.results) for x in (verification, plain)]).max() < 3
+    volume, _, free_energy = verification.results.values()
+    assert volume.shift > 6 * volume.sampling_error and volume.verdict == "ok"
+    assert -free_energy.shift > 6 * free_energy.sampling_error
+    for name, result in verification.results.items():  # the gain of the fit
+        assert result.single_point_error < plain.results[name].single_point_error / 4
+    assert 0.5 < plain.force_error / verification.force_error < 2
+    assert "--model" in " ".join(plain.notes)
+
+
+@pytest.mark.slow
+def test_errors_are_true(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    z = []
+    for seed in range(1, 17):
+        run_argon(tmp_path, "small", seed=seed, steps=10_000)
+        z.append(z_scores(verify("log.small", NAMES, argon(LENGTH), **OF_SMALL).results))
+    assert np.abs(np.mean(z, axis=0)).max() < 1
+    assert (0.4 < np.sqrt(np.mean(np.square(z), axis=0))).all() and np.std(z) < 1.3
+
+
+def test_the_stress_lowers_the_error_of_a_volume(here):
+    """Without forces there is no fit, so that the whole shift rests on the pressure identity."""
+    frames = ase.io.read("done.extxyz", ":")
+    for atoms in frames:
+        del atoms.calc.results["forces"]
+    with_stress = verify("log.small", "vol", frames, **OF_SMALL).results["Volume"]
+    for atoms in frames:
+        del atoms.calc.results["stress"]
+    without = verify("log.small", "vol", frames, **OF_SMALL).results["Volume"]
+    assert with_stress.single_point_error < 0.8 * without.single_point_error
+    exact = (LENGTH**3 - 1) * without.of_model.mean
+    assert abs(with_stress.shift - exact) < 3 * with_stress.single_point_error
+
+
+def test_results_may_be_wrapped_sorted_and_turned(here):
+    rng, changed = np.random.default_rng(0), []
+    for atoms in ase.io.read("done.extxyz", "::-1"):
+        other = atoms[rng.permutation(len(atoms))]
+        other.positions += rng.integers(-1, 2, (len(atoms), 3)) @ atoms.cell
+        other.rotate(40, (1, 2, 3), rotate_cell=True)
+        other.info.clear()
+        changed.append(calculate(other, argon(LENGTH)))
+    first, second = (
+        verify("log.small", "vol", x, **OF_SMALL).results["Volume"]
+        for x in ("done.extxyz", changed)
+    )
+    assert second.mean == pytest.approx(first.mean, abs=1e-3)
+
+
+def test_two_steps_on_the_command_line(here, capsys):
+    words = *RUN, "--observable", "vol", "--model", "model.py"
+    assert "20 frames of 32 atoms" in quorum(capsys, *words, "-o", "check.extxyz")
+    done = ase.io.read("done.extxyz", ":")
+    assert [*map(digest_of, ase.io.read("check.extxyz", ":"))] == [*map(digest_of, done)]
+    more = "--dft", "done.extxyz", "-n", 26, "--k-points", 2, 2, 1
+    assert "6 frames" in quorum(capsys, *words, *more, "-o", "check.extxyz")
+    assert ase.io.read("check.extxyz").info["k_mesh"].tolist() == [2, 2, 1]
+    assert "already holds" in quorum(
+        capsys, *RUN, "--observable", "vol", "-o", "done.extxyz", code=2
+    )
+
+    outputs = "--json", "dft.json", "--plot", "dft.png"
+    text = quorum(capsys, *words, "--dft", "done.extxyz", *outputs, "--error", 0.01, code=1)
+    assert "± single points" in text and "the error of the run alone is larger" in text
+    (entry,) = json.loads(Path("dft.json").read_text())["observables"]
+    assert entry["sampling_error"] == pytest.approx(
+        np.hypot(entry["single_point_error"], entry["run_error"])
+    )
+    assert entry["model_error"] is None and Path("dft.png").stat().st_size > 20_000
+    assert combine("dft / 32", {"dft": "dft.json"}).mean == pytest.approx(entry["mean"] / 32)
+
+
+def test_a_larger_run_gets_the_shifts(here):
+    names = "vol", "density", "free_energy"
+    large = {"add_to": "log.large", "add_to_trajectories": "large.dump"}
+    small = verify("log.small", names, "done.extxyz", **OF_SMALL).results
+    results = verify("log.small", names, "done.extxyz", **OF_SMALL, **large).results
+    assert [x.shift / small[name].shift for name, x in results.items()] == pytest.approx(
+        [108 / 32, 1, 108 / 32]
+    )
+    volume = results["Volume"]
+    assert abs(volume.mean - LENGTH**3 * volume.of_model.mean) < 3 * volume.sampling_error
+    with pytest.raises(QuorumError, match="the same per atom"):
+        verify("log.small", "cell", "done.extxyz", **OF_SMALL, **large)
+
+
+def test_more_single_points_until_an_error_is_met(here):
+    first = verify("log.small", "free_energy", "done.extxyz", trajectories="small.dump")
+    aim, lines = 0.75 * first.results["free_energy"].sampling_error, []
+    options = {"trajectories": "small.dump", "error": aim, "tell": lines.append}
+    more = verify("log.small", "free_energy", argon(LENGTH), **options)
+    assert more.is_met and more.results["free_energy"].sampling_error <= aim
+    assert more.n_single_points > 20 and lines[0].startswith("20 single points")
+    few = verify("log.small", "free_energy", argon(LENGTH), **options, most=21)
+    assert not few.is_met and few.n_single_points == 21 < few.n_needed
+
+
+def test_a_code_in_processes_keeps_its_results(here, capsys):
+    words = *RUN, "--observable", "vol", "--dft", "dft.py:calculator", "-n", 3, "--at-once", 2
+    first = quorum(capsys, *words)
+    assert "invalid" in first and "3 single points" in first
+    outputs = {
+        path: path.stat().st_mtime_ns for path in Path("verify").glob("dft/c*/output.extxyz")
+    }
+    assert quorum(capsys, *words) == first and len(outputs) == 3
+    assert all(path.stat().st_mtime_ns == time for path, time in outputs.items())
+    assert "--folder" in quorum(capsys, *words, "--k-points", 2, 2, 2, code=2)
+
+
+def test_verdicts(here):
+    def judged(dft, name="vol"):
+        verification = verify("log.small", name, dft, **OF_SMALL)
+        (result,) = verification.results.values()
+        return result.verdict, " ".join(result.reasons + verification.notes)
+
+    done = ase.io.read("done.extxyz", ":")
+    assert [judged(done[:n])[0] for n in (9, 10, 19)] == ["invalid", "doubtful", "doubtful"]
+    for energy, verdict in ((1.25, "doubtful"), (1.4, "invalid")):  # forces are off by as much
+        found, text = judged(argon(energy=energy))
+        assert found == verdict and f"off by {energy - 1:.0%}" in text and "fine-tune" in text
+    done[7].calc.results["energy"] = done[7].calc.results["free_energy"] = -1.7  # by 0.15 eV
+    verdict, text = judged(done, "free_energy")
+    assert verdict == "doubtful" and f"step {done[7].info['step']} " in text
+
+
+def test_extremes_serve_their_own_observable_only(here):
+    Path("my.py").write_text(
+        "def distance(atoms):\n    return atoms.get_distance(0, 1, mic=True)\n"
+    )
+    frames = frames_to_verify("log.small", "my.py:distance", **OF_SMALL)
+    distances = np.array([atoms.get_distance(0, 1, mic=True) for atoms in frames])
+    assert distances[1::2].min() - distances[::2].max() > 0.5  # 3 standard deviations
+    done = [calculate(atoms, argon(LENGTH)) for atoms in frames]
+    (own,) = verify("log.small", "my.py:distance", done, **OF_SMALL).results.values()
+    assert own.verdict == "ok"
+    assert abs(own.mean - LENGTH * own.of_model.mean) < 3 * own.sampling_error
+    (other,) = verify("log.small", "free_energy", done, **OF_SMALL).results.values()
+    assert other.verdict == "doubtful" and "not chosen" in other.reasons[0]
+
+
+def test_frames_of_the_training_data_are_refused(here, monkeypatch):
+    done, real = ase.io.read("done.extxyz", ":"), _averages.driving_model
+    seen = frozenset([digest_of(done[2])])
+    monkeypatch.setattr(_averages, "driving_model", lambda *x: real(*x)._replace(fitted_to=seen))
+    with pytest.raises(QuorumError, match=f"fitted to the frame at step {done[2].info['step']}"):
+        verify("log.small", "vol", done, **OF_SMALL)
+    assert seen.isdisjoint(map(digest_of, frames_to_verify("log.small", "vol", **OF_SMALL)))
+
+
+@pytest.mark.parametrize(
+    "words, message",
+    [
+        ("--observable press", "from forces"),
+        ("--observable temp", "does not depend"),
+        ("--observable heat_capacity", "fluctuations cannot"),
+        ("--observable diffusion:Ar", "dynamics cannot"),
+        ("", "--observable"),
+        ("--observable vol --model dft.py", "give the potential that drove"),
+        ("--observable vol --discard 0.5", "none of the frames"),
+        ("--observable vol --at-temperature 60", "has runs at 50 K"),
+        ("--observable vol --atoms 32", "--add-to"),
+        ("--observable vol --error -1", "--error"),
+        ("--observable vol dft.py:calculator", "stand alone"),
+    ],
+)
+def test_refusals(here, capsys, words, message):
+    last, *others = (words.split() or [""])[::-1]
+    extra = [last] if last.endswith(":calculator") else []
+    words = others[::-1] if extra else words.split()
+    assert message in quorum(capsys, *RUN, *words, "--dft", "done.extxyz", *extra, code=2)
+    assert not Path("verify").exists()
+
+
+def test_runs_and_results_that_cannot_serve(here):
+    (run,), done = load_runs("log.small"), ase.io.read("done.extxyz", ":")
+    twice = done[0].copy()
+    twice.calc = SinglePointCalculator(twice, energy=0.0)
+    for runs, trajectory, dft, message in (
+        (replace(run, n_beads=4), "small.dump", done, "path integrals"),
+        (run, "large.dump", done, "dump all"),
+        (run, (), done, "--trajectory"),
+        (run, "small.dump", [*done, twice], "given twice"),
+        (run, "small.dump", [atoms.copy() for atoms in done], "no energy"),
+        (run, "small.dump", done[:2], "has 2 results"),
+    ):
+        with pytest.raises(QuorumError, match=message):
+            verify(runs, "vol", dft, trajectories=trajectory)
