@@ -13,6 +13,7 @@ INPUTS = {
     "cv": "plumed.dat s.xyz",
     "fit": "data.xyz -o m.pt",
     "free-energy": "log",
+    "learn": "learn.toml",
     "pin": "analyse folder",
     "reweight": "log",
     "transport": "log",

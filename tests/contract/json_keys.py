@@ -10,6 +10,7 @@ import json
 import re
 import shutil
 import sys
+import tarfile
 import tempfile
 import warnings
 from pathlib import Path
@@ -117,6 +118,12 @@ def single_points():
     ase.io.write("done.extxyz", [calculate(atoms, argon(1.005)) for atoms in frames])
 
 
+def learnt():
+    """A finished folder of `quorum learn`."""
+    with tarfile.open(TESTS / "stored" / "4b1093a" / "data.tar.xz") as archive:
+        archive.extractall(".", [x for x in archive if "finished/" in x.name], filter="data")
+
+
 ARGON = "log.small --trajectory small.dump"
 BOTH = "solid/input.xml --minus liquid/input.xml --atoms 20"
 SCORED = "scored.extxyz --temperature 3000 --discard 0"
@@ -142,6 +149,7 @@ CASES = {  # name: the function that writes its data, and its command
     "pin-analyse": (pinned, "pin analyse pin --json -"),
     "pin-liquidus": (melts, "pin analyse pin --discard 0 --json -"),
     "verify": (single_points, f"verify {ARGON} --observable vol --dft done.extxyz --json"),
+    "learn": (learnt, "learn finished/learn.toml --status --json out.json"),
     "cv": (frames, "cv plumed.dat start.extxyz --json"),
     "check": (frames, "check fitted.pt start.extxyz --json"),
     "fit": (labelled, f"fit data.extxyz -o new.pt --cutoff 4 --threads 1 {SMALL} --json out.json"),

@@ -1,6 +1,7 @@
 """Runs of a crystal by both engines: their averages, their parts, and where they are halted."""
 
 from contextlib import nullcontext
+from dataclasses import make_dataclass, replace
 
 import numpy as np
 import pytest
@@ -9,13 +10,15 @@ from ase.build import bulk
 from alarm_tools import range_of, with_range
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin
-from quorum_md.learning.averaged import ENGINES
+from quorum_md.learning.averaged import ENGINES, _Left, _Setup
 from quorum_md.learning.input import Dynamics
 from quorum_md.learning.snapshots import Conditions
 from quorum_md.models.load import find_model
+from quorum_md.runs._departures import Departure
 from quorum_md.runs.ipi_files import read_ipi_input
 
 CUBE = bulk("Mo", a=3.17, cubic=True) * 3
+Frames = make_dataclass("Frames", ["steps", "departures"])
 
 
 def run_of(engine, folder, crystal=CUBE, spread_eV=1.0, pressure_GPa=5.0, name="volume"):
@@ -42,7 +45,7 @@ def test_both_engines_give_the_same_average(tmp_path):
 
 
 @pytest.mark.parametrize("engine", ENGINES)
-@pytest.mark.parametrize("cause", [{"spread_eV": 1e-6}, {"pressure_GPa": 100.0}])
+@pytest.mark.parametrize("cause", [{"spread_eV": 1e-6}, {"pressure_GPa": 200.0}])
 def test_a_run_is_halted_where_the_committee_knows_nothing(tmp_path, engine, cause):
     run = run_of(engine, tmp_path, **cause)
     run.go_on(10**7)
@@ -57,6 +60,44 @@ def test_a_run_that_raises_the_alarm_has_left(tmp_path):
     run = ENGINES["lammps"](tmp_path / "run", model, CUBE, state, Dynamics(timestep_fs=4), "volume")
     run.go_on(1000)
     assert run.n_parts == 1 and run.value().is_unknown and run.has_left
+
+
+@pytest.mark.parametrize("end_step, has_left", [(700, False), (900, True)])
+def test_only_a_lasting_alarm_counts(tmp_path, monkeypatch, end_step, has_left):
+    frames = Frames(np.arange(0, 1000, 10), (Departure(500, end_step, "atom 1 (Mo)"),))
+    monkeypatch.setattr(ENGINES["lammps"], "_read", lambda _: [frames])
+    state, model = Conditions(900.0, 0.0, 1.0, 32), find_model("nbmotaw")
+    run = ENGINES["lammps"](tmp_path, model, CUBE, state, Dynamics(), "volume")
+    with pytest.raises(_Left) if has_left else nullcontext():
+        assert not run._usable()[0].departures
+    assert run.has_left == has_left
+
+
+def test_a_melt_that_has_frozen_has_no_average(tmp_path):
+    run = replace(run_of("lammps", tmp_path), _setup=_Setup(is_melt=True))
+    run.go_on(1000)
+    assert (
+        "frozen" in run.value().reasons[0] and run.has_left and "frozen" in run.value().reasons[0]
+    )
+
+
+@pytest.mark.slow
+def test_both_engines_swap_to_the_same_order(tmp_path):
+    """MoTa orders from a random start, and goes on with its chain in the second part."""
+    crystal, found = CUBE.copy(), []
+    crystal.set_cell(1.02 * CUBE.cell.array, scale_atoms=True)
+    crystal.symbols[np.random.default_rng(0).permutation(54)[:27]] = "Ta"
+    for engine in ENGINES:
+        run = run_of(engine, tmp_path, crystal, pressure_GPa=0.0)
+        state = replace(run.conditions, temperature_K=2000.0)
+        run = replace(run, conditions=state, _setup=_Setup("iso", ("Mo", "Ta")))
+        run.go_on(3000)
+        run.go_on(3000)
+        values = run._values("short_range_order:bcc,shells=1", "order")
+        found += [value for value in values if "Mo-Ta" in value.origin.name]
+    lammps, ipi = found
+    error = np.hypot(lammps.sampling_error, ipi.sampling_error)
+    assert abs(lammps.mean - ipi.mean) < 3 * error < -1 / 53 - lammps.mean
 
 
 @pytest.mark.parametrize("angle", [90, 88])

@@ -42,8 +42,10 @@ def test_it_opens_without_new_work():
     assert "version" not in before
     for options in (["--status"], [], ["--status"]):
         assert main(["learn", "learn.toml", *options]) == 0
-    assert content()["version"] == 1 and n_calculations() == n_before
-    np.testing.assert_equal(content()["rounds"], before["rounds"])
+    assert content()["version"] == 2 and n_calculations() == n_before
+    for now, then in zip(content()["rounds"], before["rounds"], strict=True):
+        (value,), (former,) = now.pop("values"), then.pop("values")
+        np.testing.assert_equal([now, {key: value[key] for key in former}], [then, former])
 
 
 def test_other_settings_are_measured(capsys):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -64,7 +65,8 @@ def test_the_average_is_found_by_one_command(tmp_path, capsys):
     path = start(tmp_path)
     assert main(["learn", path]) == 0
     said = capsys.readouterr().out
-    assert "reached: lattice_parameter:fcc to ± 0.02; the potential is" in said
+    last = r"reached: lattice_parameter:fcc to ± 0.02: 3.6\d+ ± .* Å at 300 K; the potential is"
+    assert re.match(last, said.splitlines()[-1]) and "running Cu108 at 300 K: 4000 steps" in said
     assert abs(z_scores(tmp_path)[0]) < 4
     assert (tmp_path / "learn" / "errors.png").stat().st_size > 5000
     assert main(["learn", path, "--status"]) == 0

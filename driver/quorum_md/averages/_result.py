@@ -81,7 +81,7 @@ class Result:
     @property
     def every_member(self) -> Array:
         """(n, …) `members`; for an independent committee, all pairs of the two committees."""
-        return self.members.reshape(-1, *np.shape(self.mean))
+        return np.reshape(self.members, (-1, *np.shape(self.mean)))
 
     @property
     def model_error_bound(self) -> Any:
@@ -89,7 +89,7 @@ class Result:
         n_members = self._n_members
         if not n_members:
             return np.full(np.shape(self.mean), np.nan)[()]
-        return upper_bound(self.members.std(axis=0, ddof=1), self.model_error_noise, n_members)
+        return upper_bound(np.std(self.members, axis=0, ddof=1), self.model_error_noise, n_members)
 
     @property
     def model_error_or_bound(self) -> Any:
@@ -255,13 +255,13 @@ def _as_combined(result: Result) -> _Combined:
     if isinstance(result, _Combined):
         return result
     origin, mean = result.origin, np.asarray(result.mean, dtype=float)
-    if origin.own_committee or result.members.ndim > mean.ndim + 1:
+    if origin.own_committee or np.ndim(result.members) > mean.ndim + 1:
         raise QuorumError(
             f"{origin.name or 'result'}: its observable has a committee of its own, whose members "
             "cannot be paired; apply the formula with --function of `quorum reweight`"
         )
     error = np.broadcast_to(np.asarray(result.sampling_error, dtype=float), mean.shape)
-    members = result.members if result._n_members else np.empty((0, *mean.shape))
+    members = np.asarray(result.members) if result._n_members else np.empty((0, *mean.shape))
     noise = np.broadcast_to(np.nan_to_num(result.model_error_noise), mean.shape)
     step = np.where(error > 0, error, noise)
     in_steps = np.stack([error, noise], axis=-1) / np.where(step > 0, step, 1.0)[..., None]

@@ -5,11 +5,13 @@ import signal
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, redirect_stdout
 from typing import Any
 
 from ..errors import QuorumError
 from ..files import STOPPED
+from ..outputs import check_outputs
+from . import write_report
 from .simulations import tell
 
 
@@ -19,19 +21,27 @@ def run_learn(args: argparse.Namespace) -> int:
     from ..learning.input import read_learn
     from ..learning.loop import learn
 
-    with_dft = getattr(args, "dft", False)
+    with_dft, report = getattr(args, "dft", False), getattr(args, "json", None)
     if with_dft and not args.check:
         raise QuorumError("--dft: is a part of --check; give both")
-    try:
-        with _signals_as_ctrl_c():
-            if args.check:
-                return _report.check(read_learn(args.input), tell, with_dft)
-            if args.status:
-                return _report.status(read_learn(args.input), tell)
-            return learn(args.input, tell=tell)
-    except KeyboardInterrupt:
-        tell(f"interrupted; `quorum learn {args.input}` goes on")
-        return STOPPED
+    if report and args.check:
+        raise QuorumError("--json: --check has no values to write; give --status, or neither")
+    check_outputs({"input": args.input, "json": report})
+    with redirect_stdout(sys.stderr if report == "-" else sys.stdout):
+        try:
+            with _signals_as_ctrl_c():
+                if args.check:
+                    return _report.check(read_learn(args.input), tell, with_dft)
+                if args.status:
+                    code = _report.status(read_learn(args.input), tell)
+                else:
+                    code = learn(args.input, tell=tell)
+        except KeyboardInterrupt:
+            tell(f"interrupted; `quorum learn {args.input}` goes on")
+            return STOPPED
+    if report:
+        write_report(report, _report.numbers(read_learn(args.input)))
+    return code
 
 
 @contextmanager

@@ -184,12 +184,13 @@ def add_learn(parser: Parser, add: Add) -> None:
     Examples:
       quorum learn learn.toml --check --dft
       quorum learn learn.toml
-      quorum learn learn.toml --status
+      quorum learn learn.toml --status --json a.json
     """
     add("input", metavar="learn.toml", help="structure, DFT, and the average to compute")
     add("--status", action="store_true", help="show all rounds and what is next, run nothing")
     add("--check", action="store_true", help="check all that can be known, run nothing")
     add("--dft", action="store_true", help="with --check: time one calculation of DFT")
+    add_shared(add, "--json")
 
 
 def add_fit(parser: Parser, add: Add) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import product
 from typing import Any
 
 import numpy as np
@@ -19,12 +20,15 @@ from .input import LearnFile
 _CLOSEST_A = 0.5  # less than any bond
 _OTHER_MOMENTS = ("magmoms", "magmom", "initial_magmom", "magnetic_moments")  # names of columns
 _MOST_STRAIN = 0.25  # of a structure against the supercell that it comes from
+_REACH, _SYMMETRIC = 2.0, 1e-3  # of pairs, in spacings of the atoms; largest relative asymmetry
 
 
 def read_cell(file: LearnFile) -> Atoms:
     """The cell of [structure] with its magnetic moments and charges; raises `QuorumError`."""
     name = file.settings.structure.file
     atoms = read_frames(file.place(name))[0]
+    if file.settings.structure.formula:  # it says who occupies the sites
+        atoms.info.pop("occupancy", None)
     if problem := _problem(atoms, file.settings.committee.cutoff_A):
         raise file.error("structure", f"file: {name}: {problem}")
     columns = atoms.arrays | (atoms.calc.results if atoms.calc else {})
@@ -44,7 +48,7 @@ def _problem(atoms: Atoms, cutoff_A: float) -> str:
     occupancies = atoms.info.get("occupancy")
     sites = occupancies.values() if isinstance(occupancies, dict) else ()
     if any(abs(part - 1) > 1e-3 for site in sites for part in site.values()):
-        return "has sites that are partly occupied; give a cell with one atom on each site"
+        return "has sites that are partly occupied; give the alloy as `formula`"
     if np.any(atoms.info.get("charge", 0)):
         return "has a charge of the whole cell; give it as initial_charges of the atoms"
     too_close = f"has atoms that are less than {_CLOSEST_A} Å apart; give each once, in Å"
@@ -55,6 +59,29 @@ def _problem(atoms: Atoms, cutoff_A: float) -> str:
     if not len(distances_A):
         return f"has no atoms within cutoff_A = {cutoff_A:g} of each other; give lengths in Å"
     return too_close if distances_A.min() < _CLOSEST_A else ""
+
+
+def barostat_of(crystal: Atoms) -> str:
+    """Changes that the box of a crystal may make, in LAMMPS's words.
+
+    A cubic crystal keeps its shape ("iso"), and one with its axes along a box's edges the right
+    angles ("aniso"). Sums of r ⊗ r over the pairs of each kind have the symmetry of the stress.
+    """
+    spacing_A = (crystal.get_volume() / len(crystal)) ** (1 / 3)
+    finder = NeighborList(cutoff=_REACH * spacing_A, full_list=True)
+    i, j, vectors = finder.compute(crystal.positions, crystal.cell.array, np.ones(3, bool), "ijD")
+    vectors = vectors @ crystal.cell.standard_form()[1].T / spacing_A
+    lengths, kinds = np.linalg.norm(vectors, axis=1), 1000 * crystal.numbers[i] + crystal.numbers[j]
+    sums = []
+    for kind, power in product(np.unique(kinds), (1, 4)):
+        weights = np.where(kinds == kind, np.maximum(_REACH - lengths, 0) ** power, 0)
+        total = np.einsum("n,na,nb->ab", weights, vectors, vectors)
+        sums.append(3 * total / total.trace())
+    is_cubic = crystal.cell.get_bravais_lattice().crystal_family == "cubic"
+    if is_cubic and np.allclose(sums, np.eye(3), atol=_SYMMETRIC):
+        return "iso"
+    is_upright = np.allclose(sums * (1 - np.eye(3)), 0, atol=_SYMMETRIC)
+    return "aniso" if is_upright and np.allclose(crystal.cell.angles(), 90) else "tri"
 
 
 def as_table(cell: Atoms) -> dict[str, Any]:

@@ -4,8 +4,9 @@
 |---------------|---------------------------------------|----------------------------------------|
 | results       | the files of DFT                      | one is computed again and compared     |
 |               | the crystal, its moments, `k_points`  | refused: another folder                |
-| rounds, runs  | pressure, size, time step, engine     | set aside; new rounds use all results  |
-| averages      | the observable, the temperatures      | taken anew from the kept committees    |
+| rounds, runs  | kind of goal, formula, pressure,      | set aside; new rounds use all results  |
+|               | size, time step, engine               |                                        |
+| averages      | observables with files, temperatures  | taken anew from the kept committees    |
 
 Results that the loop has rejected are set aside as soon as anything that they depend on changes.
 Nothing is removed: what is set aside goes to former-NN/.
@@ -23,6 +24,7 @@ from ase import Atoms
 
 from ..errors import few, warn
 from ..files import CONTINUE, writing
+from ._alloy import fractions_of
 from ._crystal import as_table, from_table, is_crystal_of, read_cell
 from ._dft.labeller import Labeller
 from ._dft.store import CALCULATIONS, LABELS
@@ -62,8 +64,8 @@ class Folder:
     def _other_input(self) -> tuple[str, str] | None:
         """Table and sentence if the results were made for another crystal or other k-points."""
         stored, labels = self.rounds._stored, self.labels
-        given = {atoms.info["calculation"] for atoms in labels.given}
-        has_own = any(atoms.info["calculation"] not in given for atoms in labels.frames)
+        names = {atoms.info["calculation"] for atoms in labels.given}
+        has_own = any(atoms.info["calculation"] not in names for atoms in labels.frames)
         if not stored or not (has_own or stored["rounds"]):
             return None
         if not self._is_same_crystal(labels.frames):
@@ -72,9 +74,18 @@ class Folder:
                 f"file: {name} has another crystal, or other moments or charges, than the results "
                 f"in {self.file.settings.output.folder}"
             )
+        before = self.rounds._moments
+        if any(before.get(x, moment) != moment for x, moment in self._moments().items()):
+            return "structure", "magnetic_moments: has changed since the first results"
         if stored["dft"]["k_points"] != self.rounds.dft["k_points"]:
             return "dft", "k_points: has changed since the first results"
         return None
+
+    def _moments(self) -> dict[str, float | None]:
+        """The moment that the input gives each element of its alloy, if any."""
+        structure = self.file.settings.structure
+        elements = fractions_of(structure.formula) if structure.formula else ()
+        return {element: structure.magnetic_moments.get(element) for element in elements}
 
     def _is_same_crystal(self, frames: list[Atoms]) -> bool:
         """The volume is that of DFT in any case, so the cell may have been scaled."""
@@ -102,6 +113,7 @@ class Folder:
         elif rounds._has_other_observable and rounds.rounds:
             self.tell(f"observable: has changed; the former averages are in {self._set_aside([])}")
         rounds._crystal = as_table(self.cell)
+        rounds._moments = rounds._moments | self._moments()
         rounds.save()
 
     def _set_aside(self, paths: list[Path]) -> Path:

@@ -8,7 +8,7 @@ from ..errors import QuorumError
 from ..files import read_json
 
 # The newest version of each format. Files without a number are version 0 of theirs.
-VERSIONS = {"quorum-md rounds": 1, "quorum-md melting part": 1, "quorum-md dft": 1}
+VERSIONS = {"quorum-md rounds": 2, "quorum-md melting part": 2, "quorum-md dft": 1}
 
 
 def versioned(kind: str, content: Mapping[str, Any]) -> dict[str, Any]:

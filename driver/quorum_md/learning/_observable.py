@@ -1,11 +1,13 @@
-"""The observable of a loop, tried on the perfect crystal before anything is calculated."""
+"""The observables of a loop, tried on the perfect crystal before anything is calculated."""
 
 from __future__ import annotations
 
 import difflib
+import os
+import re
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import chdir, contextmanager
 from pathlib import Path
 
 import numpy as np
@@ -13,16 +15,19 @@ from ase import Atoms
 
 from ..analysis import check_observable
 from ..errors import QuorumError
-from ..observables import compute
+from ..files import sha256_of
+from ..observables import MOVING, RECIPES, compute
+from ..observables._unit_cell import UNITS
 from ..runs.lammps.script import ALIASES
 from ..structures._write import write_frames
 from ._dft.inputs import bare
-from .input import MELTING_POINT, LearnFile
+from .input import _MIXING_ENTHALPY, MELTING_POINT, LearnFile, StructureTable
 
 _COLUMNS = {  # that the runs of each engine write
     "lammps": ["Temp", "PotEng", "Volume", "Press", "Lx", "Ly", "Lz"],
     "i-pi": ["temperature", "potential", "volume", "pressure_md"],
 }
+_ORDER = "short_range_order"  # each of its numbers is a goal
 _EDGES = ("lx", "ly", "lz")
 # observables that are a power of lengths, and that power
 _POWERS = dict.fromkeys(("lattice_parameter", "a", "b", "c", *_EDGES), 1) | {
@@ -31,24 +36,58 @@ _POWERS = dict.fromkeys(("lattice_parameter", "a", "b", "c", *_EDGES), 1) | {
 }
 
 
-def resolved_observable(file: LearnFile, crystal: Atoms) -> str:
-    """The observable as `analysis.average` takes it; raises `QuorumError` unless the runs of this
-    crystal give it as one number."""
-    name, engine = file.settings.average.observable, file.settings.run.engine
-    columns = _COLUMNS[engine]
+def resolved_observable(file: LearnFile, name: str, crystal: Atoms) -> str:
+    """An observable as `analysis.average` takes it in the folder of learn.toml; raises
+    `QuorumError` unless the runs of this crystal give it."""
+    engine, structure = file.settings.run.engine, file.settings.structure
+    columns, head = _COLUMNS[engine], name.partition(":")[0]
     if (ALIASES.get(name, name) if engine == "lammps" else name.partition("{")[0]) in columns:
         return name
-    if difflib.get_close_matches(name.lower(), [MELTING_POINT], cutoff=0.8):
-        raise file.error("average", f'observable: got "{name}"; did you mean "{MELTING_POINT}"?')
+    if problem := _unfit(name, structure):
+        raise file.error("average", f"observable: {problem}")
+    if name == _MIXING_ENTHALPY:
+        return name
     try:
-        with _as_file(crystal) as path:
-            if check_observable(name, columns=columns, unit_cell=path, one_number=True) == name:
-                return name
+        with _as_file(crystal) as path, chdir(file.root):
+            tried = check_observable(
+                name, columns=columns, unit_cell=path, one_number=head != _ORDER
+            )
+        if tried == name:
+            return name
         # it is one of the unit cell, which is that of the user
-        return check_observable(name, unit_cell=file.place(file.settings.structure.file))
+        return check_observable(name, unit_cell=file.place(structure.file))
     except QuorumError as error:
         problem = str(error).removeprefix("observable: ")
         raise file.error("average", f"observable: {problem}") from error
+
+
+def _unfit(name: str, structure: StructureTable) -> str:
+    """The reason why a name is no goal for this phase and formula; "" if it may be one."""
+    head, goals = name.partition(":")[0], [MELTING_POINT, _MIXING_ENTHALPY]
+    if name not in goals and (near := difflib.get_close_matches(name.lower(), goals, cutoff=0.8)):
+        return f'got "{name}"; did you mean "{near[0]}"?'
+    if head in (_MIXING_ENTHALPY, _ORDER) and not structure.formula:
+        return f"{head} needs an alloy, whose atoms swap their sites; give formula in [structure]"
+    if structure.phase == "melt":
+        is_of_sites = head in (*UNITS, "unit_cell", "lattice_parameter") or (
+            head == _ORDER and "windows" not in name
+        )
+        return f"a melt has no {name}; ask for density, or remove phase" if is_of_sites else ""
+    if structure.formula and follows_atoms(name):
+        return f"{name} follows atoms in time, which swaps do not allow; remove it, or formula"
+    return ""
+
+
+def follows_atoms(observable: str) -> bool:
+    """True if an observable follows atoms in time, which needs a global thermostat."""
+    return RECIPES.get(observable.partition(":")[0]) in MOVING
+
+
+def digests_of(file: LearnFile) -> dict[str, str]:
+    """SHA-256 of each file of a function or model that an observable names."""
+    words = (x for name in file.settings.average._names for x in re.split("[:,=]", name))
+    paths = {x: file.place(os.path.expanduser(x)) for x in words if x.endswith((".py", ".pt"))}
+    return {name: sha256_of(path) for name, path in paths.items() if path.is_file()}
 
 
 def allowed_strain(observable: str, error: float, crystal: Atoms) -> float | None:

@@ -9,13 +9,15 @@ import tempfile
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import numpy as np
 from ase import Atoms
 
 from .._programs import search_path
 from ..errors import QuorumError
 from ..lammps import plugin
 from ..native import installed_version
-from ._crystal import read_cell
+from ._alloy import Alloy, alloy_of
+from ._crystal import barostat_of, read_cell
 from ._dft.inputs import K_POINTS, mesh_of
 from ._observable import resolved_observable
 from .cells import k_points, large_cell, scaled, small_cells
@@ -26,6 +28,7 @@ from .snapshots import Conditions
 
 RUN_ATOMS, BOX_ATOMS = 64, 500  # smallest numbers in runs of a crystal, and beside its melt
 _MELT_ATOMS = 16  # smallest number in a cell of a melt
+_MOST_OFF = 0.05  # relative difference of a fraction in the runs from that of the formula
 
 
 @dataclass(frozen=True)
@@ -35,8 +38,18 @@ class Plan:
     cell: Atoms  # of the user
     cells: list[Atoms]  # for DFT, the nearest to a cube first
     checked: Atoms  # for the last check
-    crystal: Atoms  # for the runs
-    observable: str  # as `analysis.average` takes it
+    crystal: Atoms  # for the runs; of an alloy one arrangement, where the others have the sites
+    observables: dict[str, str]  # each name as `analysis.average` takes it
+    barostat: str  # as from `barostat_of`
+    alloy: Alloy | None
+
+    @property
+    def runs_in_words(self) -> str:
+        """The atoms of the runs, for the user."""
+        if MELTING_POINT in self.observables:
+            return "runs of the crystal beside its melt"
+        text = f"runs of {self.crystal.get_chemical_formula()}"
+        return f"{text}, in which {', '.join(self.alloy.elements)} mix" if self.alloy else text
 
     def scaled(self, factor: float) -> Plan:
         """The plan with all lengths multiplied by a factor."""
@@ -60,15 +73,45 @@ def make_plan(file: LearnFile) -> Plan:
     if dft.check_atoms:
         (checked,) = _sampled(file, cell, [large_cell(cell, dft.check_atoms)])
     plain = Atoms(cell.numbers, cell.positions, cell=cell.cell, pbc=True)
-    crystal, observable = large_cell(plain, structure.atoms or RUN_ATOMS), MELTING_POINT
-    if not file.settings.average.is_melting_point:
-        observable = resolved_observable(file, crystal)
-    elif len(cells[0]) < _MELT_ATOMS:
+    crystal, goal = large_cell(plain, structure.atoms or RUN_ATOMS), file.settings._goal
+    barostat, alloy = "iso" if structure.phase == "melt" else barostat_of(crystal), None
+    if goal not in ("crystal", "alloy") and len(cells[0]) < _MELT_ATOMS:
         problem = f"atoms: got {dft.atoms}, but a melt needs cells of {_MELT_ATOMS} atoms or more"
         raise file.error("dft", problem)
-    else:
+    if goal == "melting point":
         _check_box(file, plain)
-    return Plan(cell, cells, checked, crystal, observable)
+        return Plan(cell, cells, checked, crystal, {MELTING_POINT: MELTING_POINT}, barostat, None)
+    if structure.formula:
+        alloy, crystal = _alloy_in(file, cell, cells[0], crystal)
+    observables = {x: resolved_observable(file, x, crystal) for x in file.settings.average._names}
+    return Plan(cell, cells, checked, crystal, observables, barostat, alloy)
+
+
+def _alloy_in(file: LearnFile, cell: Atoms, small: Atoms, large: Atoms) -> tuple[Alloy, Atoms]:
+    """The alloy of learn.toml, and the arrangement in a large cell with which its runs begin."""
+    structure = file.settings.structure
+    try:
+        alloy = alloy_of(structure.formula, cell, structure.magnetic_moments)
+    except QuorumError as error:
+        raise file.error("structure", str(error)) from error
+    if (n_sites := len(alloy.sites(small))) < 2 * len(alloy.elements):
+        n_atoms = 2 * len(alloy.elements) * len(small) / n_sites
+        raise file.error(
+            "dft",
+            f"atoms: cells of {len(small)} atoms have too few arrangements of "
+            f"{len(alloy.elements)} elements; give {len(cell) * math.ceil(n_atoms / len(cell))} "
+            "or more",
+        )
+    if len(alloy.sites(large)) >= len(alloy.elements):
+        large = alloy.arranged(large, np.random.default_rng([file.settings.run.seed, 4000]))
+    parts = alloy.fractions_in(large)
+    if any(abs(parts[x] - part) > _MOST_OFF * part for x, part in alloy.fractions.items()):
+        raise file.error(
+            "structure",
+            f"atoms: a run of {len(large)} atoms cannot have the composition {structure.formula}; "
+            f"give more than {len(large)}",
+        )
+    return alloy, Atoms(large.numbers, large.positions, cell=large.cell, pbc=True)
 
 
 def _sampled(file: LearnFile, cell: Atoms, supercells: list[Atoms]) -> list[Atoms]:
@@ -94,6 +137,9 @@ def _sampled(file: LearnFile, cell: Atoms, supercells: list[Atoms]) -> list[Atom
 def _check_box(file: LearnFile, cell: Atoms) -> None:
     """Build the box of crystal and melt once, in a folder that is thrown away."""
     structure, kelvin = file.settings.structure, file.settings.average.temperatures_K[0]
+    if structure.formula or structure.phase == "melt":
+        key = "formula" if structure.formula else "phase"
+        raise file.error("structure", f"{key}: is not for a melting point; remove it")
     with tempfile.TemporaryDirectory() as name:
         (model := Path(name, "model.pt")).touch()
         sizes = structure.atoms or BOX_ATOMS, structure.interface, math.inf, (0.0, 0.0)

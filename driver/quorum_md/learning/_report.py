@@ -1,9 +1,10 @@
-"""`quorum learn` with --check, --dft and --status: reports that begin no round."""
+"""`quorum learn` with --check, --dft, --status and --json: reports that begin no round."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from typing import Any
 
 import numpy as np
 
@@ -14,11 +15,12 @@ from ._dft import moments
 from ._dft.inputs import K_POINTS, MOMENTS, mesh_of, stated
 from ._dft.labeller import NeedsPerson
 from ._folder import Folder
+from ._goals import goal_of
 from ._plan import Plan, check_programs, make_plan
 from .cells import near_structures
 from .input import LearnFile
 from .loop import MET, PERSON, _least_calculations
-from .rounds import read_rounds
+from .rounds import model_of, read_rounds
 
 Tell = Callable[[str], None]
 _TRIAL = "trial"  # name of the calculation of --dft
@@ -34,6 +36,34 @@ def status(file: LearnFile, tell: Tell) -> int:
     return MET if folder.is_done else STOPPED
 
 
+def numbers(file: LearnFile) -> dict[str, Any]:
+    """The content of --json: the values of the last round, in the form of `quorum reweight`."""
+    folder, average = Folder(file), file.settings.average
+    rounds, sections = folder.rounds, list[dict[str, Any]]()
+    for kelvin in average.temperatures_K:
+        values = [value for value in rounds._newest() if value.temperature_K == kelvin]
+        inputs = {"temperature_K": kelvin, "pressure_GPa": average.pressure_GPa, "n_atoms": None}
+        if average.is_melting_point:  # the temperature is only a guess, and the box another
+            inputs["temperature_K"] = None
+        else:
+            inputs["n_atoms"] = len(make_plan(file).crystal)
+        observables = [
+            value.numbers()
+            | {"paired": False, "axes": [], "names": []}
+            | {"dft_shift": value.dft_shift, "dft_shift_error": value.dft_shift_error}
+            for value in values
+        ]
+        sections += [{"inputs": inputs, "observables": observables}] if values else []
+    return {
+        "n_calculations": folder.labels.n_done,
+        "n_members": rounds.rounds[-1].n_members if rounds.rounds else None,
+        "reached": folder.is_done,
+        "n_rounds": len(rounds.rounds),
+        "model": str(model_of(file.folder, len(rounds.rounds))) if rounds.rounds else None,
+        "temperatures": sections,
+    }
+
+
 def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
     """Check all that can be known before a calculation, or after one; returns the exit code."""
     plan, folder = make_plan(file), Folder(file)
@@ -44,8 +74,8 @@ def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
     except QuorumError as error:
         raise file.error("dft", str(error)) from error
     kelvins = ", ".join(f"{kelvin:g}" for kelvin in average.temperatures_K)
-    tell(f"{file.path}: {average.observable} at {kelvins} K to ± {average.error:g}")
-    tell(f"crystal: {_cell(plan)}")
+    tell(f"{file.path}: {average._aim} at {kelvins} K")
+    tell(f"crystal: {_cell(plan)}; {plan.runs_in_words}")
     settings = labeller.read_settings()
     names = ", ".join(settings.scripts | settings.data) or "no file"
     tell(f"DFT: {_calculations(plan)}; its settings are in {names}")
@@ -54,13 +84,15 @@ def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
     if file.settings.run.engine == "lammps" and not plugin.is_built():
         tell("LAMMPS: the first start builds pair_style quorum")
     n_done = 0 if folder.begins_anew else folder.labels.n_done
-    n_least, n_most = _least_calculations(folder), dft.calculations - n_done
+    n_least, n_most = _least_calculations(goal_of(plan, folder)), dft.calculations - n_done
     if with_dft:
         try:
             seconds = _try_dft(folder, plan, tell)
         except NeedsPerson as error:
             tell(f"needs a person: {error}")
             return PERSON
+        finally:
+            labeller.close()
         times = [_duration(np.ceil(n / dft.at_once) * seconds) for n in (n_least, max(0, n_most))]
         tell(
             f"time of DFT, {dft.at_once} at once: {times[0]} for the {n_least} calculations that "
@@ -78,6 +110,8 @@ def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
 
 def _cell(plan: Plan) -> str:
     arrays = stated(plan.cell)
+    for name, by_element in plan.alloy.stated.items() if plan.alloy else ():
+        arrays[name] = np.array([*by_element.values()])
     parts = [plan.cell.get_chemical_formula()]
     parts += [f"{name} {few(f'{x:g}' for x in xs.ravel())}" for name, xs in arrays.items()]
     return ", ".join(parts if MOMENTS in arrays else [*parts, "no magnetic moments"])
@@ -97,7 +131,9 @@ def _try_dft(folder: Folder, plan: Plan, tell: Tell) -> float:
 
     The result is not kept with the others, so that the settings may still change.
     """
-    atoms = near_structures(plan.cells[0], 3, np.random.default_rng(0))[-1]
+    rng = np.random.default_rng(0)
+    cell = plan.alloy.arranged(plan.cells[0], rng) if plan.alloy else plan.cells[0]
+    atoms = near_structures(cell, 3, rng)[-1]
     trial = folder.labeller.store.calculations / _TRIAL
     tell(f"one calculation runs in {trial}")
     began = time.monotonic()

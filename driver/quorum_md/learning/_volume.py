@@ -1,8 +1,9 @@
-"""The volume of the perfect crystal by the energies of DFT, compared with its stress."""
+"""The perfect crystal by DFT: its volume, and tests of the settings by its stress and its shape."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import chdir
 from dataclasses import dataclass
 
 import numpy as np
@@ -10,7 +11,9 @@ from ase import Atoms
 from numpy.polynomial import Polynomial
 
 from ..units import EV_A3_GPA
+from ._crystal import is_crystal_of
 from ._dft.labeller import NeedsPerson
+from ._dft.store import NAME
 from ._folder import Folder
 from ._observable import allowed_strain
 from ._plan import Plan
@@ -22,15 +25,23 @@ _SIGNIFICANT = 3.0  # standard errors
 # Energies and stress may disagree on lengths by the error that is asked for, or by this part if the
 # observable is no length. So many times as much ends the loop.
 _STRAIN_ALLOWED, _STRAIN_REFUSED = 0.002, 3.0
+_SHAPES_ALLOWED_MEV, _SHAPES_REFUSED_MEV = 2.0, 20.0  # per atom, between two shapes of one crystal
 
 
-def relaxed(plan: Plan, folder: Folder) -> Plan:
-    """The plan at the volume that DFT gives the perfect crystal at the pressure of the runs.
+def relaxed(plan: Plan, folder: Folder, crystal: Atoms) -> Plan:
+    """The plan at the volume that DFT gives one of its small cells at the pressure of the runs.
 
     Raises `NeedsPerson`, and rejects the results, if they show that DFT or the cell is wrong.
     """
-    crystal, factor = plan.cells[0], 1.0  # of lengths
-    pressure_eV_A3 = folder.file.settings.average.pressure_GPa / EV_A3_GPA
+    volume_A3, results = scanned(crystal, folder)
+    plan = plan.scaled((volume_A3 / crystal.get_volume()) ** (1 / 3))
+    _reject_if(_low_cutoff(disagreement(results, volume_A3), plan, folder), folder)
+    return plan
+
+
+def scanned(crystal: Atoms, folder: Folder) -> tuple[float, list[Atoms]]:
+    """The volume of lowest enthalpy of a perfect crystal in Å³, and the results around it."""
+    pressure_eV_A3, factor = folder.file.settings.average.pressure_GPa / EV_A3_GPA, 1.0
     for _ in range(_MOST_SCALED):
         results = folder.labels._compute_all([scaled(crystal, factor * (1 + x)) for x in STRAINS])
         if len(results) < 3:
@@ -39,28 +50,65 @@ def relaxed(plan: Plan, folder: Folder) -> Plan:
                 "a result; mend what failed.txt says, remove these folders, and start again"
             )
         volume_A3, is_between = lowest_enthalpy(results, pressure_eV_A3)
-        factor = (volume_A3 / crystal.get_volume()) ** (1 / 3)
+        factor = (volume_A3 / crystal.get_volume()) ** (1 / 3)  # of lengths
         if is_between:
-            plan = plan.scaled(factor)
-            problem = _low_cutoff(disagreement(results, volume_A3), plan, folder)
             break
     else:
-        problem = (
-            "DFT gives the crystal no volume of lowest energy up to lengths of "
-            f"{factor - 1:+.0%}; check the cell and its units"
+        _reject_if(
+            f"DFT gives the crystal {crystal.get_chemical_formula(empirical=True)} no volume of "
+            f"lowest energy up to lengths of {factor - 1:+.0%}; check the cell and its units",
+            folder,
         )
+    return volume_A3, results
+
+
+def compare_shapes(cells: Sequence[Atoms], folder: Folder) -> int:
+    """Compare the energies of one perfect crystal in the first and the last shape of its cells.
+
+    Returns the number of calculations. Raises `NeedsPerson`, and rejects the results, if they
+    differ by much more than a fit is off.
+    """
+    frames, formula = folder.labels.frames, cells[0].get_chemical_formula()
+    perfect = [
+        atoms
+        for atoms in frames
+        if atoms.get_chemical_formula() == formula and is_crystal_of(atoms, cells[0])
+    ]
+    if len(cells) < 2 or not perfect:
+        return 0
+    first = min(perfect, key=lambda atoms: abs(atoms.get_volume() - cells[0].get_volume()))
+    factor = (first.get_volume() / cells[-1].get_volume()) ** (1 / 3)
+    for other in folder.labels._compute_all([scaled(cells[-1], factor)]):
+        apart_meV = 1e3 * abs(other.get_potential_energy() - first.get_potential_energy())
+        apart_meV /= len(first)
+        cure = "give k_points in [dft], and use them"
+        if folder.file.settings.dft.k_points:
+            cure = "see that DFT takes the k-points of atoms.info, and has enough bands"
+        text = (
+            f"the perfect crystal has energies {apart_meV:.1f} meV/atom apart in cells of two "
+            f"shapes ({first.info[NAME]}, {other.info[NAME]}), expected the same; {cure}"
+        )
+        _reject_if(text if apart_meV > _SHAPES_REFUSED_MEV else "", folder)
+        if apart_meV > _SHAPES_ALLOWED_MEV:
+            folder.tell(f"warning: {text}, in another folder")
+    return 1
+
+
+def _reject_if(problem: str, folder: Folder) -> None:
     folder.labeller.reject(bool(problem))
     if problem:
         raise NeedsPerson(f"{folder.file.folder}: {problem}")
-    return plan
 
 
 def _low_cutoff(found: Disagreement | None, plan: Plan, folder: Folder) -> str:
     """The sentence on a disagreement that ends the loop, or ""; a smaller one is a warning."""
     if found is None or not found.is_significant:
         return ""
-    error = folder.file.settings.average.error
-    allowed = allowed_strain(plan.observable, error, plan.crystal) or _STRAIN_ALLOWED
+    with chdir(folder.file.root):
+        allowed = min(
+            allowed_strain(plan.observables[name], error, plan.crystal) or _STRAIN_ALLOWED
+            for name, error in folder.file.settings.average._errors.items()
+        )
     text = (
         f"energies and stress of DFT differ by {abs(found.tension_eV_A3) * EV_A3_GPA:.2g} GPa, "
         f"which is {abs(found.strain):.2%} of lengths, where {allowed:.2%} is allowed; raise the "

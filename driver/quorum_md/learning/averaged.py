@@ -1,4 +1,4 @@
-"""Runs of a crystal at constant pressure, by LAMMPS or i-PI, from which an average is taken.
+"""Runs of a crystal or melt at constant pressure, by LAMMPS or i-PI, and their averages.
 
 A run has a folder of its own, and is continued in parts. It is halted where it leaves what the
 committee knows: at too large a spread of the members, or too large a change of the volume.
@@ -6,6 +6,7 @@ committee knows: at too large a spread of the members, or too large a change of 
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import shutil
@@ -13,9 +14,11 @@ import signal
 import subprocess
 import sys
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import ClassVar, NamedTuple
 
 import ase.io
 import numpy as np
@@ -25,22 +28,32 @@ from ase.data import atomic_masses, atomic_numbers
 from .._programs import ProcessGroup, environment
 from ..analysis import average
 from ..analysis._trajectories import needs_positions
-from ..errors import QuorumError
+from ..averages import Result
+from ..errors import QuorumError, progress
 from ..files import CONTINUE, write_atomically, writing
 from ..lammps.scripts import path_word
-from ..observables import MOVING, RECIPES
+from ..observables import RECIPES, Trajectory
 from ..runs import ipi, lammps
 from ..runs.run import Run
 from ..structures._write import write_frames
 from ..units import EV_A3_BAR, EV_A3_GPA
+from ._crystal import barostat_of
+from ._observable import follows_atoms
 from .input import Dynamics
-from .rounds import Value
+from .rounds import Value, _values_of
 from .snapshots import Conditions
 
-VOLUME_MAX = 0.1  # largest relative change of the volume
+VOLUME_MAX = 0.2  # largest relative change of the volume; a hot crystal expands by half as much
 _LEFT = "left.txt"  # marks a run that has left what the committee knows
 _LEFT_REASON = "the run reached structures far from the training data"
-_WATCH_S = 3.0  # time between two looks at the output of i-PI
+_FROZEN = "the melt has frozen, or is too viscous for this run"
+_MELTED = "the crystal has melted"
+_MOST_OUTSIDE = 0.25  # part of the frames in which the alarm of the model may be on
+_IN_MELT, _IN_CRYSTAL = 0.3, 0.5  # least and most `_wandering`; vibrations make 0.2 at most
+_SWAPS = 0.02  # trials in a step, for each atom that takes part
+# The volume swings with a period of about 100 fs. Frames in step with it would all be alike.
+_FRAME_FS = 40
+_WATCH_S = 3.0  # time between two looks at the output of a program
 _HALTED = "Fix halt condition"  # in the output of LAMMPS
 # failures that say nothing about the dynamics: of the disk, and by a signal from outside
 _OF_DISK = re.compile("No space left|quota exceeded|Cannot open|[Ee]rror while writing|I/O error")
@@ -66,6 +79,30 @@ def finish(process: subprocess.Popen[bytes]) -> int:
         return process.wait()
     finally:
         _end(process, signal.SIGTERM)  # and wait for its checkpoint
+
+
+def _watch(
+    process: subprocess.Popen[bytes],
+    total: int | None,
+    what: str,
+    unit: str,
+    n_done: Callable[[], int],
+) -> int:
+    """As `finish`, with a progress bar."""
+    try:
+        with progress(total, what, unit) as bar:
+            while True:
+                with suppress(subprocess.TimeoutExpired):
+                    return process.wait(_WATCH_S)
+                bar.update(max(0, n_done() - bar.n))
+    finally:
+        _end(process, signal.SIGTERM)
+
+
+def _steps_in(path: Path) -> int:
+    """Steps that a growing table of an engine covers, with a row for every tenth."""
+    text = path.read_bytes() if path.exists() else b""
+    return 10 * max(0, len(re.findall(rb"(?m)^ *\d\S* +\d\S* +-?\d", text)) - 1)
 
 
 def _end(process: subprocess.Popen[bytes], signum: int) -> None:
@@ -102,9 +139,25 @@ def lammps_potential(model: Path, folder: Path, elements: Sequence[str], timeste
     return "\n".join(lines)
 
 
+class _Left(Exception):
+    """A run gives no average, for the reason that is the message."""
+
+    def value(self, temperature_K: float, observable: str) -> Value:
+        return Value(temperature_K, reasons=[str(self)], observable=observable)
+
+
+class _Setup(NamedTuple):
+    """The choices for a run that its crystal and its first observable do not tell."""
+
+    barostat: str = ""  # as from `barostat_of`
+    swapped: tuple[str, ...] = ()  # elements that swap their sites
+    follows_atoms: bool = False  # an observable does
+    is_melt: bool = False
+
+
 @dataclass(frozen=True)
 class AveragedRun(ABC):
-    """Run of a crystal at one temperature, and the average of an observable over it."""
+    """Run of a crystal or melt at one temperature, and the average of an observable over it."""
 
     folder: Path
     model: Path
@@ -112,6 +165,11 @@ class AveragedRun(ABC):
     conditions: Conditions
     dynamics: Dynamics
     observable: str
+    _setup: _Setup = _Setup()
+
+    _ENERGY_AND_VOLUME: ClassVar[tuple[str, str]]  # their columns
+    _POSITIONS: ClassVar[str]  # suffix of a part's trajectory
+    _SWAPS_MOVE: ClassVar[bool] = False  # a swap exchanges positions, and not elements
 
     @property
     def parts(self) -> list[Path]:
@@ -138,48 +196,113 @@ class AveragedRun(ABC):
         if self._run(part, steps):
             part.with_suffix(".state").replace(part.with_suffix(".restart"))
         else:
-            write_atomically(self.folder / _LEFT, f"{part.name}: {_LEFT_REASON}\n")
+            self._leave()
+
+    def _leave(self, reason: str = _LEFT_REASON) -> _Left:
+        """Note that running on would not help."""
+        with writing(self.folder, CONTINUE):
+            self.folder.mkdir(parents=True, exist_ok=True)
+        write_atomically(self.folder / _LEFT, f"{reason}\n")
+        return _Left(reason)
 
     def value(self) -> Value:
         """The average over all parts, with both errors; NaN if the run has left what is known."""
-        kelvin, name = self.conditions.temperature_K, self.observable
-        if self.has_left:
-            return Value(kelvin, reasons=[_LEFT_REASON])
-        runs = self._read()
-        if any(run.departures for run in runs):  # the alarm of the model; running on would not help
-            write_atomically(self.folder / _LEFT, f"{_LEFT_REASON}\n")
-            return Value(kelvin, reasons=[_LEFT_REASON])
-        positions = needs_positions(name) and not runs[0].table.has(name)
-        result = average(runs, name, trajectories=self._trajectories() if positions else ())
-        if np.size(result.mean) != 1:
-            names = ", ".join(result.origin.parts[:3])
-            raise QuorumError(f"[average] observable: {name} has several numbers ({names}, …); "
+        value, *more = self._values(self.observable, self.observable)
+        if more:
+            raise QuorumError(f"[average] observable: {self.observable} has several numbers; "
                               "choose an observable of one")  # fmt: skip
-        return Value(
-            kelvin,
-            float(result.mean),
-            float(result.statistical_error),
-            float(result.model_error_or_bound),
-            result.verdict,
-            list(result.reasons),
-            result.unit,
-            np.ravel(result.members).tolist(),
-        )
+        return value
+
+    def _values(self, observable: str, name: str) -> list[Value]:
+        """A value for each number of an observable, under the name that the user gave it."""
+        try:
+            return _values_of(self._average(observable), self.conditions.temperature_K, name)
+        except _Left as error:
+            return [error.value(self.conditions.temperature_K, name)]
+
+    def _enthalpy(self) -> Result:
+        """Potential energy plus PV in eV; raises `_Left`."""
+        energy, volume = self._ENERGY_AND_VOLUME
+        enthalpy = self._average(energy).with_unit("")
+        if pressure_GPa := self.conditions.pressure_GPa:
+            enthalpy = enthalpy + pressure_GPa / EV_A3_GPA * self._average(volume).with_unit("")
+        return enthalpy
+
+    def _average(self, name: str) -> Result:
+        """The average of an observable over all parts; raises `_Left` if the run has none."""
+        runs = self._usable()
+        if not needs_positions(name) or runs[0].table.has(name):
+            return average(runs, name)
+        try:
+            return average(runs, name, trajectories=self._trajectories())
+        except QuorumError as error:
+            if name.partition(":")[0] not in RECIPES or follows_atoms(name):
+                raise
+            # the perfect crystal has this observable, so the run has lost that crystal
+            raise _Left(str(error).partition("; ")[0]) from error
+
+    def _usable(self) -> list[Run]:
+        """The output of all parts; raises `_Left` if the run has left its data or its phase.
+
+        The alarm of the model compares each atom with the extremes of a few small cells, so that
+        it is raised now and then in any long run. Only a lasting one counts.
+        """
+        if self.has_left:
+            text = (self.folder / _LEFT).read_text(errors="replace")
+            raise _Left(next((x for x in (_FROZEN, _MELTED) if x in text), _LEFT_REASON))
+        runs, n_outside = self._read(), 0
+        for run in runs:
+            for x in run.departures:
+                n_outside += int(np.sum((x.step <= run.steps) & (run.steps < x.end_step)))
+        if n_outside > _MOST_OUTSIDE * sum(len(run.steps) for run in runs):
+            raise self._leave()
+        if self._setup.is_melt and self._wandering() < _IN_MELT:
+            raise self._leave(_FROZEN)
+        if not self._setup.is_melt and self._wandering() > _IN_CRYSTAL:
+            raise self._leave(_MELTED)
+        return [replace(run, departures=()) for run in runs]
+
+    def _wandering(self) -> float:
+        """Distance that the slowest fifth of the atoms cover at most in the second half of the last
+        part, over their spacing; NaN if that is not known. Ions of a conductor may well be fast."""
+        path = self.parts[-1].with_suffix(self._POSITIONS) if self.parts else None
+        if path is None or not path.exists() or (self._setup.swapped and self._SWAPS_MOVE):
+            return math.nan
+        chunks = Trajectory(path).chunks()
+        fractions = np.concatenate([x.positions @ np.linalg.inv(x.cells) for x in chunks])
+        moves = np.diff(fractions[len(fractions) // 2 :], axis=0)
+        moved_A = (moves - np.rint(moves)).sum(axis=0) @ self.crystal.cell.array
+        distances_A = np.linalg.norm(moved_A - np.median(moved_A, axis=0), axis=1)
+        spacing_A = (self.crystal.get_volume() / len(self.crystal)) ** (1 / 3)
+        return float(np.quantile(distances_A, 0.2) / spacing_A)
+
+    @property
+    def _n_steps(self) -> int:
+        """Steps of all parts."""
+        return sum(int(run.steps[-1]) for run in self._read())
 
     @property
     def _is_of_motion(self) -> bool:
-        """True if the observable follows atoms in time, which needs a global thermostat."""
-        return RECIPES.get(self.observable.partition(":")[0]) in MOVING
+        return self._setup.follows_atoms or follows_atoms(self.observable)
 
     @property
     def _shape(self) -> str:
-        """Changes that the cell may make, in LAMMPS's words.
+        """Changes that the cell may make, in LAMMPS's words."""
+        return self._setup.barostat or barostat_of(self.crystal)
 
-        A cubic crystal keeps its shape, and a box its right angles.
-        """
-        if self.crystal.cell.get_bravais_lattice().crystal_family == "cubic":
-            return "iso"
-        return "aniso" if np.allclose(self.crystal.cell.angles(), 90) else "tri"
+    @property
+    def _first_K(self) -> float:
+        """Temperature of the first velocities; a perfect crystal takes half as potential energy."""
+        return self.conditions.temperature_K * (1 if self._setup.is_melt else 2)
+
+    @property
+    def _n_swaps(self) -> float:
+        """Trials of swaps in a step."""
+        return _SWAPS * sum(symbol in self._setup.swapped for symbol in self.crystal.symbols)
+
+    @property
+    def _title(self) -> str:
+        return f"{self.crystal.get_chemical_formula()} at {self.conditions.temperature_K:g} K"
 
     @abstractmethod
     def _run(self, part: Path, steps: int) -> bool:
@@ -205,11 +328,12 @@ variable        strain equal "abs(vol/{volume_A3:.10g} - 1)"
 variable        outside equal "(v_spread_eV > {spread_eV:g}) || (v_strain > {most:g})"
 fix             npt all nph {shape} {bar:g} {bar:g} 0.5 ptemp {kelvin:g} pchain 1
 fix             bath all {thermostat}
+{swaps}
 fix             known all halt 10 v_outside > 0.5 error soft
 thermo_style    custom step temp pe vol press lx ly lz c_members[*]
-thermo_modify   norm no format float %.15g
+thermo_modify   norm no flush yes format float %.15g
 thermo          10
-dump            positions all custom 50 {name}.dump id element x y z
+dump            positions all custom {stride} {name}.dump id element x y z
 dump_modify     positions element {elements} sort id units yes
 run             {steps}
 write_restart   {name}.state
@@ -218,6 +342,8 @@ write_restart   {name}.state
 
 class LammpsRun(AveragedRun):
     """An `AveragedRun` by LAMMPS, which `fix halt` ends."""
+
+    _ENERGY_AND_VOLUME, _POSITIONS = ("PotEng", "Volume"), ".dump"
 
     def _run(self, part: Path, steps: int) -> bool:
         code, output = self._lammps(part, steps), part.with_suffix(".txt")
@@ -242,11 +368,12 @@ class LammpsRun(AveragedRun):
         bath = f"{kelvin:g} {kelvin:g} 0.1 {seed}"
         thermostat = f"temp/csvr {bath}" if self._is_of_motion else f"langevin {bath} zero yes"
         script = _SCRIPT.format(
+            swaps=self._swaps(elements),
             start=f"read_restart {done[-1].name}.restart" if done else "read_data start.data",
             potential=lammps_potential(
                 self.model, self.folder, elements, self.dynamics.timestep_fs
             ),
-            velocities="" if done else f"velocity all create {2 * kelvin:g} {seed} mom yes",
+            velocities="" if done else f"velocity all create {self._first_K:g} {seed} mom yes",
             elements=" ".join(elements),
             squares="+".join(f"(c_members[{k}]-pe)^2" for k in members),
             degrees=conditions.n_members - 1,
@@ -259,11 +386,29 @@ class LammpsRun(AveragedRun):
             kelvin=kelvin,
             bar=conditions.pressure_GPa / EV_A3_GPA * EV_A3_BAR,
             name=part.name,
+            stride=self._stride,
             steps=steps,
         )
         write_atomically(part.with_suffix(".in"), script)
         words = ["lmp", "-in", f"{part.name}.in", "-log", f"{part.name}.log"]
-        return finish(start(words, self.folder, f"{part.name}.txt", self.dynamics.ranks))
+        process = start(words, self.folder, f"{part.name}.txt", self.dynamics.ranks)
+        log = part.with_suffix(".log")
+        return _watch(process, steps, self._title, "steps", lambda: _steps_in(log))
+
+    def _swaps(self, elements: Sequence[str]) -> str:
+        """The fix that swaps atoms, if any do. All parts of a seed continue one chain."""
+        types = " ".join(str(elements.index(element) + 1) for element in self._setup.swapped)
+        seed, n_trials = self.dynamics.seed + 1, max(1, round(10 * self._n_swaps))
+        words = f"10 {n_trials} {seed} {self.conditions.temperature_K:g} types {types}"
+        return f"fix             swaps{seed} all quorum/swap {words}" if types else ""
+
+    @property
+    def _stride(self) -> int:
+        """Steps between frames with positions: as in the first part, or about `_FRAME_FS`."""
+        for part in self.parts[:1]:
+            if found := re.search(r"all custom (\d+)", part.with_suffix(".in").read_text()):
+                return int(found[1])
+        return 10 * max(1, round(_FRAME_FS / 10 / self.dynamics.timestep_fs))
 
     def _read(self) -> list[Run]:
         return [lammps.load_run([part.with_suffix(".log") for part in self.parts])]
@@ -272,7 +417,7 @@ class LammpsRun(AveragedRun):
         joined = self.folder / "positions.dump"
         with writing(joined, CONTINUE), open(joined, "wb") as target:
             for part in self.parts:
-                with open(part.with_suffix(".dump"), "rb") as source:
+                with open(part.with_suffix(self._POSITIONS), "rb") as source:
                     shutil.copyfileobj(source, target)
         return [joined]
 
@@ -295,20 +440,26 @@ _INPUT = """<simulation verbosity='low' safe_stride='1000' floatformat='%23.15e'
       <temperature units='kelvin'> {kelvin:.10g} </temperature>
       <pressure units='gigapascal'> {pressure_GPa:.10g} </pressure>
     </ensemble>
-    <motion mode='dynamics'> <dynamics mode='npt'>
+    {before}<motion mode='dynamics'> <dynamics mode='npt'>
       <timestep units='femtosecond'> {timestep_fs:g} </timestep>
       <thermostat mode='{thermostat}'> <tau units='femtosecond'> 100 </tau> </thermostat>
       <barostat mode='{barostat}'> <tau units='femtosecond'> 200 </tau> {fixed}
         <thermostat mode='langevin'> <tau units='femtosecond'> 200 </tau> </thermostat>
       </barostat>
-    </dynamics> </motion>
+    </dynamics> </motion>{after}
   </system>
 </simulation>
 """  # noqa: E501
+_SWAP_MOTION = """
+    <motion mode='atomswap'> <atomswap> <names> [ {names} ] </names> <nxc> {n_swaps:g} </nxc>
+    </atomswap> </motion> </motion>"""
 
 
 class IpiRun(AveragedRun):
     """An `AveragedRun` by i-PI, whose output is watched while it runs."""
+
+    _ENERGY_AND_VOLUME, _POSITIONS = ("potential", "volume"), ".pos_0.xyz"
+    _SWAPS_MOVE = True
 
     def _run(self, part: Path, steps: int) -> bool:
         path, output = part.with_suffix(".xml"), part.with_suffix(".txt")
@@ -316,15 +467,14 @@ class IpiRun(AveragedRun):
         words = [sys.executable, "-m", "quorum_md.cli", "i-pi", path.name]
         process = start(words, self.folder, output.name)
         try:
-            while True:
-                try:
-                    code = process.wait(_WATCH_S)
-                except subprocess.TimeoutExpired:
-                    code = None
-                if self._is_outside(path):
-                    return False
-                if code is not None:
-                    break
+            with progress(steps, self._title, "steps") as bar:
+                code = None
+                while code is None:
+                    with suppress(subprocess.TimeoutExpired):
+                        code = process.wait(_WATCH_S)
+                    if self._is_outside(path):
+                        return False
+                    bar.update(max(0, _steps_in(part.with_suffix(".out")) - bar.n))
         finally:
             _end(process, signal.SIGKILL)
         if code and not _is_from_outside(code, output) and self._has_moved(part):
@@ -344,8 +494,11 @@ class IpiRun(AveragedRun):
             atoms.set_cell(atoms.cell.standard_form()[0], scale_atoms=True)
             write_frames(self.folder / "start.xyz", [atoms])
             first = "<file mode='ase'> start.xyz </file> "
-            first += f"<velocities mode='thermal' units='kelvin'> {2 * kelvin:g} </velocities>"
+            first += f"<velocities mode='thermal' units='kelvin'> {self._first_K:g} </velocities>"
+        names = ", ".join(self._setup.swapped)
         return _INPUT.format(
+            before="<motion mode='multi'> " if names else "",
+            after=_SWAP_MOTION.format(names=names, n_swaps=self._n_swaps) if names else "",
             name=name,
             steps=steps,
             seed=self.dynamics.seed + 1 + len(done),
@@ -356,7 +509,7 @@ class IpiRun(AveragedRun):
             timestep_fs=self.dynamics.timestep_fs,
             thermostat="svr" if self._is_of_motion else "langevin",
             barostat="isotropic" if self._shape == "iso" else "flexible",
-            fixed="<hfix> [ offdiagonal ] </hfix>" * (self._shape == "aniso"),
+            fixed="<hfix> [ offdiagonal ] </hfix>" if self._shape == "aniso" else "",
         )
 
     def _has_moved(self, part: Path) -> bool:
@@ -379,7 +532,7 @@ class IpiRun(AveragedRun):
         return [ipi.load_run(None, input_path=part.with_suffix(".xml")) for part in self.parts]
 
     def _trajectories(self) -> list[Path]:
-        return [part.with_suffix(".pos_0.xyz") for part in self.parts]
+        return [part.with_suffix(self._POSITIONS) for part in self.parts]
 
 
 ENGINES: dict[str, type[AveragedRun]] = {"lammps": LammpsRun, "i-pi": IpiRun}

@@ -7,6 +7,7 @@ The Python of a DFT code may have nothing but ASE, so this imports nothing else.
 """
 
 import importlib.util
+import os
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -16,6 +17,8 @@ import ase.io
 import numpy as np
 from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
+
+_SERVE = "--serve"  # in place of IN OUT: calculate in each folder that the standard input names
 
 
 def load(place: str) -> Any:
@@ -73,9 +76,34 @@ def main(place: str, source: str = "", target: str = "") -> None:
 
     Without files, the function is only loaded.
     """
-    function = load(place)
-    if not source:
+    if source == _SERVE:
+        _serve(place)
         return
+    function = load(place)
+    if source:
+        _calculate_file(function, source, target)
+
+
+def _serve(place: str) -> None:
+    """Calculate in one folder after another, with the function loaded once; end at a failure.
+
+    The standard input has the folders, each ended by a zero byte. One byte answers each result.
+    """
+    asked, answers, function = os.dup(0), os.dup(1), None
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+    while folder := b"".join(iter(lambda: os.read(asked, 1).strip(b"\0"), b"")):
+        os.chdir(folder)
+        with open("output.txt", "ab") as printed:
+            os.dup2(printed.fileno(), 1)
+            os.dup2(printed.fileno(), 2)
+        function = function or load(place)
+        _calculate_file(function, "input.extxyz", "unfinished.extxyz")
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os.write(answers, b".")
+
+
+def _calculate_file(function: Any, source: str, target: str) -> None:
     atoms = ase.io.read(source)
     try:
         calculator = function(atoms)

@@ -13,19 +13,31 @@ from ..checks import at_least, duration_s, expect, one_of
 from ..errors import QuorumError
 from ..toml_input import InputFile, read_file
 from ..values import FilePath, either
+from ._alloy import fractions_of
 
 ENGINES = ("lammps", "i-pi")
+_PHASES = ("crystal", "melt")
 
 
 @dataclass(frozen=True)
 class StructureTable:
-    """The crystal, and the size of the runs."""
+    """The crystal or alloy, its phase, and the size of the runs."""
 
     file: FilePath  # one cell of the crystal, in any format
     atoms: int = 0  # smallest number in the runs; 0: 64, or 500 for a melting point
     interface: str = "100"  # Miller indices of the plane that touches the melt, of this cell
+    phase: Annotated[str, either(_PHASES)] = "crystal"  # crystal or melt
+    formula: str = ""  # an alloy on the sites of this cell, such as "Cu0.5Au0.5"
+    # initial moments of the elements of that alloy in μB, as in { Fe = 2.3, Ni = 0.6 }
+    magnetic_moments: dict[str, float] = field(default_factory=dict, hash=False)
 
     def __post_init__(self) -> None:
+        one_of("phase", self.phase, _PHASES)
+        if self.formula:
+            fractions_of(self.formula)
+        moments = self.magnetic_moments
+        good = not moments or (self.formula and all(map(math.isfinite, moments.values())))
+        expect(good, "magnetic_moments", moments, "numbers, for the elements of a formula")
         at_least("atoms", self.atoms, 0)
         at_most("atoms", self.atoms, _limits.RUN_ATOMS)
 
@@ -49,6 +61,8 @@ class Dft:
     stress: bool = True  # fit to the stress too, if DFT gives it
     only_meshes: bool = False  # only cells whose k-points are a mesh, for codes that take no list
     keep_wave_functions: bool = False  # else they are removed after each calculation
+    # load the file of `calculator` once, not for each structure: for a potential in place of DFT
+    reuse_process: bool = False
 
     def __post_init__(self) -> None:
         expect(bool(self.command) != bool(self.calculator), "command", self.command, "one of "
@@ -76,26 +90,53 @@ class Dft:
 class Average:
     """The average that is wanted, and how exact it must be."""
 
-    # any of `quorum reweight`: volume, heat_capacity, lattice_parameter:diamond; or melting_point
-    observable: str
+    # one of `quorum reweight` or a list, such as ["a", "c", "my.py:function"]; mixing_enthalpy of
+    # an alloy; or melting_point
+    observable: str | tuple[str, ...]
     temperatures_K: tuple[float, ...]  # temperatures of the runs; of a melting point a guess
-    error: float  # largest sampling error and model error, in the unit of the observable
+    # largest sampling error and model error, in the unit of the observable; or a list, one for each
+    error: float | tuple[float, ...]
     pressure_GPa: float = 0.0  # pressure of the runs
 
     def __post_init__(self) -> None:
-        kelvin = self.temperatures_K
+        kelvin, names = self.temperatures_K, self._names
+        good: object = names and all(names) and len(set(names)) == len(names)
+        expect(good, "observable", self.observable, "a name, or a list of different ones")
+        expect(MELTING_POINT not in names or len(names) == 1, "observable", self.observable,
+               f"{MELTING_POINT} alone")  # fmt: skip
+        good = not isinstance(self.error, tuple) or len(self.error) == len(names)
+        expect(
+            good, "error", self.error, f"one number, or one for each of {len(names)} observables"
+        )
         good = kelvin and all(0 < t < math.inf for t in kelvin) and len(set(kelvin)) == len(kelvin)
         expect(good, "temperatures_K", kelvin, "positive numbers of K, all different")
         good = not self.is_melting_point or len(kelvin) == 1
         expect(good, "temperatures_K", kelvin, "one for a melting point, a guess of it")
         at_most("temperatures_K", len(kelvin), _limits.STATES, "temperatures")
-        expect(0 < self.error < math.inf, "error", self.error, "a positive number")
+        good = all(0 < error < math.inf for error in self._errors.values())
+        expect(good, "error", self.error, "a positive number")
         expect(abs(self.pressure_GPa) < math.inf, "pressure_GPa", self.pressure_GPa, "GPa")
 
     @property
     def is_melting_point(self) -> bool:
         """The melting point is wanted, not an average of one phase."""
-        return self.observable == MELTING_POINT
+        return self._names == (MELTING_POINT,)
+
+    @property
+    def _names(self) -> tuple[str, ...]:
+        return (self.observable,) if isinstance(self.observable, str) else tuple(self.observable)
+
+    @property
+    def _errors(self) -> dict[str, float]:
+        """The error that is asked for, by observable."""
+        if isinstance(self.error, tuple):
+            return dict(zip(self._names, self.error, strict=True))
+        return dict.fromkeys(self._names, self.error)
+
+    @property
+    def _aim(self) -> str:
+        """All observables with their errors, as text."""
+        return ", ".join(f"{name} to ± {error:g}" for name, error in self._errors.items())
 
 
 @dataclass(frozen=True)
@@ -154,8 +195,17 @@ class LearnInput:
     run: Dynamics = field(default_factory=Dynamics)
     output: LearnOutput = field(default_factory=LearnOutput)
 
+    @property
+    def _goal(self) -> str:
+        """The kind of goal, as `_goals` names it."""
+        if self.average.is_melting_point:
+            return "melting point"
+        if self.structure.formula:
+            return "molten alloy" if self.structure.phase == "melt" else "alloy"
+        return self.structure.phase
 
-MELTING_POINT = "melting_point"
+
+MELTING_POINT, _MIXING_ENTHALPY = "melting_point", "mixing_enthalpy"
 MEMBERS_MIN = 16  # the model error of fewer is too uncertain to stop by
 LearnFile = InputFile[LearnInput]
 

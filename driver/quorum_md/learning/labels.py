@@ -113,7 +113,8 @@ class Labels:
 def _code_of(file: LearnFile) -> Code:
     """The DFT code that learn.toml names."""
     dft = file.settings.dft
-    return Code(file.root, dft.command, dft.calculator, dft.python, dft.keep_wave_functions)
+    options = dft.keep_wave_functions, dft.reuse_process and bool(dft.calculator)
+    return Code(file.root, dft.command, dft.calculator, dft.python, *options)
 
 
 def _earlier_results(file: LearnFile) -> list[Atoms]:

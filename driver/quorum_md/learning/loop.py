@@ -33,41 +33,21 @@ from ..structures._write import write_frames
 from ..structures.read import read_frames
 from ._dft.labeller import OtherSettings
 from ._folder import Folder
-from ._plan import BOX_ATOMS, Plan, check_programs, make_plan
-from ._volume import relaxed
-from .averaged import ENGINES, AveragedRun
-from .cells import STRAINS, disordered, near_structures
+from ._goals import Goal, Wanted, goal_of
+from ._goals.goal import HELD_OUT, N_FIRST, N_NEAR
+from ._plan import Plan, check_programs, make_plan
+from .cells import STRAINS
 from .input import LearnFile, read_learn
-from .labels import Labels, NeedsPerson, OutOfTime, is_held_out
-from .melting import MeltingRun, early_melting_point, shift_by_dft
+from .labels import Labels, NeedsPerson, OutOfTime
 from .rounds import Round, Value, model_of
-from .snapshots import CRYSTAL, HALTED, MELT, STRAINED_MELT, Conditions, snapshot
+from .snapshots import HALTED, MELT, STRAINED_MELT, Conditions
 
 WANTED, MELTS, CHECKED = "wanted.extxyz", "melts.extxyz", "checked.extxyz"
 MET, PERSON = 0, 4  # exit codes, beside STOPPED for a budget that is spent
-_N_NEAR = 5  # first disordered cells, by which units are checked
-_N_FIRST = 9  # further ones for the first fit
-_N_STRAINED = 16  # melts of random densities, from which the second fit learns their volume
-# A melting point is run once its model error is at most so many times the one that is wanted: for
-# the first time, which tells the temperature for the data, and then again.
-_FIRST_RUN, _NEXT_RUN = 3.0, 1.2
 _SPREAD_MAX = 3.0  # largest spread of the members in a run, over the largest one in the data
-_HELD_OUT = 16  # structures by which the spread of the members is judged, at least
-# new structures of a round: their kind, and whether they are held out of the fits
-_KINDS = [(CRYSTAL, k % 4 == 0) for k in range(12)]
-_MELTING_KINDS = [
-    *[(CRYSTAL, k < 2) for k in range(5)],
-    *[(MELT, k < 3) for k in range(13)],
-    *[(STRAINED_MELT, False)] * 2,
-]
-# Sizes of the fits for a melting point. With those of `quorum fit`, a network learns the energies
-# of a few melts by heart, and is twice as far off for other melts.
-_N_HIDDEN, _MELT_ENERGY_WEIGHT = 32, 20.0
-_CRYSTAL_ENERGY_WEIGHT = 200.0  # with it that of the stress, which decides the volume of a crystal
 _N_CHECKED = 3  # structures of the last check
-_MOST_PARTS = 5  # continuations of a run, each of which doubles its length
-_MOST_LEFT = 3  # rounds in a row whose runs leave the known region
-_HOTTER = 1.2  # highest temperature of small cells over that of the runs
+_MOST_LEFT = 3  # rounds in a row whose runs all leave the data; twice as many if some do
+_FIRST_EPOCHS = 40  # at most, of a committee that only makes the first structures
 
 
 def learn(
@@ -94,18 +74,15 @@ def learn(
         return _Loop(file, plan, executor, tell).run()
 
 
-def _least_calculations(folder: Folder) -> int:
+def _least_calculations(goal: Goal) -> int:
     """Further calculations that a loop needs at least: for two rounds and the last check."""
-    rounds, is_melting_point = folder.rounds, folder.file.settings.average.is_melting_point
-    n_round = len(_MELTING_KINDS if is_melting_point else _KINDS)
+    folder, rounds, n_round = goal.folder, goal.folder.rounds, len(goal.next_wanted())
     if rounds.is_met:
         return 0 if rounds.is_done else _N_CHECKED
     if len(rounds.rounds) > 1 and not rounds.rounds[-1].values:  # a new observable may need none
         return 0
-    n_first = len(STRAINS) + _N_NEAR + _N_FIRST + _HELD_OUT + n_round
-    n_first += _N_STRAINED if is_melting_point else 0
     n_kept = 0 if folder.begins_anew else len(folder.labels.frames)
-    n_known = rounds.rounds[-1].n_calculations if rounds.rounds else max(n_first, n_kept)
+    n_known = rounds.rounds[-1].n_calculations if rounds.rounds else max(goal.n_first, n_kept)
     return max(0, n_known + n_round - n_kept) + _N_CHECKED
 
 
@@ -114,10 +91,9 @@ class _Loop:
         self, file: LearnFile, plan: Plan, executor: Executor | None, tell: Callable[[str], None]
     ) -> None:
         self.file, self.settings, self.tell = file, file.settings, tell
-        self.plan = plan  # at the volume of DFT, once it is known
-        self.end = time.monotonic() + duration_s("time_limit", file.settings.output.time_limit)
-        self.folder = Folder(file, executor, self.end, tell)
-        self.state = self.folder.rounds
+        end = time.monotonic() + duration_s("time_limit", file.settings.output.time_limit)
+        self.folder = Folder(file, executor, end, tell)
+        self.state, self.goal = self.folder.rounds, goal_of(plan, self.folder)
 
     @property
     def labels(self) -> Labels:
@@ -146,6 +122,7 @@ class _Loop:
             self.tell(f"needs a person: {error}")
             return PERSON
         finally:
+            self.folder.labeller.close()
             if any(entry.values for entry in self.state.rounds):
                 self.state.draw()
         self.tell(self.folder.sentence())
@@ -162,17 +139,13 @@ class _Loop:
                 self.folder.labeller.confirm_earlier(self.labels.given, name)
             except OtherSettings as error:
                 raise self.file.error("dft", str(error)) from error
-        self.plan = relaxed(self.plan, self.folder)
+        self.tell(f"{self.settings.average._aim}; {self.goal.plan.runs_in_words}")
+        self.goal.relax()
 
     # --- A round ----------------------------------------------------------------------------------
 
     def _rng(self, *numbers: int) -> Generator:
         return np.random.default_rng([self.settings.run.seed, *numbers])
-
-    def _in_time(self) -> None:
-        """Raise `OutOfTime` once the time limit has come."""
-        if time.monotonic() > self.end:
-            raise OutOfTime
 
     def _round(self, number: int) -> Round:
         """New structures for DFT, a committee fitted to all of them, and its averages."""
@@ -188,7 +161,7 @@ class _Loop:
             self._first_structures(folder)
         else:
             before, rng = model_of(self.file.folder, number), self._rng(1000 + number)
-            wanted = self._wanted(folder / WANTED, before, self._next_kinds(), rng)
+            wanted = self._wanted(folder / WANTED, before, self.goal.next_wanted(), rng)
             # a round that may be the last leaves calculations for the check
             is_last = self.state.rounds[-1].is_met(self.settings.average)
             n_spared = (
@@ -207,21 +180,12 @@ class _Loop:
             force_rmse_eV_A=fit["force_rmse_eV_A"],
             values=self._values(model, potential),
         )
-        last = [*self.state.rounds, entry][-_MOST_LEFT:]
-        if len(last) == _MOST_LEFT and all(map(_has_left, last)):
-            raise NeedsPerson(
-                f"{folder}: {entry.values[-1].reasons[0]}, as in the {_MOST_LEFT - 1} rounds "
-                "before; is the crystal stable at these temperatures, with this time step?"
-            )
+        _check_leaving([*self.state.rounds, entry], folder)
         return entry
 
     def _values(self, model: Path, potential: Potential) -> list[Value]:
         """The averages by a committee at all temperatures of the input."""
-        conditions, given = self._conditions(potential), self.settings.average.temperatures_K
-        return [
-            replace(self._value(model, potential, state), temperature_K=given_K)
-            for given_K, state in zip(given, conditions, strict=True)
-        ]
+        return self.goal.values(model, potential, self._conditions(potential))
 
     def _incomplete(self) -> int:
         """Number of a round that counts for the end, but lacks an average; 0 if none does."""
@@ -238,7 +202,7 @@ class _Loop:
         """Take a new observable, or new temperatures, with the committee of a round."""
         model, entry = model_of(self.file.folder, number), self.state.rounds[number - 1]
         kelvins = self.settings.average.temperatures_K
-        if not all((model.parent / f"{kelvin:g}K").exists() for kelvin in kelvins):
+        if not all(any(model.parent.glob(f"{kelvin:g}K*")) for kelvin in kelvins):
             entry.check = math.nan  # it was made at other temperatures
             (model.parent / CHECKED).unlink(missing_ok=True)
             self.state.save()
@@ -247,40 +211,26 @@ class _Loop:
 
     def _first_structures(self, folder: Path) -> None:
         """DFT results for the first round, as far as earlier ones are not enough."""
+        goal, rng = self.goal, self._rng(0)
         earlier = [*self.labels.frames[: self.state._n_earlier], *self.labels.given]
-        alike = (x for x in earlier if set(x.numbers) == set(self.plan.cell.numbers))
-        given = [*{atoms.info["calculation"]: atoms for atoms in alike}.values()]
-        is_melting_point, cells = self.settings.average.is_melting_point, self.plan.cells
-        rng = self._rng(0)
-        if len(given) < len(STRAINS) + _N_NEAR + _N_FIRST:
-            self.labels._compute_all(near_structures(cells[0], _N_NEAR, rng))
-            self.labels._compute_all(disordered(cells, _N_FIRST, rng))
-        kinds = {atoms.info.get("config_type") for atoms in given}
-        if is_melting_point and not kinds & {MELT, STRAINED_MELT}:
+        earlier = [*{atoms.info["calculation"]: atoms for atoms in earlier}.values()]
+        alike = [*filter(goal.is_alike, earlier)]
+        if len(alike) < len(STRAINS) + N_NEAR + N_FIRST:
+            goal.calculate_first(rng)
+        kinds = {atoms.info.get("config_type") for atoms in alike}
+        if goal.n_first_melts and not kinds & {MELT, STRAINED_MELT}:
             # the melts of this fit are those of its fence
-            self._first_batch(
-                folder / MELTS, "crystals.pt", [(STRAINED_MELT, False)] * _N_STRAINED, rng
-            )
-        n_missing = _HELD_OUT - sum(map(is_held_out, given))
-        if n_missing > 0:
-            phases = (CRYSTAL, MELT) if is_melting_point else (CRYSTAL,)
-            held_out = [(phases[k % len(phases)], True) for k in range(n_missing)]
-            wanted = held_out + self._next_kinds(False)
+            melts = [Wanted(STRAINED_MELT)] * goal.n_first_melts
+            self._first_batch(folder / MELTS, "crystals.pt", melts, rng)
+        if wanted := goal.first_wanted(earlier):
             self._first_batch(folder / WANTED, "start.pt", wanted, self._rng(1000))
 
-    def _first_batch(
-        self, path: Path, name: str, kinds: Sequence[tuple[str, bool]], rng: Generator
-    ) -> None:
+    def _first_batch(self, path: Path, name: str, wanted: Sequence[Wanted], rng: Generator) -> None:
         """Fit a committee of this name to what is there, and calculate structures of its runs."""
         if not path.exists() and self.labels.n_left <= 0:
             raise OutOfTime
-        self._fit(model := path.with_name(name), 0)
-        self.labels._compute_all(self._wanted(path, model, kinds, rng))
-
-    def _next_kinds(self, held_out: bool = True) -> list[tuple[str, bool]]:
-        """Kind of each new structure of a round, and whether it is held out of the fits."""
-        kinds = _MELTING_KINDS if self.settings.average.is_melting_point else _KINDS
-        return [(kind, held_out and is_held) for kind, is_held in kinds]
+        self._fit(model := path.with_name(name), 0, _FIRST_EPOCHS)
+        self.labels._compute_all(self._wanted(path, model, wanted, rng))
 
     def _conditions(self, potential: Potential) -> list[Conditions]:
         """State of the run at each temperature, with the largest spread that the data allow."""
@@ -289,73 +239,56 @@ class _Loop:
         spreads_eV = [x.spread_eV / len(atoms) for atoms, x in zip(frames, results, strict=True)]
         return [
             Conditions(kelvin, pressure_GPa, _SPREAD_MAX * max(spreads_eV), potential.n_members)
-            for kelvin in self._temperatures_K()
+            for kelvin in self.goal.temperatures_K()
         ]
 
     def _snapshot(
-        self, potential: Potential, cell: Atoms, state: Conditions, kind: str, rng: Generator
+        self, potential: Potential, cell: Atoms, state: Conditions, wanted: Wanted, rng: Generator
     ) -> Atoms:
-        """A structure of this kind from a short run, with the k-points of its cell."""
-        # nobody knows the volumes of a melt and of a crystal about to melt: the committee says
-        barostat = self.settings.average.is_melting_point and kind != STRAINED_MELT
-        timestep_fs = self.settings.run.timestep_fs
-        atoms = snapshot(potential, cell, state, timestep_fs, rng, kind=kind, barostat=barostat)
-        atoms.info = cell.info | atoms.info
+        """A structure from a short run, with the k-points of its cell."""
+        atoms = self.goal.snapshot(potential, cell, state, wanted, rng)
+        atoms.info = cell.info | atoms.info | {"held_out": wanted.is_held_out}
         return atoms
 
     def _wanted(
-        self, path: Path, model: Path, kinds: Sequence[tuple[str, bool]], rng: Generator
+        self, path: Path, model: Path, all_wanted: Sequence[Wanted], rng: Generator
     ) -> list[Atoms]:
-        """Structures for DFT from short runs of small cells; `path` keeps them.
-
-        `kinds` has the kind of each structure, and whether it is held out of the fits.
-        """
+        """Structures for DFT from short runs of small cells; `path` keeps them."""
         if not path.exists():
+            self.tell(f"  making {len(all_wanted)} structures for DFT, by short runs")
             potential, structures = load_potential(model), []
-            conditions = self._conditions(potential)
-            with progress(len(kinds), "small cells", "runs") as bar:
-                for kind, held_out in kinds:
-                    self._in_time()
+            conditions, cells = self._conditions(potential), self.goal.small_cells(potential)
+            with progress(len(all_wanted), "small cells", "runs") as bar:
+                for wanted in all_wanted:
+                    self.goal.in_time()
                     state = conditions[int(rng.integers(len(conditions)))]
-                    kelvin = state.temperature_K * rng.uniform(1.0, _HOTTER)
-                    cell = self.plan.cells[int(rng.integers(len(self.plan.cells)))]
+                    kelvin = state.temperature_K * rng.uniform(1.0, self.goal.hottest(wanted))
+                    cell = cells[int(rng.integers(len(cells)))]
                     state = replace(state, temperature_K=kelvin)
-                    structures.append(self._snapshot(potential, cell, state, kind, rng))
-                    structures[-1].info["held_out"] = held_out
+                    structures.append(self._snapshot(potential, cell, state, wanted, rng))
                     bar.update()
             write_frames(path, structures)
         return read_frames(path)
 
-    def _melting_points_K(self) -> list[float]:
-        """The melting points that the rounds have found so far."""
-        means = [entry.values[0].mean for entry in self.state.rounds]
-        return [kelvin for kelvin in means if not math.isnan(kelvin)]
-
-    def _temperatures_K(self) -> list[float]:
-        """Temperatures of the runs; for a melting point its newest value."""
-        average = self.settings.average
-        known = self._melting_points_K() if average.is_melting_point else []
-        return known[-1:] or [*average.temperatures_K]
-
-    def _fit(self, path: Path, number: int) -> dict[str, Any]:
+    def _fit(self, path: Path, number: int, most_epochs: float = math.inf) -> dict[str, Any]:
         """Fit a committee to all results, unless it is there; returns the report of the fit."""
         report = path.with_suffix(".json")
         if report.exists():
             return read_json(report, f"remove {report}")
         # with torch, for which `quorum learn --status` should not wait
-        from ..models.density.fit import FitOptions, fit_potential
+        from ..models.density.fit import fit_potential
         from ..models.density.training import Training
 
-        self._in_time()
+        self.goal.in_time()
         frames = self.labels.frames
-        held_out = [k for k, atoms in enumerate(frames) if is_held_out(atoms)]
+        held_out = [k for k, atoms in enumerate(frames) if self.goal.is_judge(atoms)]
         # frames of halted runs teach most; they judge the fit only as long as others are too few
         usual = [k for k in held_out if frames[k].info.get("config_type") != HALTED]
-        held_out = usual if len(usual) >= _HELD_OUT else held_out
+        held_out = usual if len(usual) >= HELD_OUT else held_out
         training = [atoms for k, atoms in enumerate(frames) if k not in held_out]
         committee = self.settings.committee
-        is_melting_point = self.settings.average.is_melting_point
-        weight = _MELT_ENERGY_WEIGHT if is_melting_point else _CRYSTAL_ENERGY_WEIGHT
+        epochs, weight = int(min(committee.epochs, most_epochs)), self.goal.energy_weight
+        self.tell(f"  fitting {path.parent.name}/{path.name} to {len(training)} structures")
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", QuorumWarning)  # of few data
             result = fit_potential(
@@ -367,60 +300,13 @@ class _Loop:
                 seed=self.settings.run.seed + number,
                 shown=True,
                 kept_state=path.with_suffix(".training"),
-                n_hidden=_N_HIDDEN if is_melting_point else FitOptions.n_hidden,
-                training=Training(epochs=committee.epochs, final_energy_weight=weight),
+                training=Training(epochs=epochs, final_energy_weight=weight),
+                **self.goal.network_sizes,
             )
         result.save(path)
         write_json(report, result.numbers())
         path.with_suffix(".training").unlink(missing_ok=True)
         return result.numbers()
-
-    def _value(self, model: Path, potential: Potential, state: Conditions) -> Value:
-        """The average at a temperature, or the melting point if it is worth its runs."""
-        average, dynamics, folder = self.settings.average, self.settings.run, model.parent
-        if not average.is_melting_point:
-            place, kind = folder / f"{state.temperature_K:g}K", ENGINES[dynamics.engine]
-            return self._converged(
-                kind(place, model, self.plan.crystal, state, dynamics, self.plan.observable)
-            )
-        frames, structure = self.labels.frames, self.settings.structure
-        early = early_melting_point(frames, potential, state.temperature_K)
-        most = _NEXT_RUN if self._melting_points_K() else _FIRST_RUN
-        if early.model_error > most * average.error and self.labels.n_left > 0:
-            return early
-        run = MeltingRun(
-            folder / "melting",
-            model,
-            self.plan.cell,
-            state,
-            dynamics,
-            n_atoms=structure.atoms or BOX_ATOMS,
-            interface=structure.interface,
-            end=self.end,
-            shift_eV=shift_by_dft(frames, potential, state.temperature_K),
-        )
-        return self._converged(run)
-
-    def _converged(self, averaged: AveragedRun | MeltingRun) -> Value:
-        """The value of a run, which is continued while it is too short."""
-        average, run = self.settings.average, self.settings.run
-        if not averaged.n_parts and not averaged.has_left:
-            self._in_time()
-            averaged.go_on(run.steps)
-        while not averaged.has_left:
-            with warnings.catch_warnings():
-                warnings.simplefilter("ignore", QuorumWarning)  # the verdict says what matters
-                value = averaged.value()
-            # where the potential has to become better, half of its error is enough
-            goal, known = max(average.error, value.model_error / 2), value.verdict == "ok"
-            n_parts = averaged.n_parts
-            if value.sampling_error <= goal and (known or value.model_error > average.error):
-                return value
-            if n_parts > _MOST_PARTS or averaged.has_left:
-                return value
-            self._in_time()
-            averaged.go_on(run.steps * 2 ** (n_parts - 1))  # as long as all before
-        return averaged.value()
 
     # --- The last check ---------------------------------------------------------------------------
 
@@ -434,10 +320,8 @@ class _Loop:
         if not path.exists():
             rng, conditions, structures = self._rng(2000 + number), self._conditions(potential), []
             for k in range(_N_CHECKED):
-                kind = MELT if self.settings.average.is_melting_point and k else CRYSTAL
-                state = conditions[k % len(conditions)]
-                structures.append(self._snapshot(potential, self.plan.checked, state, kind, rng))
-                structures[-1].info["held_out"] = True
+                state, cell = conditions[k % len(conditions)], self.goal.plan.checked
+                structures.append(self._snapshot(potential, cell, state, self.goal.checked(k), rng))
             write_frames(path, structures)
         results = self.labels._compute_all(read_frames(path))
         entry = self.state.rounds[-1]
@@ -474,6 +358,14 @@ def deviation(potential: Potential, labelled: Sequence[Atoms]) -> float:
     return float(np.sqrt(np.mean(np.square(np.divide(errors, spreads)))))
 
 
-def _has_left(entry: Round) -> bool:
-    """True if all runs of a round have left what its committee knows."""
-    return bool(entry.values) and all(value.is_unknown for value in entry.values)
+def _check_leaving(rounds: Sequence[Round], folder: Path) -> None:
+    """Raise `NeedsPerson` if the runs keep leaving the data or their phase, round after round."""
+    for n_rounds, which in ((_MOST_LEFT, all), (2 * _MOST_LEFT, any)):
+        left = [[value.is_unknown for value in entry.values] for entry in rounds[-n_rounds:]]
+        if len(left) == n_rounds and all(flags and which(flags) for flags in left):
+            value = next(value for value in rounds[-1].values[::-1] if value.is_unknown)
+            raise NeedsPerson(
+                f"{folder}: at {value.temperature_K:g} K {value.reasons[0]}, and the "
+                f"{n_rounds - 1} rounds before had no value either; is this phase stable at that "
+                "temperature, with this time step?"
+            )

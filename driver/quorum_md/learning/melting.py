@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 import numpy as np
 from ase import Atoms
 
-from ..averages.expansion import upper_bound
 from ..averages.free_energy import BEYOND
 from ..averages.verdict import worst
 from ..errors import QuorumError
@@ -26,11 +25,11 @@ from ..pinning.surroundings import INPUT, write_input
 from ..structures._write import write_frames
 from ..units import thermal_energy_eV
 from ._formats import read_versioned, versioned
-from .averaged import finish, first_error, lammps_potential, start
+from .averaged import _watch, first_error, lammps_potential, start
 from .cells import MELT_STRAINS
-from .input import Dynamics
+from .input import MELTING_POINT, Dynamics
 from .labels import OutOfTime, is_held_out
-from .rounds import CHECK_MAX, Value
+from .rounds import CHECK_MAX, Value, _values_of
 from .snapshots import CRYSTAL, MELT, Conditions
 
 if TYPE_CHECKING:
@@ -182,7 +181,9 @@ class MeltingRun:
         folder = self.folder / f"{kelvin:g}K"
         self._prepare(folder, kelvin, steps)
         words = [sys.executable, "-m", "quorum_md.cli", "pin", "run", "pin.toml"]
-        code = finish(start(words, folder, "output.txt", self.dynamics.ranks))
+        process, began = start(words, folder, "output.txt", self.dynamics.ranks), time.monotonic()
+        what = f"crystal beside melt at {kelvin:g} K"
+        code = _watch(process, None, what, "s", lambda: int(time.monotonic() - began))
         if code == STOPPED:
             raise OutOfTime
         failure = code and f"{folder}: {first_error(folder / 'output.txt')}"
@@ -270,24 +271,13 @@ class MeltingRun:
         if melting is None:  # longer runs may be good
             reason = next(iter(report.refused), report.branches[0].reason)
             return Value(kelvin, sampling_error=math.inf, reasons=[f"{folder}: {reason}"])
-        spread_K = melting.model_error_uncorrected_K
-        bound_K = upper_bound(spread_K, melting.noise_K, len(melting.members_K))
+        (value,) = _values_of(melting, kelvin, MELTING_POINT)
         shift_K, error_K = (part / melting.slope_eV_K for part in self.shift_eV)
-        value = Value(
-            kelvin,
-            melting.temperature_K,
-            melting.statistical_error_K,
-            melting.model_error_K or float(bound_K),
-            melting.verdict,
-            list(melting.reasons),
-            "K",
-            melting.members_K.tolist(),
-            shift_K,
-            error_K,
-        )
+        value = replace(value, dft_shift=shift_K, dft_shift_error=error_K)
         if not abs(shift_K) > CHECK_MAX * math.hypot(value.model_error, error_K):
             return value
         # the members agree with each other, but not with DFT
         reason = "the model error is the shift by the held-out structures, which the members miss"
         reasons, verdict = [*value.reasons, reason], worst(value.verdict, "doubtful")
-        return replace(value, model_error=abs(shift_K), verdict=verdict, reasons=reasons)
+        value = replace(value, model_error=abs(shift_K), model_error_is_bound=False)
+        return replace(value, verdict=verdict, reasons=reasons)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -29,6 +30,7 @@ _MELTING = 3.0  # temperature at which a small cell melts at once, over that of 
 # rms displacements over the spacing of the atoms: in a crystal that begins to melt, and in a melt
 _MELTING_BEGINS, _MOLTEN = 0.3, 0.8
 _VOLUME_STEP = 0.2  # largest trial change of ln V, times the square root of the number of atoms
+_N_SWAPS = 2  # trials between two looks
 
 
 @dataclass(frozen=True)
@@ -112,6 +114,21 @@ class _SmallRun:
         if not -self.rng.exponential() < exponent:
             atoms.set_cell(cell, scale_atoms=True)
 
+    def try_swap(self, sites: Sequence[int]) -> None:
+        """One Metropolis step in which two of these atoms exchange their places, if they differ.
+
+        Each keeps its momentum, magnetic moment and charge.
+        """
+        atoms, pair = self.atoms, self.rng.choice(sites, 2, replace=False)
+        if atoms.numbers[pair[0]] == atoms.numbers[pair[1]]:
+            return
+        energy_eV, kT_eV = atoms.get_potential_energy(), units.kB * self.conditions.temperature_K
+        atoms.positions[pair] = atoms.positions[pair[::-1]]
+        if atoms.get_potential_energy() - energy_eV < kT_eV * self.rng.exponential():
+            self.sites[pair] = self.sites[pair[::-1]]
+        else:
+            atoms.positions[pair] = atoms.positions[pair[::-1]]
+
 
 def snapshot(
     potential: Potential,
@@ -122,6 +139,9 @@ def snapshot(
     *,
     kind: str = CRYSTAL,
     barostat: bool = False,
+    swapped: Sequence[str] = (),
+    strain: float = _STRAIN,
+    is_short: bool = False,
 ) -> Atoms:
     """The last frame of a short run of a strained cell, or of its part that the committee knows.
 
@@ -133,23 +153,29 @@ def snapshot(
         rng: source of strains, velocities, noise and the length of the run.
         kind: `CRYSTAL`, `MELT` or `STRAINED_MELT`.
         barostat: let the volume follow the pressure.
+        swapped: elements whose atoms may exchange their places.
+        strain: standard deviation of the random strains of the cell.
+        is_short: the volume settles at once, so that a barostat needs no longer run.
 
     Returns:
         The frame, with `kind` or `HALTED` as its `config_type`.
     """
-    noise = rng.normal(0, _STRAIN, (3, 3))
+    noise = rng.normal(0, strain, (3, 3))
     atoms = deformed(cell, (noise + noise.T) / 2)
     if kind == STRAINED_MELT:
         atoms = scaled(atoms, 1 + rng.uniform(*MELT_STRAINS))
     low_A3, high_A3 = (cell.get_volume() * (1 + strain) ** 3 for strain in MELT_STRAINS)
     run = _SmallRun(potential, atoms, conditions, timestep_fs, rng)
     n_advances = int(rng.integers(*_DURATION_FS) / timestep_fs / _CHECKED)
+    sites = [k for k, symbol in enumerate(cell.symbols) if symbol in swapped]
     try:
         if kind != CRYSTAL:
             run.melt(10 * n_advances)
-        for _ in range(n_advances * (_LONGER if barostat else 1)):
+        for _ in range(n_advances * (_LONGER if barostat and not is_short else 1)):
             if barostat:
                 run.try_volume((low_A3, high_A3))
+            for _ in range(_N_SWAPS if len(sites) > 1 else 0):
+                run.try_swap(sites)
             run.advance()
             if kind == CRYSTAL and run.displacement() > _MELTING_BEGINS:
                 break

@@ -30,6 +30,7 @@ class Code:
     calculator: str = ""
     python: str = ""  # that has the calculator
     keep_wave_functions: bool = False
+    reuse_process: bool = False  # one process of the calculator serves many structures
 
     @property
     def given_words(self) -> list[str]:

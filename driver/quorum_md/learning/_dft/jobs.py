@@ -30,6 +30,7 @@ from typing import IO
 from ..._programs import signal_group
 from ...errors import QuorumError
 from . import outputs, slurm
+from .workers import Workers
 
 INPUT, UNFINISHED, OUTPUT, STAMP = "input.extxyz", "unfinished.extxyz", "output.extxyz", ".settings"
 _LOCK, _STOP, _EXIT, _PRINTED = ".lock", ".stop", ".exit", "output.txt"
@@ -52,6 +53,7 @@ class Job:
     folder: Path
     stamp: str = ""  # is written to `STAMP`
     keep_wave_functions: bool = False
+    workers: Workers | None = None  # calculate in place of the command
 
     def run(self) -> str:
         """Bring about `OUTPUT`, unless it is there; returns why that failed, or nothing."""
@@ -93,7 +95,7 @@ class Job:
                 self._pause(_LOOK_S)
             except _Stopped:
                 host, _, leader = self._text(_LOCK).partition(" ")
-                if host == socket.gethostname():
+                if leader and host == socket.gethostname():
                     signal_group(int(leader), signal.SIGTERM)
                 raise
 
@@ -131,6 +133,11 @@ class Job:
     def _run_command(self, lock: IO[str]) -> None:
         """Run the command in a process group of its own, which is ended if the job is stopped."""
         lock.truncate(0)
+        if self.workers:
+            (self.folder / _PRINTED).write_text("")
+            code = self.workers.calculate(self.folder, self.stamp, lambda: self._pause(0))
+            (self.folder / _EXIT).write_text(f"{code}\n")
+            return
         with open(self.folder / _PRINTED, "wb") as log:
             process = subprocess.Popen(
                 [*_SHELL, *self.words], cwd=self.folder, stdin=lock, stdout=log, stderr=log,

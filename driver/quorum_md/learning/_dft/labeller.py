@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import time
+from collections import Counter
 from collections.abc import Callable, Collection, Generator, Sequence
 from concurrent.futures import Executor
 from contextlib import closing
@@ -27,6 +28,7 @@ from .inputs import MOMENTS, bare, name_of, stated
 from .jobs import INPUT, UNFINISHED, Job, side_by_side
 from .settings import Settings, has_grown, read_settings
 from .store import FAILED, NAME, Store
+from .workers import Workers
 
 _MOST_FAILURES, _FEW_FAILURES = 0.2, 4  # part of all calculations that may fail, or these
 # largest differences of two results with the same settings: well below the errors of any fit
@@ -76,11 +78,18 @@ class Labeller:
     def __post_init__(self) -> None:
         self._has_begun = self._has_warned = False
         self._n_running = 0  # calculations that are begun or queued, and not yet in the store
+        is_reused = self.code.reuse_process and self.executor is None
+        self._workers = Workers(self.code._loader()) if is_reused else None
+
+    def close(self) -> None:
+        """End the processes that are kept for further calculations."""
+        if self._workers:
+            self._workers.close()
 
     @property
     def frames(self) -> list[Atoms]:
         """All structures with results, in the order of their calculation."""
-        return [atoms if self.stress else _without_stress(atoms) for atoms in self.store.frames]
+        return [atoms if self.stress else _without(atoms, "stress") for atoms in self.store.frames]
 
     @property
     def n_left(self) -> float:
@@ -112,7 +121,7 @@ class Labeller:
         order = {name: k for k, name in enumerate(wanted)}
         frames = sorted(self.frames, key=lambda atoms: order.get(atoms.info[NAME], -1))
         try:
-            check_label_units(frames, str(store.path))
+            check_label_units(_for_units(frames), str(store.path))
         except QuorumError as error:
             self.reject()
             raise NeedsPerson(str(error)) from error
@@ -148,7 +157,7 @@ class Labeller:
         for name, atoms in structures.items():
             folder = self.store.prepare(name, atoms)
             words = self.code.words(folder / INPUT, folder / UNFINISHED)
-            jobs.append(Job(words, folder, stamp, self.code.keep_wave_functions))
+            jobs.append(Job(words, folder, stamp, self.code.keep_wave_functions, self._workers))
         ended = side_by_side(jobs, self.executor, self.at_once, self.budget.left_s)
         try:
             with closing(ended), progress(len(jobs), "DFT", "structures") as bar:
@@ -295,10 +304,20 @@ class Labeller:
         return None
 
 
-def _without_stress(atoms: Atoms) -> Atoms:
+def _without(atoms: Atoms, name: str) -> Atoms:
     copy, results = atoms.copy(), atoms.calc.results
-    copy.calc = SinglePointCalculator(copy, **{k: x for k, x in results.items() if k != "stress"})
+    copy.calc = SinglePointCalculator(copy, **{k: x for k, x in results.items() if k != name})
     return copy
+
+
+def _for_units(frames: Sequence[Atoms]) -> list[Atoms]:
+    """Results for the check of units. One structure at several volumes has no forces there: they
+    say nothing on how its energy changes, though a pair potential can be fitted to them."""
+    places = (np.rint(1e4 * x.get_scaled_positions(wrap=False)).astype(int) for x in frames)
+    keys = [x.numbers.tobytes() + own.tobytes() for x, own in zip(frames, places, strict=True)]
+    counts = Counter(keys)
+    pairs = zip(frames, keys, strict=True)
+    return [_without(atoms, "forces") if counts[key] > 1 else atoms for atoms, key in pairs]
 
 
 def _differences(result: Atoms, kept: Atoms) -> str:

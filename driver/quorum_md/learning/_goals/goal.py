@@ -1,0 +1,147 @@
+"""The base of all goals, with the choices that suit a crystal."""
+
+from __future__ import annotations
+
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from ase import Atoms
+from numpy.random import Generator
+
+from ...units import thermal_energy_eV
+from .._folder import Folder
+from .._plan import Plan
+from .._volume import compare_shapes, relaxed
+from ..cells import STRAINS, disordered, near_structures
+from ..labels import OutOfTime, is_held_out
+from ..rounds import Value
+from ..snapshots import CRYSTAL, MELT, STRAINED_MELT, Conditions, snapshot
+
+if TYPE_CHECKING:
+    from ...models import Potential
+
+HELD_OUT = 16  # structures by which the spread of the members is judged, at least
+N_NEAR = 5  # first disordered cells, by which units are checked
+N_FIRST = 9  # further cells for the first fit
+HOTTER = 1.2  # highest temperature of small cells over that of the runs
+_SPREAD_OF_CRYSTAL, _SPREAD_OF_MELT = 0.15, 1.0  # allowed in short runs, in kT per atom
+# With the sizes of `quorum fit`, a network learns the energies of a few melts by heart, and is
+# twice as far off for other melts.
+MELT_SIZES, MELT_ENERGY_WEIGHT = {"n_hidden": 32}, 20.0
+
+
+class Wanted(NamedTuple):
+    """A structure for DFT that a short run is to give."""
+
+    kind: str  # as in `snapshots`
+    is_held_out: bool = False
+    element: str = ""  # of an end member of an alloy
+
+
+def lenient(state: Conditions, kind: str) -> Conditions:
+    """The state for a run that only makes a structure. Its spread may be a part of kT, however
+    small that of the data is: else a committee that knows cold crystals would end it at once."""
+    part = _SPREAD_OF_CRYSTAL if kind == CRYSTAL else _SPREAD_OF_MELT
+    least_eV = part * thermal_energy_eV(state.temperature_K)
+    return replace(state, spread_eV=max(state.spread_eV, least_eV))
+
+
+class Goal(ABC):
+    """The choices of a loop that depend on what it is to find."""
+
+    phases: tuple[str, ...] = (CRYSTAL,)  # of the structures that judge the fits
+    n_first_melts = 0  # melts of random densities, from which a second fit learns their volume
+    network_sizes: dict[str, Any] = {}
+    energy_weight = 200.0  # with it that of the stress, which decides the volume of a crystal
+
+    def __init__(self, plan: Plan, folder: Folder) -> None:
+        self.plan, self.folder, self.settings = plan, folder, folder.file.settings
+
+    def in_time(self) -> None:
+        """Raise `OutOfTime` once the time limit has come."""
+        if time.monotonic() > self.folder.labels.end:
+            raise OutOfTime
+
+    # --- Structures for DFT -----------------------------------------------------------------------
+
+    def relax(self) -> None:
+        """Scale the plan to the volume by DFT; raises `NeedsPerson` if DFT seems to be wrong."""
+        self.plan = relaxed(self.plan, self.folder, self.plan.cells[0])
+
+    def calculate_first(self, rng: Generator) -> None:
+        """Calculate the structures of the first fit, which need no committee."""
+        cells, labels = self.plan.cells, self.folder.labels
+        n_compared = compare_shapes(cells, self.folder)
+        labels._compute_all(near_structures(cells[0], N_NEAR, rng))
+        labels._compute_all(disordered(cells, N_FIRST - n_compared, rng))
+
+    @property
+    def n_first(self) -> int:
+        """Calculations of the first round, if there are no earlier ones."""
+        n_perfect = len(STRAINS) + N_NEAR + N_FIRST
+        return n_perfect + self.n_first_melts + len(self.first_wanted([]))
+
+    def is_alike(self, atoms: Atoms) -> bool:
+        """True if an earlier result has the elements of this goal."""
+        return set(atoms.numbers) == set(self.plan.crystal.numbers)
+
+    def is_judge(self, atoms: Atoms) -> bool:
+        """True if a result is held out of the fits for this goal."""
+        is_melt = atoms.info.get("config_type") in (MELT, STRAINED_MELT)
+        return is_held_out(atoms) and (MELT in self.phases or not is_melt)
+
+    def first_wanted(self, earlier: Sequence[Atoms]) -> list[Wanted]:
+        """Structures of the first round, as far as earlier results are not enough."""
+        n_missing = HELD_OUT - sum(self.is_alike(x) and self.is_judge(x) for x in earlier)
+        if n_missing <= 0:
+            return []
+        held_out = [Wanted(self.phases[k % len(self.phases)], True) for k in range(n_missing)]
+        return held_out + [x._replace(is_held_out=False) for x in self.next_wanted()]
+
+    def next_wanted(self) -> list[Wanted]:
+        """New structures of each further round."""
+        return [Wanted(CRYSTAL, k % 4 == 0) for k in range(12)]
+
+    def checked(self, number: int) -> Wanted:
+        """A structure of the last check, counted from 0."""
+        return Wanted(self.phases[0], True)
+
+    def hottest(self, wanted: Wanted) -> float:
+        """Highest temperature of the run of a small cell, over that of the averages."""
+        return HOTTER
+
+    def small_cells(self, potential: Potential) -> list[Atoms]:
+        """The cells with which short runs begin."""
+        return self.plan.cells
+
+    def snapshot(
+        self, potential: Potential, cell: Atoms, state: Conditions, wanted: Wanted, rng: Generator
+    ) -> Atoms:
+        """The last frame of a short run of a small cell."""
+        return snapshot(
+            potential,
+            cell,
+            lenient(state, wanted.kind),
+            self.settings.run.timestep_fs,
+            rng,
+            kind=wanted.kind,
+            barostat=wanted.kind != STRAINED_MELT,  # the data must expand as the runs do
+            swapped=self.plan.alloy.elements if self.plan.alloy else (),
+            is_short=MELT not in self.phases,
+        )
+
+    # --- Runs -------------------------------------------------------------------------------------
+
+    def temperatures_K(self) -> list[float]:
+        """Temperatures of the runs."""
+        return [*self.settings.average.temperatures_K]
+
+    @abstractmethod
+    def values(
+        self, model: Path, potential: Potential, states: Sequence[Conditions]
+    ) -> list[Value]:
+        """The values by a committee. Its runs are begun, and continued where that decides."""

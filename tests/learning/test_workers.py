@@ -1,0 +1,75 @@
+"""With `reuse_process`, the file of the calculator is loaded once for many structures."""
+
+import os
+import time
+from pathlib import Path
+
+import pytest
+from ase.build import bulk
+from ase.calculators.emt import EMT
+from dft_tools import change
+
+from quorum_md.learning._dft.code import Code
+from quorum_md.learning._dft.labeller import Budget, Labeller, OtherSettings, OutOfTime
+from quorum_md.learning._dft.store import Store
+
+DFT = """import os, time
+from ase.calculators.emt import EMT
+
+shared = EMT()
+
+def calculator(atoms):
+    print("process", os.getpid(), flush=True)
+    if len(atoms) == 3:
+        raise RuntimeError("no convergence")
+    time.sleep(600 if len(atoms) == 5 else 0)
+    return shared
+"""
+
+
+@pytest.fixture
+def labeller(tmp_path):
+    (tmp_path / "dft.py").write_text(DFT)
+    code = Code(tmp_path, calculator="dft.py:calculator", reuse_process=True)
+    made = Labeller(code, Store(tmp_path / "learn"), tell=lambda _: None)
+    yield made
+    made.close()
+
+
+def cells(*sizes):
+    structures = [bulk("Cu") * (n, 1, 1) for n in sizes]
+    for k, atoms in enumerate(structures):
+        atoms.rattle(0.05, seed=k)
+    return structures
+
+
+def processes(labeller):
+    texts = (path.read_text() for path in labeller.store.calculations.glob("*/output.txt"))
+    return {int(text.split()[1]) for text in texts if text}
+
+
+def test_one_process_serves_until_it_fails_or_its_file_changes(labeller, tmp_path):
+    structures = cells(2, 4, 2)
+    for atoms, result in zip(structures, labeller.label(structures), strict=True):
+        atoms.calc = EMT()
+        assert result.get_potential_energy() == pytest.approx(
+            atoms.get_potential_energy(), abs=1e-6
+        )
+    assert len(processes(labeller)) == 1
+    assert len(labeller.label(cells(3, 6))) == 1 and len(processes(labeller)) == 2
+    (failed,) = labeller.store.calculations.glob("*/failed.txt")
+    assert "RuntimeError: no convergence" in failed.read_text()
+    change(tmp_path / "dft.py", "EMT()", "EMT(asap_cutoff=True)")
+    with pytest.raises(OtherSettings):
+        labeller.label(cells(8))
+    labeller.close()
+    assert not any(Path(f"/proc/{pid}").exists() for pid in processes(labeller))
+
+
+def test_the_time_limit_ends_the_process(labeller):
+    labeller.label(cells(2))
+    labeller.budget = Budget(end=time.monotonic() + 0.5)
+    with pytest.raises(OutOfTime):
+        labeller.label(cells(5))
+    with pytest.raises(ProcessLookupError):
+        os.kill(*processes(labeller), 0)
