@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
 from ..averages.verdict import worst
 from ..figures import DARK, GREY, colors, legend, new_panels, save, style
@@ -15,10 +15,16 @@ from .input import Average
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
-    from .rounds import Round
-
 _NO_VALUE: dict[str, Any] = {"marker": "x", "ms": 5, "mew": 1.2, "ls": "none"}
 _ROW = 0.06  # height of a row of these marks, as a part of the panel
+
+
+class Round(Protocol):
+    """The attributes of `rounds.Round` that are drawn."""
+
+    n_calculations: int
+
+    def _of(self, observable: str, temperature_K: float | None = None) -> Sequence[Any]: ...
 
 
 def draw_errors(rounds: Sequence[Round], average: Average, path: Path) -> None:
