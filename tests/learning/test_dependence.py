@@ -234,3 +234,4 @@ def test_moments_and_charges_reach_every_calculation(folder):
         assert atoms.get_initial_magnetic_moments().tolist() == (2 - 4 * layers).tolist()
         assert atoms.get_initial_charges().tolist() == (0.5 - layers).tolist()
     assert json.loads((folder / "learn" / "rounds.json").read_text())["crystal"]["initial_magmoms"]
+    assert run_loop(folder)[::2] == (3, [])  # a second start reads them again

@@ -110,8 +110,8 @@ def _atoms_of(trajectory: Trajectory, frame: RawFrame | Atoms) -> Atoms:
     results |= {name: info.pop(name) for name in [*info] if name in whole}
     if np.size(results.get("stress", ())) == 9:
         results["stress"] = np.ravel(results["stress"])[VOIGT]
-    if results:
-        atoms.calc = SinglePointCalculator(atoms, **results)
     for name, values in arrays.items():
         atoms.set_array(name, values)
+    if results:  # last: ASE drops results when initial moments or charges change
+        atoms.calc = SinglePointCalculator(atoms, **results)
     return atoms
