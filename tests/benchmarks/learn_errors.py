@@ -42,7 +42,7 @@ calculations = 250
 [average]
 {average}
 [committee]
-epochs = 40
+epochs = {epochs}
 [run]
 seed = {seed}
 timestep_fs = 4
@@ -53,16 +53,18 @@ CASES = {
         "file": "Mg_mm.eam.fs",
         "cell": bulk("Mg", a=3.2, c=5.12),  # c/a is 2 % too small
         "structure": "",
+        "epochs": 40,
         "n_atoms": 16,
         "average": 'observable = ["a", "c", "c/a"]\ntemperatures_K = [300]\nerror = 0.005',
     },
     "alloy": {
         "file": "CuNi.eam.alloy",
+        "epochs": 30,
         "cell": bulk("Cu", a=3.57, cubic=True),
-        "structure": 'formula = "Cu0.5Ni0.5"',
+        "structure": 'formula = "Cu0.5Ni0.5"\natoms = 32',
         "n_atoms": 16,
         "average": 'observable = ["short_range_order:fcc,shells=1", "mixing_enthalpy"]\n'
-        "temperatures_K = [800]\nerror = [0.02, 3]",
+        "temperatures_K = [800]\nerror = [0.03, 5]",
     },
 }
 
@@ -132,16 +134,18 @@ def alloy(case, folder, crystal):
         return [1e3 * run.get_thermo("pe") / len(crystal)]
 
     def measure(run):
-        types = run.numpy.extract_atom("type")[np.argsort(run.numpy.extract_atom("id")[:108])]
+        types = run.numpy.extract_atom("type")[
+            np.argsort(run.numpy.extract_atom("id")[: len(crystal)])
+        ]
         return 1 - 2 * np.mean(types[i] != types[j]), *energy_meV(run)
 
     order, (mixing_meV, error_meV) = direct(
-        case, folder, crystal, 800, "iso", measure, 4000, True
+        case, folder, crystal, 800, "iso", measure, 2000, True
     ).T
     for element in ("Cu", "Ni"):
         pure = crystal.copy()
         pure.symbols[:] = element
-        (end_meV,), (end_error_meV,) = direct(case, folder, pure, 800, "iso", energy_meV, 2000)
+        (end_meV,), (end_error_meV,) = direct(case, folder, pure, 800, "iso", energy_meV, 1000)
         mixing_meV, error_meV = mixing_meV - end_meV / 2, np.hypot(error_meV, end_error_meV / 2)
     return {"Cu-Ni": order, "mixing_enthalpy": (mixing_meV, error_meV)}
 

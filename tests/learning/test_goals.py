@@ -300,6 +300,11 @@ def test_a_value_is_a_result():
         np.testing.assert_equal((2 * value).numbers(), (2 * result).numbers())
 
 
+def test_a_reason_of_an_old_folder_has_the_words_of_today(template):
+    keep("learn.toml", [Value(300.0, reasons=["the run left what the committee knows"])])
+    assert "far from the training data" in Rounds(read_learn("learn.toml"), {}).lines(0)[1]
+
+
 def test_the_json_is_read_by_combine_and_the_figure_marks_invalid_rounds(
     template, capsys, monkeypatch
 ):

@@ -40,12 +40,11 @@ from ..units import EV_A3_BAR, EV_A3_GPA
 from ._crystal import barostat_of
 from ._observable import follows_atoms
 from .input import Dynamics
-from .rounds import Value, _values_of
+from .rounds import _LEFT_REASON, Value, _values_of
 from .snapshots import Conditions
 
 VOLUME_MAX = 0.2  # largest relative change of the volume; a hot crystal expands by half as much
 _LEFT = "left.txt"  # marks a run that has left what the committee knows
-_LEFT_REASON = "the run reached structures far from the training data"
 _FROZEN = "the melt has frozen, or is too viscous for this run"
 _MELTED = "the crystal has melted"
 _MOST_OUTSIDE = 0.25  # part of the frames in which the alarm of the model may be on

@@ -25,6 +25,8 @@ from .input import _MIXING_ENTHALPY, MELTING_POINT, MEMBERS_MIN, Average, LearnF
 ROUNDS, FIGURE = "rounds.json", "errors.png"
 _FORMAT = "quorum-md rounds"
 CHECK_MAX = 2.5  # rms error of the last check over the spread of the members
+_LEFT_REASON = "the run reached structures far from the training data"
+_FORMER_LEFT = "the run left what the committee knows"  # the same in version 0
 _MOST_TOLD = 6  # values in the last line
 
 
@@ -172,6 +174,8 @@ class Rounds:
                 "observable": average["observable"] == MELTING_POINT,
                 "pressure_GPa": average["pressure_GPa"],
             }
+        for value in (value for entry in content["rounds"] for value in entry["values"]):
+            value["reasons"] = [_LEFT_REASON if x == _FORMER_LEFT else x for x in value["reasons"]]
         if isinstance(is_melting_point := content["runs"]["observable"], bool):  # version 1
             content["runs"]["observable"] = "melting point" if is_melting_point else "crystal"
         return content
