@@ -119,7 +119,10 @@ def test_one_committee_under_other_names_or_orders():
     with pytest.raises(QuorumError, match="y, x"):
         named[0] - named[1]
     single = [plain(k, 0.1, models={digest: "a.pt"}) for k, digest in enumerate("ef")]
-    assert (single[1] - single[0]).mean == 1  # two potentials may be compared
+    comparison = single[1] - single[0]  # two potentials have other zeros of energy
+    assert (comparison.mean, comparison.verdict) == (1, "doubtful")
+    assert (single[0] - plain(3, 0.1)).verdict == "doubtful"
+    assert (single[0] - plain(3, 0.2, models={"e": "copy.pt"})).verdict == "ok"
 
 
 def test_units():

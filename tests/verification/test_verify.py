@@ -101,6 +101,20 @@ def test_the_stress_lowers_the_error_of_a_volume(here):
     assert abs(with_stress.shift - exact) < 3 * with_stress.single_point_error
 
 
+def test_the_zero_of_the_model_file_does_not_count(here):
+    class Shifted(type(argon())):
+        def calculate(self, *arguments, **options):
+            super().calculate(*arguments, **options)
+            self.results["energy"] = self.results["free_energy"] = self.results["energy"] + 71.0
+
+    models = argon(), Shifted(**argon().parameters)
+    first, second = (
+        verify("log.small", NAMES, "done.extxyz", trajectories="small.dump", model=x)
+        for x in models
+    )
+    assert str(first) == str(second) and "PotEng = -1.8" in str(first)
+
+
 def test_results_may_be_wrapped_sorted_and_turned(here):
     rng, changed = np.random.default_rng(0), []
     for atoms in ase.io.read("done.extxyz", "::-1"):
@@ -186,7 +200,7 @@ def test_verdicts(here):
     assert [judged(done[:n])[0] for n in (9, 10, 19)] == ["invalid", "doubtful", "doubtful"]
     for energy, verdict in ((1.25, "doubtful"), (1.4, "invalid")):  # forces are off by as much
         found, text = judged(argon(energy=energy))
-        assert found == verdict and f"off by {energy - 1:.0%}" in text and "fine-tune" in text
+        assert found == verdict and f"off by {energy - 1:.1%}" in text and "fine-tune" in text
     done[7].calc.results["energy"] = done[7].calc.results["free_energy"] = -1.7  # by 0.15 eV
     verdict, text = judged(done, "free_energy")
     assert verdict == "doubtful" and f"step {done[7].info['step']} " in text
@@ -224,6 +238,7 @@ def test_frames_of_the_training_data_are_refused(here, monkeypatch):
         ("--observable heat_capacity", "fluctuations cannot"),
         ("--observable diffusion:Ar", "dynamics cannot"),
         ("", "--observable"),
+        ("--observable free_enrgy", 'did you mean "free_energy"'),
         ("--observable vol --model dft.py", "give the potential that drove"),
         ("--observable vol --discard 0.5", "none of the frames"),
         ("--observable vol --at-temperature 60", "has runs at 50 K"),

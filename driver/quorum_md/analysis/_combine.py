@@ -14,6 +14,7 @@ from ..checks import nearest
 from ..errors import QuorumError
 from ..files import read_json
 from ..tables import PathLike
+from ..units import thermal_energy_eV
 from ._formula import Formula, Reference
 from ._reports import SOURCE, as_json, joined, report_of, result_in, sections_in
 from ._sections import averages_of, name_among
@@ -175,11 +176,12 @@ def _value(reference: Reference, term: _Section | Result, observable: str | None
     if isinstance(term, Result):
         result = renamed(term, name, term.unit)
     elif len(keys) == 1 and keys[0] in _FACTS:
-        if term["inputs"].get(keys[0]) is None:
-            raise QuorumError(
-                f"{name}: does not say its {keys[0]}; write the number in the formula"
-            )
-        return np.float64(term["inputs"][keys[0]])
+        facts = dict(term["inputs"])
+        if kelvin := facts.get("temperature_K"):
+            facts.setdefault("kT_eV", thermal_energy_eV(kelvin))
+        if facts.get(keys[0]) is None:
+            raise QuorumError(f"{name}: does not say its {keys[0]}; write the number itself")
+        return np.float64(facts[keys[0]])
     else:
         entries = {entry["name"]: entry for entry in term["observables"]}
         asked, label = observable, name

@@ -20,6 +20,7 @@ from ._names import check_known
 from ._potentials import PotentialSource, potential_sources
 from ._trajectories import TrajectoryFiles, TrajectoryObservables, along_trajectories
 
+_SYNONYMS = ("PotEng", "potential"), ("Volume", "volume")  # columns of LAMMPS and of i-PI
 Results = list[tuple[Observable, Reweighted]]
 
 
@@ -234,7 +235,9 @@ def name_among(asked: str, names: Sequence[str]) -> str | None:
     without_options = [name for name in names if name.partition(":")[0] == asked]
     if asked not in names and len(without_options) == 1:
         return without_options[0]
-    return next((name for name in (asked, ALIASES.get(asked)) if name in names), None)
+    column = ALIASES.get(asked, asked)
+    same = next((group for group in _SYNONYMS if column in group), ())
+    return next((name for name in (asked, column, *same) if name in names), None)
 
 
 def misses(sections: Sequence[Section], largest: float) -> list[str]:

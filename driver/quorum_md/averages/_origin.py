@@ -68,6 +68,17 @@ def check_same_committee(first: Origin, second: Origin, sizes: tuple[int, int]) 
     )
 
 
+def other_potentials(first: Origin, second: Origin) -> str:
+    """A doubt if two results without a committee name different potentials; else empty."""
+    if first.potentials == second.potentials and _digests(first) == _digests(second):
+        return ""
+    names = [", ".join(x.potentials or x.models.values()) or "unnamed" for x in (first, second)]
+    return (
+        f"the terms are of different potentials ({names[0]}; {names[1]}), whose zeros of energy "
+        "differ too: that is right only for a comparison of the two"
+    )
+
+
 def _digests(origin: Origin) -> set[str]:
     """Digests of the model files, cut to the length that folders of `quorum pin` keep."""
     return {digest[:16] for digest in origin.models}

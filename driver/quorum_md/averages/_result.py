@@ -14,7 +14,7 @@ from .._unit_symbols import same_unit, unit_product
 from ..arrays import Array
 from ..checks import nearest
 from ..errors import QuorumError
-from ._origin import Origin, check_same_committee, joined_origin
+from ._origin import Origin, check_same_committee, joined_origin, other_potentials
 from ._rounding import rounded
 from .expansion import spread, upper_bound
 from .verdict import worst
@@ -395,6 +395,8 @@ def _combined(
     bend = sum(np.abs(term.up + term.down - 2 * mean) / 2 for term in terms.values())
     rounding = 1e-9 * max(np.abs(x.mean).max() for x in operands) + 1e-12 * np.abs(mean)
     doubts = [_BENDS] if np.any(bend > _MOST_BEND * np.sqrt(sampling2 + noise2) + rounding) else []
+    if not len(members) and (doubt := other_potentials(operands[0].origin, operands[-1].origin)):
+        doubts.append(doubt)
     result = from_members(
         mean[()],
         sampling[()],

@@ -165,6 +165,8 @@ def _shifts_in_model_errors(verification: Verification) -> list[str]:
     for name, result in verification.results.items():
         error = result.of_model.model_error_or_bound
         if not np.ndim(error) and error > 0 and result.unit not in ("eV", "Ha", "kcal/mol"):
-            size = abs(result.mean - result.of_model.mean) / error
-            sentences.append(f"{name}: DFT is {size:.1f} model errors from the committee")
+            if (gap := abs(result.mean - result.of_model.mean)) > 2 * result.sampling_error:
+                sentences.append(
+                    f"{name}: DFT is {gap / error:.1f} model errors from the committee"
+                )
     return sentences

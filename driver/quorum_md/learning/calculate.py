@@ -106,7 +106,7 @@ def _serve(place: str) -> None:
 def _calculate_file(function: Any, source: str, target: str) -> None:
     atoms = ase.io.read(source)
     try:
-        calculator = function(atoms)
+        calculator = function(atoms) if callable(function) else function
     except KeyError as error:
         if error.args[0] in ("kpts", "k_weighted", "k_mesh"):
             cure = "only_meshes = true" if "kpts" in atoms.info else "k_points"

@@ -1,5 +1,6 @@
 """Averages and free energies of a run at the level of DFT."""
 
+import difflib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
@@ -159,7 +160,10 @@ def _results(study: _Study, n: int | None) -> dict[str, Verified]:
             shift = shift_of_average(
                 target.values, difference, sample.kT_eV, target.share, barostat
             )
-        doubts = doubts_on(sample, difference, shift.parts) + doubts_on_choice(sample)
+        doubts = doubts_on(
+            sample, difference, shift, target.of_driving.sampling_error / target.scale
+        )
+        doubts += doubts_on_choice(sample)
         shift = Shift(*(target.scale * numbers for numbers in shift))
         origin = target.of_model.origin
         results[name] = corrected(target.of_model, target.of_driving, shift, doubts, origin)
@@ -198,6 +202,11 @@ def _study(
     barostat, notes = _barostat(frames, chosen), []
     if any(target.share for target in targets.values()):
         notes.append("energies are on the zero of DFT; subtract only those of the same settings")
+    if run.reference_name != "mean" and run.energies_eV.shape[1] > 1:
+        notes.append(
+            f"the column `model` is of the committee, but {run.reference_name} drove the run: "
+            "shifts and the free energy are from that potential"
+        )
     if add_to is not None:
         large, files = _one_state(add_to, add_to_trajectories, run.temperature_K, reading)
         targets = _of_larger_run(
@@ -256,6 +265,9 @@ def _averages(runs: list[Run], names: list[str], files: list[Trajectory]) -> dic
     for name in names:
         if RECIPES.get(name.partition(":")[0]) in MOVING and not run.table.has(name):
             raise QuorumError(f"{name}: dynamics cannot be verified; choose a static average")
+        if name != FREE_ENERGY and difflib.get_close_matches(name.lower(), [FREE_ENERGY], 1, 0.85):
+            if not run.table.has(name):
+                raise QuorumError(f'--observable: got {name}; did you mean "{FREE_ENERGY}"?')
         if run._fluctuation(name):
             raise QuorumError(
                 f"{name}: fluctuations cannot be verified; verify energy or volume in two states, "

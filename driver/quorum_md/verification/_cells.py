@@ -107,7 +107,7 @@ def samples_of_cells(
             )
         frames = read_run_frames([*kept.values()], [Trajectory(dump) for dump in kept])
         energies_eV = driving_energies_eV(frames, [*kept.values()])
-        model = _model_in_files(kept, frames, energies_eV)
+        model = _model_in_files(kept, frames)
         samples.append(Sample(f"the {phase}", frames, energies_eV, run.kT_eV, model))
     return samples
 
@@ -216,7 +216,7 @@ def _script(file: PinFile, atoms: Atoms, stem: Path, kelvin: float, shape: str, 
     )
 
 
-def _model_in_files(runs: Mapping[Path, Run], frames: RunFrames, energies_eV: Array) -> Model:
+def _model_in_files(runs: Mapping[Path, Run], frames: RunFrames) -> Model:
     """The potential of runs, by the forces in their dumps and the virials in their logs."""
 
     def result_in(row: int) -> ModelResult:
@@ -227,7 +227,7 @@ def _model_in_files(runs: Mapping[Path, Run], frames: RunFrames, energies_eV: Ar
         forces = np.loadtxt(table.split("\n", len(atoms) + 1)[1:-1], usecols=(5, 6, 7))
         pressure = run.table.column("c_virial").values[run.steps == step][0]
         virial_eV = 3 * atoms.get_volume() * pressure * units.pressure_bar / EV_A3_BAR
-        return ModelResult(float(energies_eV[row]), forces * units.energy_eV, virial_eV)
+        return ModelResult(forces * units.energy_eV, virial_eV)
 
     names = [*next(iter(runs.values())).table.models.values()]
     return Model(result_in, names[0] if len(names) == 1 else "")

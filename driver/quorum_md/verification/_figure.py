@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
 _MOST_PANELS = 5
+_FAR = 100  # errors of the result
 _FIRST_POINTS = 6  # the fewest single points from which a result is drawn
 
 
@@ -43,8 +44,11 @@ def figure(verification: Verification) -> Figure:
 
 def _draw_course(ax: Axes, counts: np.ndarray, results: list[Verified]) -> None:
     of_model = results[-1].of_model
-    ax.axhline(of_model.mean, color=DARK, label="model")
-    if np.isfinite(error := of_model.model_error_or_bound):
+    # an energy of the model may have another zero, far outside the panel
+    is_near = abs(results[-1].mean - of_model.mean) < _FAR * results[-1].sampling_error
+    if is_near:
+        ax.axhline(of_model.mean, color=DARK, label="model")
+    if is_near and np.isfinite(error := of_model.model_error_or_bound):
         band = of_model.mean - error, of_model.mean + error
         ax.axhspan(*band, color=GREY, alpha=0.3, lw=0, label="its model error")
     means, errors = zip(*((x.mean, x.sampling_error) for x in results), strict=True)
@@ -79,5 +83,5 @@ def _draw_fit(ax: Axes, verification: Verification) -> None:
         ax.plot(x, measured_eV, "o", color=color, label=name if len(differences) > 1 else None)
     if has_fit:
         ax.axline((0, 0), slope=1, color=GREY, lw=0.6, zorder=0)
-    ax.set_xlabel("fit without this frame / eV" if has_fit else "frame")
-    ax.set_ylabel("DFT − model, less its mean / eV")
+    ax.set_xlabel("its fit, without this frame / eV" if has_fit else "frame")
+    ax.set_ylabel("DFT − model / eV")

@@ -114,7 +114,7 @@ def _results(phases: _Phases, n: int | None) -> dict[str, Verified]:
     for sample, sign in zip(phases.samples, (-1, 1), strict=True):
         difference = sample.difference(n)
         of_cell = shift_of_free_energy(difference, sample.kT_eV)
-        doubts += doubts_on(sample, difference, of_cell.parts) + doubts_on_choice(sample)
+        doubts += doubts_on(sample, difference, of_cell) + doubts_on_choice(sample)
         shifts.append(Shift(*(sign * x / sample.n_atoms / melting.slope_eV_K for x in of_cell)))
     crystal, melt = shifts
     value_K = crystal.value + melt.value

@@ -1,4 +1,4 @@
-"""Energies, forces and virials of the potential that drove a run."""
+"""Forces and virials of the potential that drove a run."""
 
 import json
 import zipfile
@@ -17,16 +17,15 @@ from ..models import Potential
 from ..models._built_in import SEEN_KEY
 from ..models.load import load_quietly
 from ..models.potential import find_model
-from ..runs.run import Run
+from ..runs.run import ALLOWED_KT, Run
 
 _N_COMPARED = 6  # frames in which a model must give the energies of the run
-_ALLOWED = 0.1  # scatter of its energies about those of the run, over the fluctuation of these
+_ALLOWED = 0.02  # scatter of its energies about those of the run, over the fluctuation of these
 
 
 class ModelResult(NamedTuple):
     """The model's numbers in one frame."""
 
-    energy_eV: float
     forces_eV_A: Array
     virial_eV: float  # the trace; NaN if the model has none
 
@@ -56,7 +55,7 @@ def driving_model(
     candidates_eV = np.array([[x.energy_eV, *x.member_energies_eV] for x in predictions])
     scatters_eV = np.std(candidates_eV - energies_eV[rows, None], axis=0, ddof=1)
     best = int(scatters_eV.argmin()) if potential.n_members > 1 else 0
-    if not scatters_eV[best] < _ALLOWED * energies_eV.std():
+    if not scatters_eV[best] < max(_ALLOWED * energies_eV.std(), ALLOWED_KT * run.kT_eV):
         if named is not None:  # it was only a part of the potential
             return None
         raise QuorumError(
@@ -74,16 +73,16 @@ def driving_model(
 
 def _result(potential: Potential, atoms: Atoms, member: int | None) -> ModelResult:
     has_virial = potential.has_virial and bool(atoms.pbc.all())
+    forces: Any
+    virial: Any
     if member is None:
         (own,) = potential.evaluate(atoms, virial=has_virial)
-        numbers: list[Any] = [own.energy_eV, own.forces_eV_A, own.virial_eV]
+        forces, virial = own.forces_eV_A, own.virial_eV
     else:
         (own,) = potential.evaluate(atoms, member_forces=True, member_virials=has_virial)
-        every: list[Any] = [own.member_energies_eV, own.member_forces_eV_A, own.member_virials_eV]
-        numbers = [None if values is None else values[member] for values in every]
-    return ModelResult(
-        float(numbers[0]), numbers[1], np.trace(numbers[2]) if has_virial else np.nan
-    )
+        every = own.member_forces_eV_A, own.member_virials_eV
+        forces, virial = (None if values is None else values[member] for values in every)
+    return ModelResult(forces, np.trace(virial) if has_virial else np.nan)
 
 
 def _file_of(source: Any) -> Path | None:

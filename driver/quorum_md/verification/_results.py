@@ -10,7 +10,6 @@ from typing import Any
 import numpy as np
 
 from ..analysis._reports import as_json
-from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import PlainResult, Result
 from ..averages.verdict import MOST_OF_ALL, worst
@@ -19,8 +18,9 @@ from ._sample import Sample
 from ._shifts import Shift
 
 FEWEST_POINTS = 3
-_POINTS_DOUBTFUL, _POINTS_INVALID = 20, 10
+USUAL_POINTS, _POINTS_INVALID = 20, 10  # fewer are doubtful, and invalid
 _FORCE_ERROR_DOUBTFUL, _FORCE_ERROR_INVALID = 0.2, 0.35
+_FEW_FOR_A_FIT = 64  # `quorum fit` needs two structures for each of its 32 members
 _FAR = 4.0  # rest of one frame, in standard deviations of the others, that may be a fault of DFT
 
 
@@ -71,7 +71,7 @@ def corrected(
         members=np.empty((0, *shape)),
         verdict=worst(of_driving.verdict, *(verdict for verdict, _ in doubts)),
         reasons=[*dict.fromkeys([*(reason for _, reason in doubts), *of_driving.reasons])],
-        origin=replace(origin, models={}, potentials=()),
+        origin=replace(origin, models={}, potentials=("DFT",)),
         single_point_error=point_error,
         run_error=run_error,
         of_model=of_model,
@@ -79,26 +79,31 @@ def corrected(
     )
 
 
-def doubts_on(sample: Sample, difference: Difference, parts: Array) -> list[tuple[str, str]]:
-    """Verdicts and reasons against a shift, whose error has these parts (n, m) from each point."""
+def doubts_on(
+    sample: Sample, difference: Difference, shift: Shift, sampling_error: Any = 0.0
+) -> list[tuple[str, str]]:
+    """Verdicts and reasons against the shift of a result that has this sampling error."""
     n, error, doubts = len(difference.rows), difference.force_error, []
-    if n < _POINTS_DOUBTFUL:
-        reason = f"{n} single points do not tell their error, expected {_POINTS_DOUBTFUL}; raise -n"
+    if n < USUAL_POINTS:
+        reason = f"{n} single points do not tell their error, expected {USUAL_POINTS}; raise -n"
         doubts.append(("invalid" if n < _POINTS_INVALID else "doubtful", reason))
     if error > _FORCE_ERROR_DOUBTFUL:
+        is_invalid = error > _FORCE_ERROR_INVALID
+        limit = _FORCE_ERROR_INVALID if is_invalid else _FORCE_ERROR_DOUBTFUL
         reason = (
-            f"the forces of {sample.name} are off by {error:.0%} (limit "
-            f"{_FORCE_ERROR_DOUBTFUL:.0%}), too far for a correction; improve the model first"
+            f"the forces of {sample.name} are off by {error:.1%} (limit {limit:.0%}), too far for "
+            "a correction; improve the model first"
         )
-        doubts.append(("invalid" if error > _FORCE_ERROR_INVALID else "doubtful", reason))
-    squares = np.sum(parts**2, axis=1)
+        doubts.append(("invalid" if is_invalid else "doubtful", reason))
+    squares = np.sum(shift.parts**2, axis=1)
+    whole = squares.sum() + np.sum(shift.run_error**2) + np.sum(np.square(sampling_error))
     heaviest = int(squares.argmax())
     others_eV = np.delete(difference.rest_eV, heaviest)
     is_far = abs(difference.rest_eV[heaviest] - others_eV.mean()) > _FAR * others_eV.std(ddof=1)
-    if n >= _POINTS_INVALID and is_far and squares[heaviest] > MOST_OF_ALL * squares.sum():
+    if n >= _POINTS_INVALID and is_far and squares[heaviest] > MOST_OF_ALL * whole:
         reason = (
             f"the frame at step {sample.frames.steps[difference.rows[heaviest]]} of {sample.name} "
-            f"makes {squares[heaviest] / squares.sum():.0%} of the squared error; check its "
+            f"makes {squares[heaviest] / whole:.0%} of the squared error; check its "
             "calculation, and look at it"
         )
         doubts.append(("doubtful", reason))
@@ -151,7 +156,7 @@ class Verification:
         observables = [result.numbers() for result in self.results.values()]
         return dict(as_json({"inputs": inputs, "observables": observables}))
 
-    def _in_short(self) -> str:
+    def __str__(self) -> str:
         return "; ".join(f"{name} = {result}" for name, result in self.results.items())
 
     def _with_aim(self, error: float | None) -> Verification:
@@ -162,9 +167,11 @@ class Verification:
         is_small = all(np.max(x.sampling_error) <= error for x in results)
         if is_small and all(x.verdict == "ok" for x in results):
             return replace(self, notes=[*self.notes, f"± {error:g}: reached"])
-        needed = float(max(_POINTS_DOUBTFUL, *(_needed(x, n, error) for x in results)))
+        needed = float(max(USUAL_POINTS, *(_needed(x, n, error) for x in results)))
         if self.force_error > _FORCE_ERROR_DOUBTFUL or needed <= n:
             needed, why = math.inf, "the verdict is not ok, and more single points do not mend that"
+        elif is_small:
+            why = f"the error is small enough, but it takes {needed:.0f} single points to know it"
         elif math.isinf(needed):
             why = "the error of the run alone is larger; run longer, or improve the model"
         else:
@@ -178,8 +185,12 @@ class Verification:
             return self
         model = samples[0].model
         how = f"fine-tune the model on {labels or 'these single points'}"
-        if labels and model and model.name:
-            how = f"quorum fit {labels} --fine-tune {model.name} -o tuned.pt".replace(" ", "\u00a0")
+        n_points = sum(len(sample.points) for sample in samples)
+        if labels and model and model.name and n_points >= _POINTS_INVALID:
+            how = f"quorum fit {labels} --fine-tune {model.name} -o tuned.pt"
+            if n_points < _FEW_FOR_A_FIT:
+                how += f" --members {n_points // 2}"
+            how = how.replace(" ", "\u00a0")  # a command stays on one line
         advice = f"next: {how}; then run again with it, and verify the new run"
         return replace(self, notes=[*self.notes, advice])
 
@@ -201,7 +212,7 @@ def notes_on(sample: Sample, difference: Difference) -> list[str]:
         f"DFT less model scatters by {spread_eV / sample.kT_eV:.2g} kT",
     ]
     if difference.fit_eV.any():
-        facts[-1] += f", of which a fit leaves {difference.rest_eV.std(ddof=1) / spread_eV:.0%}"
+        facts[-1] += f", after a fit by {difference.rest_eV.std(ddof=1) / sample.kT_eV:.2g} kT"
     if difference.has_forces:
         return ["; ".join([*facts, f"forces are off by {error:.0%}"])]
     missing = (

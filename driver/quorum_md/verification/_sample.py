@@ -73,8 +73,9 @@ class Sample:
             )
         results = result.calc.results
         energy_eV = float(results.get("free_energy", results["energy"]))  # it belongs to the forces
+        energy_eV -= float(self.energies_eV[row])  # the zero of a model file may be another
         if self.model is None:
-            self.points[row] = Point(row, energy_eV - float(self.energies_eV[row]))
+            self.points[row] = Point(row, energy_eV)
             return
         own, virial_eV, forces = self.model.result_in(row), np.nan, None
         if "stress" in results and np.any(results["stress"]):
@@ -86,7 +87,7 @@ class Sample:
             sizes = float(missed @ missed), float(np.sum(own.forces_eV_A**2))
             virials_eV = np.append(virials_eV, np.nan_to_num(own.virial_eV))
             forces = Forces(design.T @ design, design.T @ missed, *sizes, virials_eV)
-        self.points[row] = Point(row, energy_eV - own.energy_eV, virial_eV - own.virial_eV, forces)
+        self.points[row] = Point(row, energy_eV, virial_eV - own.virial_eV, forces)
 
     @property
     def rows(self) -> Integers:

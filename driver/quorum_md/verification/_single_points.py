@@ -24,7 +24,7 @@ from ..learning.calculate import calculate
 from ..structures.labels import take_results
 from ..structures.read import read_frames
 from ..tables import PathLike
-from ._results import FEWEST_POINTS, Verification
+from ._results import FEWEST_POINTS, USUAL_POINTS, Verification
 from ._sample import Sample
 
 
@@ -116,7 +116,10 @@ def verified(
     dft = Dft(dft) if isinstance(dft, str) and is_code(dft) else dft
     if not (isinstance(dft, Dft) or callable(dft) or hasattr(dft, "get_potential_energy")):
         files = _take(samples, dft)
-        return _judged(samples, judge, files, 0)._with_aim(error)
+        verification = _judged(samples, judge, files, 0)._with_aim(error)
+        if n > max(verification.n_single_points, USUAL_POINTS):
+            warn(f"-n: --dft has fewer than {n} results; add -o to write the missing frames")
+        return verification
     if not isinstance(dft, Dft):
         return _computed(samples, judge, _in_this_process(dft), "", n, error, most, tell)
     code, folder = dft._code(), Path(dft.folder).resolve()
@@ -197,7 +200,7 @@ def _computed(
         if not n < verification.n_needed < math.inf or n >= limit:
             return verification
         if tell is not None:
-            tell(f"{n} single points: {verification._in_short()}")
+            tell(f"{n} single points: {verification}")
         n = int(min(limit, max(verification.n_needed, n + 5)))
 
 
