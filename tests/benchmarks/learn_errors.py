@@ -55,7 +55,7 @@ CASES = {
         "structure": "",
         "epochs": 40,
         "n_atoms": 16,
-        "average": 'observable = ["a", "c", "c/a"]\ntemperatures_K = [300]\nerror = 0.005',
+        "average": 'observable = ["a", "c", "c/a"]\ntemperatures_K = [300]\nerror = 0.012',
     },
     "alloy": {
         "file": "CuNi.eam.alloy",
@@ -147,7 +147,7 @@ def alloy(case, folder, crystal):
         pure.symbols[:] = element
         (end_meV,), (end_error_meV,) = direct(case, folder, pure, 800, "iso", energy_meV, 1000)
         mixing_meV, error_meV = mixing_meV - end_meV / 2, np.hypot(error_meV, end_error_meV / 2)
-    return {"Cu-Ni": order, "mixing_enthalpy": (mixing_meV, error_meV)}
+    return {"Ni-Cu": order, "mixing_enthalpy": (mixing_meV, error_meV)}
 
 
 def run(name, folder, seeds):

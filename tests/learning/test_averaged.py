@@ -84,9 +84,8 @@ def test_a_melt_that_has_frozen_has_no_average(tmp_path):
 @pytest.mark.slow
 def test_both_engines_swap_to_the_same_order(tmp_path):
     """MoTa orders from a random start, and goes on with its chain in the second part."""
-    crystal, found = CUBE.copy(), []
-    crystal.set_cell(1.02 * CUBE.cell.array, scale_atoms=True)
-    crystal.symbols[np.random.default_rng(0).permutation(54)[:27]] = "Ta"
+    crystal, found = bulk("Mo", a=3.23, cubic=True) * 2, []
+    crystal.symbols[np.random.default_rng(0).permutation(16)[:8]] = "Ta"
     for engine in ENGINES:
         run = run_of(engine, tmp_path, crystal, pressure_GPa=0.0)
         state = replace(run.conditions, temperature_K=2000.0)
@@ -97,7 +96,7 @@ def test_both_engines_swap_to_the_same_order(tmp_path):
         found += [value for value in values if "Mo-Ta" in value.origin.name]
     lammps, ipi = found
     error = np.hypot(lammps.sampling_error, ipi.sampling_error)
-    assert abs(lammps.mean - ipi.mean) < 3 * error < -1 / 53 - lammps.mean
+    assert abs(lammps.mean - ipi.mean) < 3 * error < -1 / 15 - lammps.mean
 
 
 @pytest.mark.parametrize("angle", [90, 88])

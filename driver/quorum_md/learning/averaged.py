@@ -37,6 +37,7 @@ from ..runs import ipi, lammps
 from ..runs.run import Run
 from ..structures._write import write_frames
 from ..units import EV_A3_BAR, EV_A3_GPA
+from . import _scripts
 from ._crystal import barostat_of
 from ._observable import follows_atoms
 from .input import Dynamics
@@ -316,29 +317,6 @@ class AveragedRun(ABC):
         """The file with the positions of each of the runs of `_read`."""
 
 
-_SCRIPT = """units           metal
-atom_style      atomic
-{start}
-{potential}
-{velocities}
-compute         members all pair quorum
-variable        spread_eV equal "sqrt(({squares})/{degrees})/{n_atoms}"
-variable        strain equal "abs(vol/{volume_A3:.10g} - 1)"
-variable        outside equal "(v_spread_eV > {spread_eV:g}) || (v_strain > {most:g})"
-fix             npt all nph {shape} {bar:g} {bar:g} 0.5 ptemp {kelvin:g} pchain 1
-fix             bath all {thermostat}
-{swaps}
-fix             known all halt 10 v_outside > 0.5 error soft
-thermo_style    custom step temp pe vol press lx ly lz c_members[*]
-thermo_modify   norm no flush yes format float %.15g
-thermo          10
-dump            positions all custom {stride} {name}.dump id element x y z
-dump_modify     positions element {elements} sort id units yes
-run             {steps}
-write_restart   {name}.state
-"""
-
-
 class LammpsRun(AveragedRun):
     """An `AveragedRun` by LAMMPS, which `fix halt` ends."""
 
@@ -366,7 +344,7 @@ class LammpsRun(AveragedRun):
             ase.io.write(data, self.crystal, format="lammps-data", specorder=elements)
         bath = f"{kelvin:g} {kelvin:g} 0.1 {seed}"
         thermostat = f"temp/csvr {bath}" if self._is_of_motion else f"langevin {bath} zero yes"
-        script = _SCRIPT.format(
+        script = _scripts.LAMMPS.format(
             swaps=self._swaps(elements),
             start=f"read_restart {done[-1].name}.restart" if done else "read_data start.data",
             potential=lammps_potential(
@@ -421,39 +399,6 @@ class LammpsRun(AveragedRun):
         return [joined]
 
 
-_INPUT = """<simulation verbosity='low' safe_stride='1000' floatformat='%23.15e'>
-  <output prefix='{name}'>
-    <properties filename='out' stride='10' flush='10'> [ step, time{{picosecond}}, temperature{{kelvin}},
-      potential{{electronvolt}}, volume{{angstrom3}}, pressure_md{{gigapascal}} ] </properties>
-    <trajectory filename='committee_pot' stride='10' flush='10' extra_type='committee_pot'> extras </trajectory>
-    <trajectory filename='pos' stride='50' cell_units='angstrom'> positions{{angstrom}} </trajectory>
-  </output>
-  <total_steps> {steps} </total_steps>
-  <prng> <seed> {seed} </seed> </prng>
-  <ffdirect name='committee'> <pes>custom</pes> <pes_path>quorum_ipi_pes.py</pes_path>
-    <parameters> {{model: {model}, template: start.xyz}} </parameters> </ffdirect>
-  <system>
-    <initialize nbeads='1'> {start} </initialize>
-    <forces> <force forcefield='committee'/> </forces>
-    <ensemble>
-      <temperature units='kelvin'> {kelvin:.10g} </temperature>
-      <pressure units='gigapascal'> {pressure_GPa:.10g} </pressure>
-    </ensemble>
-    {before}<motion mode='dynamics'> <dynamics mode='npt'>
-      <timestep units='femtosecond'> {timestep_fs:g} </timestep>
-      <thermostat mode='{thermostat}'> <tau units='femtosecond'> 100 </tau> </thermostat>
-      <barostat mode='{barostat}'> <tau units='femtosecond'> 200 </tau> {fixed}
-        <thermostat mode='langevin'> <tau units='femtosecond'> 200 </tau> </thermostat>
-      </barostat>
-    </dynamics> </motion>{after}
-  </system>
-</simulation>
-"""  # noqa: E501
-_SWAP_MOTION = """
-    <motion mode='atomswap'> <atomswap> <names> [ {names} ] </names> <nxc> {n_swaps:g} </nxc>
-    </atomswap> </motion> </motion>"""
-
-
 class IpiRun(AveragedRun):
     """An `AveragedRun` by i-PI, whose output is watched while it runs."""
 
@@ -495,9 +440,9 @@ class IpiRun(AveragedRun):
             first = "<file mode='ase'> start.xyz </file> "
             first += f"<velocities mode='thermal' units='kelvin'> {self._first_K:g} </velocities>"
         names = ", ".join(self._setup.swapped)
-        return _INPUT.format(
+        return _scripts.IPI.format(
             before="<motion mode='multi'> " if names else "",
-            after=_SWAP_MOTION.format(names=names, n_swaps=self._n_swaps) if names else "",
+            after=_scripts.IPI_SWAPS.format(names=names, n_swaps=self._n_swaps) if names else "",
             name=name,
             steps=steps,
             seed=self.dynamics.seed + 1 + len(done),

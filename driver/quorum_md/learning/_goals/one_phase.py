@@ -108,14 +108,23 @@ class Crystal(Goal):
         suffix: str = "",
         swapped: tuple[str, ...] = (),
     ) -> AveragedRun:
-        """The run of a crystal, in a folder whose name may have a suffix."""
+        """The run of a crystal or of its melt, in a folder whose name may have a suffix."""
         is_of_motion, dynamics = any(map(follows_atoms, self.plan.observables)), self.settings.run
-        name = f"{state.temperature_K:g}K{suffix}{'-motion' if is_of_motion else ''}"
-        setup = _Setup(
-            self.plan.barostat, swapped, is_of_motion, is_melt=CRYSTAL not in self.phases
-        )
+        name, is_melt = f"{state.temperature_K:g}K{suffix}", CRYSTAL not in self.phases
+        atoms = self.start_of(crystal, model.with_name(f"melt-{name}.extxyz"), potential, state)
+        setup = _Setup(self.plan.barostat, () if is_melt else swapped, is_of_motion, is_melt)
+        folder = model.with_name(f"{name}-motion" if is_of_motion else name)
         kind, first = ENGINES[dynamics.engine], next(iter(self.plan.observables.values()))
-        return kind(model.parent / name, model, crystal, state, dynamics, first, setup)
+        run = kind(folder, model, atoms, state, dynamics, first, setup)
+        if atoms.info.get("config_type") == HALTED:
+            run._leave()
+        return run
+
+    def start_of(
+        self, crystal: Atoms, path: Path, potential: Potential, state: Conditions
+    ) -> Atoms:
+        """The structure with which the run of a crystal begins."""
+        return crystal
 
     def of(self, name: str, runs: Sequence[AveragedRun]) -> list[Sampled]:
         """The values of an observable by the runs of one temperature."""
@@ -143,30 +152,18 @@ class Melt(Crystal):
     def first_steps(self) -> int:
         return max(self.settings.run.steps, round(_MELT_FS / self.settings.run.timestep_fs))
 
-    def run_of(
-        self,
-        crystal: Atoms,
-        model: Path,
-        potential: Potential,
-        state: Conditions,
-        suffix: str = "",
-        swapped: tuple[str, ...] = (),
-    ) -> AveragedRun:
-        """The run of the melt of a crystal, which needs no swaps."""
-        path = model.parent / f"melt-{state.temperature_K:g}K{suffix}.extxyz"
+    def start_of(
+        self, crystal: Atoms, path: Path, potential: Potential, state: Conditions
+    ) -> Atoms:
+        """The melt of a crystal, which `path` keeps."""
         if not path.exists():
             self.in_time()
             self.folder.tell(f"  melting {crystal.get_chemical_formula()}")
-            run = self.settings.run
+            run, hot = self.settings.run, lenient(state, MELT)
             rng, step_fs = np.random.default_rng([run.seed, 3000]), run.timestep_fs
-            hot = lenient(state, MELT)
             melt = snapshot(
                 potential, crystal, hot, step_fs, rng, kind=MELT, barostat=True, strain=0
             )
             with writing(path, CONTINUE):
                 write_frames(path, [melt])
-        melt = read_frames(path)[0]
-        made = super().run_of(melt, model, potential, state, suffix)
-        if melt.info["config_type"] == HALTED:
-            made._leave()
-        return made
+        return read_frames(path)[0]
