@@ -105,9 +105,7 @@ def add_reweight(parser: Parser, add: Add) -> None:
 
 
 def _add_verify(parser: Parser, add: Add) -> None:
-    """A few frames of the run are computed with DFT. They give the average at the level of DFT,
-    with a measured error, for any model. --observable free_energy gives the shift of the free
-    energy. docs/how-to/verify.md says what is covered.
+    """It works for any model, and measures its error; docs/how-to/verify.md says what is covered.
     Examples:
       quorum verify log.lammps --trajectory run.dump --observable vol -o check.extxyz
       quorum verify log.lammps --trajectory run.dump --observable vol --dft check-done.extxyz
@@ -115,21 +113,27 @@ def _add_verify(parser: Parser, add: Add) -> None:
       quorum verify pin.toml --atoms 32 --dft dft.py:calculator --k-points 3 3 3 --error 10
     """
     parser.usage = "quorum verify RUN|pin.toml (-o FILE | --dft DFT) [options]"
-    add_run(parser, add)
+    add_rare = parser.add_argument_group("the run").add_argument
+
+    def add_of_run(name: str, **options: Any) -> Any:
+        is_usual = name in ("files", "--observable", "--trajectory")
+        return (add if is_usual else add_rare)(name, **options)
+
+    add_run(parser, add_of_run)
     for action in parser._actions:
         action.help = _OF_VERIFY.get(action.dest, action.help)
     frames: dict[str, Any] = {"type": _FramesToVerifyFile, "metavar": "FILE"}
     add("-o", "--output", **frames, help="write the frames for DFT as extended XYZ")
-    dft = "files of results; or dft.py:calculator, or a command with {input} and {output}"
+    dft = "files of results, dft.py:calculator, or a command"
     add("--dft", type=TEXT, nargs="+", default=[], metavar="DFT", help=dft)
     add("-n", type=int, default=20, metavar="N", help="single points, of each phase [20]")
-    aim = "compute more until each error is at most X; exit with 1 if it is not"
+    aim = "go on until each error is at most X, or exit with 1"
     add("--error", type=float, metavar="X", help=aim)
     add("--model", metavar="MODEL", help="potential that drove the run, if the run does not say")
     add("--atoms", type=int, metavar="N", help="for pin.toml: least atoms in the cells [32]")
     large = "a larger run of the same state, and its trajectory: its averages get the shifts"
-    add("--add-to", nargs="+", metavar="FILE", help=large)
-    add_figure(add, "draw the results against the number of single points, and the fit")
+    add_rare("--add-to", nargs="+", metavar="FILE", help=large)
+    add_figure(add, "draw the results against the number of single points")
     add_shared(add, "--json")
     add = parser.add_argument_group("DFT and small cells").add_argument
     mesh = "mesh of k-points with Γ, for atoms.info as in `quorum learn`"
