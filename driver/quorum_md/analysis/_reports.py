@@ -131,6 +131,8 @@ def report_of_every_state(file: str, observables: Sequence[str]) -> dict[str, An
 
 def sections_in(content: dict[str, Any], path: PathLike) -> list[dict[str, Any]]:
     """The sections in the JSON of any command, each with "inputs" and "observables"."""
+    if content.get("temperatures") == [] and "reached" in content:
+        raise QuorumError(f"{path}: holds no averages yet; let `quorum learn` go on")
     content = _as_averages(content)
     sections = content.get("temperatures") or content.get("potentials") or [content]
     is_list = isinstance(sections, list) and all(isinstance(x, dict) for x in sections)

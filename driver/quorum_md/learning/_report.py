@@ -80,7 +80,7 @@ def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
     names = ", ".join(settings.scripts | settings.data) or "no file"
     tell(f"DFT: {_calculations(plan)}; its settings are in {names}")
     if folder.labels.frames and (changes := labeller.changes()):
-        tell(f"{few(changes)}: has changed; the next start compares one result")
+        tell(f"{few(changes)}: has changed; the next start compares one result, and may refuse it")
     if file.settings.run.engine == "lammps" and not plugin.is_built():
         tell("LAMMPS: the first start builds pair_style quorum")
     n_done = 0 if folder.begins_anew else folder.labels.n_done
@@ -101,7 +101,7 @@ def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
     if n_least > max(0, n_most):
         tell(
             f"budget: {dft.calculations} calculations cannot reach the average; allow "
-            f"{n_done + n_least} or more in [dft]"
+            f"{n_done + n_least} or more in [dft], and as a rule twice as many"
         )
         return STOPPED
     tell(f"budget: {n_done} of {dft.calculations} calculations are done, {n_least} more at least")

@@ -324,5 +324,5 @@ def model_of(folder: Path, number: int) -> Path:
 def read_rounds(file: LearnFile, dft: dict[str, str]) -> Rounds:
     """The rounds of a folder, which must have begun."""
     if not (file.folder / ROUNDS).exists():
-        raise QuorumError(f"{file.folder}: has no {ROUNDS}; `quorum learn` has not begun there")
+        raise QuorumError(f"{file.folder}: has no round yet; start `quorum learn {file.path}`")
     return Rounds(file, dft)
