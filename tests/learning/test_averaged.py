@@ -88,7 +88,7 @@ def test_both_engines_swap_to_the_same_order(tmp_path):
     crystal.symbols[np.random.default_rng(0).permutation(16)[:8]] = "Ta"
     for engine in ENGINES:
         run = run_of(engine, tmp_path, crystal, pressure_GPa=0.0)
-        state = replace(run.conditions, temperature_K=2000.0)
+        state = replace(run.conditions, temperature_K=1200.0)
         run = replace(run, conditions=state, _setup=_Setup("iso", ("Mo", "Ta")))
         run.go_on(3000)
         run.go_on(3000)
