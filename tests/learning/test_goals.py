@@ -23,8 +23,11 @@ from quorum_md.errors import QuorumError
 from quorum_md.learning._alloy import alloy_of
 from quorum_md.learning._crystal import barostat_of
 from quorum_md.learning._dft.labeller import _for_units
+from quorum_md.learning._folder import Folder
+from quorum_md.learning._goals import goal_of
 from quorum_md.learning._goals.goal import lenient
 from quorum_md.learning._goals.lengths import Sampled, continued, need_of
+from quorum_md.learning._plan import make_plan
 from quorum_md.learning.cells import STRAINS, large_cell, scaled
 from quorum_md.learning.input import read_learn
 from quorum_md.learning.labels import NeedsPerson
@@ -167,6 +170,28 @@ def test_dft_gets_many_arrangements_and_both_end_members(tmp_path):
     n_gold = Counter(atoms.symbols.count("Au") for atoms in inputs)
     assert n_gold[0] >= 8 and n_gold[8] >= 8 and len(n_gold) > 3
     assert len({tuple(atoms.numbers) for atoms in inputs}) > 8
+
+
+@pytest.mark.parametrize("formula", ["Cu0.75Au0.25", "Au0.25Cu0.75"])
+def test_the_mixing_enthalpy_weighs_each_end_member_by_its_fraction(template, formula):
+    """Members err by 0.1 eV per atom of gold, which cancels, and by 2 meV/atom in mixing."""
+    edit(f'formula = "{formula}"', '"mixing_enthalpy"', "3")
+    file = read_learn("learn.toml")
+    goal = goal_of(make_plan(file), Folder(file))
+    n_atoms, errors = len(goal.plan.crystal), np.array([-1.0, 0.0, 1.0])
+    per_atom_eV = {"Cu": -3.5 + 0 * errors, "Au": -3.9 + 0.1 * errors}
+    alloy_eV = 0.75 * per_atom_eV["Cu"] + 0.25 * per_atom_eV["Au"] - 0.040 + 0.002 * errors
+
+    def run(members_eV):
+        others = {"verdict": "ok", "reasons": [], "origin": Origin(unit="eV")}
+        numbers = n_atoms * members_eV.mean(), 1e-3 * n_atoms, n_atoms * members_eV, 0.0
+        enthalpy, state = from_members(*numbers, **others), SimpleNamespace(temperature_K=800.0)
+        return SimpleNamespace(_enthalpy=lambda: enthalpy, conditions=state)
+
+    runs = [run(alloy_eV), *(run(per_atom_eV[element]) for element in goal.ends)]
+    value = goal.of("mixing_enthalpy", runs)[0].value
+    exact = -40.0, np.linalg.norm([1, 0.75, 0.25]), 2.0
+    assert (value.mean, value.sampling_error, value.model_error) == pytest.approx(exact)
 
 
 def test_one_arrangement_at_seven_volumes_has_no_wrong_units():
