@@ -41,6 +41,13 @@ def shipped_names() -> list[str]:
     return sorted(path.stem for path in SHIPPED.glob("*.pt"))
 
 
+def known_sources(quantity: str) -> str:
+    """What may be named for a dipole, a polarisability or anything else, as part of a message."""
+    names = [name for name in shipped_names() if quantity not in UNITS or name.endswith(quantity)]
+    names += ["model.pt"] if quantity == POLARISABILITY else ["model.pt", CHARGES]
+    return f"{', '.join(names)} or my.py:function"
+
+
 def names_model(text: str) -> bool:
     """True for "dipole.pt:dipole", for "dipole.pt" and for a shipped name, also with options."""
     name = text.partition(",")[0]

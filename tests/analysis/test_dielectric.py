@@ -8,7 +8,9 @@ import pytest
 import lammps_like
 import quorum_md
 from exact_series import ar1, assert_unit_normal
+from lammps_tools import run_lammps
 from quorum_md.errors import QuorumError
+from quorum_md.runs.records import read_records, write_records
 from quorum_md.tables import Column
 
 VOLUME_A3, KT_EV = 2000.0, 300 * 8.617333262e-5
@@ -110,3 +112,48 @@ def test_units_and_jumps(run_of):
 def test_sources_that_are_refused(run_of, name, message):
     with pytest.raises(QuorumError, match=message):
         run_of(M=np.ones((50, 3))).reweight(name)
+
+
+# 8 pairs of ions of ±1 e, each with a spring of 4 eV/Å² and no length
+OSCILLATORS = """
+log log.lammps
+units metal
+atom_style full
+lattice custom 6 basis 0 0 0 basis 0.01 0 0
+region box block 0 2 0 2 0 2
+create_box 2 box bond/types 1 extra/bond/per/atom 1 extra/special/per/atom 1
+create_atoms 1 box basis 2 2
+set type 1 charge 1
+set type 2 charge -1
+mass 1 64
+mass 2 16
+pair_style zero 1
+pair_coeff * *
+bond_style harmonic
+bond_coeff 1 2 0
+special_bonds lj/coul 0 1 1
+create_bonds many all all 1 0 0.1
+fix move all nve
+fix bath all langevin 300 300 0.05 1 zero {}
+timestep 0.002
+compute dipole all dipole
+thermo_style custom step temp pe vol c_dipole[*]
+thermo 50
+run 50000
+"""
+
+
+def test_shared_kicks_of_a_thermostat_heat_the_dipole(tmp_path):
+    exact = PER_VARIANCE * VOLUME_A3 / 12**3 * 8 * KT_EV / 4
+    results = []
+    for zero in ("no", "yes"):
+        run_lammps(OSCILLATORS.format(zero), tmp_path)
+        write_records(tmp_path / "run.h5", quorum_md.load_runs(tmp_path / "log.lammps", discard=9))
+        results.append(
+            read_records(tmp_path / "run.h5")[0].reweight("dielectric_constant:c_dipole")
+        )
+    right, heated = results
+    assert right.verdict == "ok" and abs(right.mean - 1 - exact) < 3 * right.sampling_error
+    factor = (64 + 16) ** 2 / (4 * 64 * 16)
+    assert abs(heated.mean - 1 - factor * exact) < 3 * heated.sampling_error < 0.2 * exact
+    assert heated.verdict == "doubtful" and "zero yes" in heated.reasons[0]

@@ -113,7 +113,9 @@ def test_dipoles_on_any_branch_and_in_debye(liquid, tmp_path, capsys):
     assert main(words.split()) == 2
     assert "on no branch do the dipoles follow" in capsys.readouterr().err
     assert main([*words.split(), "--property-unit", "debye"]) == 0
-    assert "of 40 dipoles were on another branch" in capsys.readouterr().err
+    printed = capsys.readouterr()
+    assert "of 40 dipoles were on another branch" in printed.err
+    assert 0 < float(printed.out.partition("off by ")[2].split()[0]) < 5
     model = FileOutput(tmp_path / "M.pt", "M")
     for atoms in liquid[40:]:
         exact = molecular_dipoles(atoms).sum(axis=0)
@@ -195,7 +197,7 @@ def test_a_label_between_two_branches(liquid):
         ("M", "dipole", {"unit": "nm"}, "expected e\\*angstrom, debye"),
         ("M", "vector", {"formal_charges": WATER}, "expected dipole"),
         ("M", "vector", {"centres": ["C"]}, "--centres"),
-        ("M", "vector", {"n_members": 32}, "44 labels are too few"),
+        ("M", "vector", {"n_members": 32}, "44 labels are too few.* or --members 22"),
         ("M", "vector", {"cutoff_A": 0.3}, "some neighbours are within"),
         ("M", "tensor", {}, "has 3 numbers, expected 6 or 9"),
         ("dipole", "vector", {}, "has no dipole, but mu, M"),
@@ -212,6 +214,8 @@ def test_fits_that_are_refused(liquid, name, kind, options, message):
         ("--property M", "or --as for a vector"),
         ("--as dipole", "needs --property"),
         ("--property M --centres O", "--centres: needs --as"),
+        ("--property M --as vector --held-out other.extxyz", "--held-out: is not used"),
+        ("--property M --as Polarizability --json", "--json: is not used"),
         ("--property M --as vector --features hea25", "--features: is not used"),
     ],
 )

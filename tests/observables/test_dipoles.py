@@ -1,6 +1,7 @@
 """Dipoles of wrapped trajectories, and infrared and Raman spectra in absolute units."""
 
 import json
+import re
 
 import ase.io
 import numpy as np
@@ -167,3 +168,67 @@ def test_shipped_models_give_a_model_error(liquid, tmp_path):
     model = FileOutput("water-dipole")
     dipoles = np.array([model(atoms) for atoms in ase.io.read(path, ":")])
     np.testing.assert_allclose(dipoles_of(path, model).values, dipoles, atol=1e-9)
+
+
+def test_a_dipole_is_computed_once_for_all_observables(liquid, monkeypatch):
+    path, log, _ = liquid
+    steps = []
+
+    def count(self, atoms):
+        steps.append(atoms.info["step"])
+        return np.zeros((2, 3))
+
+    monkeypatch.setattr(FileOutput, "_as_given", count)
+    names = ["infrared:water-dipole,resolution_cm=1000", "dielectric_constant:water-dipole"]
+    quorum_md.averages_of(log, names, trajectories=path)
+    assert steps == list(range(50))
+
+
+@pytest.mark.parametrize("stated", ["", ",resolution_cm=1", ",resolution_cm=5000"])
+def test_the_resolutions_that_a_message_offers_are_taken(liquid, stated):
+    options = {"timestep_fs": 2.0, "temperature_K": 300}
+    with pytest.raises(QuorumError, match="state resolution_cm, from") as caught:
+        compute(f"infrared:charges{stated}", liquid[0], **options)
+    offered = re.findall(r"\((\S+) 1/cm\)", str(caught.value))
+    spectra = [
+        compute(f"infrared:charges,resolution_cm={x}", liquid[0], **options) for x in offered
+    ]
+    assert [series.span for series in spectra] == [24, 16]
+
+
+@pytest.mark.parametrize(
+    "name, message",
+    [
+        ("infrared", "needs a dipole after a colon: water-dipole, model.pt, charges or"),
+        ("raman:alpha", "expected water-polarisability, model.pt or my.py"),
+        ("infrared:none.pt", "no such model file; .* water-dipole"),
+        ("infrered:charges", 'did you mean "infrared"'),
+        ("dielectric_constant:water-dipol", "has no column 'water-dipol'"),
+    ],
+)
+def test_misspelt_names(liquid, name, message):
+    with pytest.raises(QuorumError, match=message):
+        quorum_md.average(liquid[1], name, trajectories=liquid[0])
+
+
+def test_other_elements_and_vacuum_are_refused_with_advice(tmp_path):
+    salt = ions([[0, 0, 0], [2.5, 0, 0]])
+    with pytest.raises(QuorumError, match="got the element Na, expected only H O"):
+        FileOutput("water-dipole")(salt)
+    salt.pbc, salt.cell = False, None
+    path = written(tmp_path / "gas.extxyz", [salt.copy() for _ in range(3)])
+    with pytest.raises(QuorumError, match="give a molecule a box: --cell"):
+        compute("infrared:charges", path, timestep_fs=2.0, temperature_K=300)
+
+
+def test_the_table_of_a_raman_spectrum_has_wavenumbers(liquid, tmp_path, capsys):
+    path, log, _ = liquid
+    (tmp_path / "my.py").write_text("def f(atoms):\n    return atoms.positions[:3]\n")
+    name, table = f"raman:{tmp_path}/my.py:f,resolution_cm=1100", tmp_path / "raman.dat"
+    words = f"reweight {log} --trajectory {path} --discard 0 --observable {name} --table {table}"
+    assert main(words.split()) == 0
+    wavenumbers = np.arange(9) / (16 * 2e-15 * 2.99792458e10)
+    np.testing.assert_allclose(np.loadtxt(table)[:, 2], [*wavenumbers, *wavenumbers])
+    assert table.read_text().count("# anisotropic") == 9
+    printed = " ".join(capsys.readouterr().out.split())
+    assert "segments of 0.032 ps" in printed and "members differ" not in printed

@@ -139,6 +139,8 @@ def averages_of(
     if each is None:
         whole = group(*range(len(runs)))
         if files and whole.along is None:
+            if names:  # one of them may be misspelt, which this says
+                section(whole)
             raise QuorumError("--trajectory: no observable needs it; name one with --observable")
         return [section(whole, kelvin) for kelvin in kelvins or [None]]
     files = trajectory_of_each(runs, files)

@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
+from functools import cache
 from typing import Any
 
 import numpy as np
@@ -23,6 +24,7 @@ from ..observables import (
     parse,
 )
 from ..observables._dipoles import OF_IONS, Source
+from ..observables.diffusion import DYNAMICS
 from ..runs._dielectric import CONSTANT, TENSOR, column_of, sources_in
 from ..runs._fluctuations import fluctuation_named
 from ..runs.pool import pooled, pooled_order
@@ -60,6 +62,7 @@ class TrajectoryObservables:
         self._with_sources: dict[str, list[tuple[Run, tuple[str, ...]]]] = {}  # runs with notes
         plain = [name for name in names if not fluctuation_named(name)]
         self._series: dict[str, list[tuple[Run, Series]]] = {name: [] for name in plain}
+        function = cache(_function)  # observables of one model share it
         for run, files in zip(runs, trajectories, strict=True):
             if len(files) not in (1, run.n_beads):
                 raise QuorumError(
@@ -68,8 +71,8 @@ class TrajectoryObservables:
                 )
             step_fs = run.timestep_fs if timestep_fs is None else timestep_fs
             sources = _computed_sources(names, run)
-            requests = [_request(name, step_fs, run.temperature_K) for name in plain]
-            requests += [Source(_function(text), quantity) for quantity, text in sources]
+            requests = [_request(name, step_fs, run.temperature_K, function) for name in plain]
+            requests += [Source(function(text), quantity) for quantity, text in sources]
             moving = [x for x in names if RECIPES.get(x.partition(":")[0]) in MOVING]
             if moving and run.n_beads > 1 and not files[0].first().centroid:
                 raise QuorumError(f"{moving[0]}: needs the trajectory of the centroid (x_centroid)")
@@ -136,6 +139,8 @@ class TrajectoryObservables:
         alike: dict[str, list[str]] = {}  # notes that differ only in their numbers
         for note in dict.fromkeys(note for series in ordered for note in series.notes):
             alike.setdefault(re.sub(r"[\d.]+", "", note), []).append(note)
+        if runs[0].energies_eV.shape[1] == 1:  # there are no members to differ
+            alike = {key: own for key, own in alike.items() if own != [DYNAMICS]}
         notes = [
             f"{name}: {first}" + f" (in the first run, similar in {len(more)} more)" * bool(more)
             for first, *more in alike.values()
@@ -158,14 +163,17 @@ def _function(text: str) -> Any:
     return output_named(text)
 
 
-def _request(name: str, timestep_fs: float | None, temperature_K: float) -> ObservableRequest:
-    """An observable with its options, including those of `OF_RUN` that it needs."""
+def _request(
+    name: str, timestep_fs: float | None, temperature_K: float, function: Callable[[str], Any]
+) -> ObservableRequest:
+    """An observable with its options, including those of `OF_RUN` that it needs. `function` opens
+    the output of a model."""
     if name.partition(":")[0] not in RECIPES and names_model(name):
-        return _function(name), {}
+        return function(name), {}
     recipe, stated = parse(name)
     options: dict[str, Any] = {}
     if names_model(str(stated.get("of"))):
-        options["of"] = _function(stated["of"])
+        options["of"] = function(stated["of"])
     parameters = inspect.signature(RECIPES[recipe]).parameters if recipe in RECIPES else {}
     if "temperature_K" in parameters and "temperature_K" not in stated:
         options["temperature_K"] = temperature_K

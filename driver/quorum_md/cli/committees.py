@@ -131,6 +131,12 @@ def _fit_property(args: argparse.Namespace, out: Path) -> None:
     if args.charges is not False:
         advice = "a dipole takes --formal-charges" if args.kind else "leave it out with --property"
         raise QuorumError(f"--charges: belongs to a fit of energies; {advice}")
+    for key in ("held_out", "fine_tune", "epochs", "plot", "json"):
+        if getattr(args, key) is not None:
+            problem = f"--{key.replace('_', '-')}: is not used with --property; leave it out"
+            if args.kind is not None:
+                raise QuorumError(problem)
+            warn(problem)  # released versions took it
     stated = {"elements": args.elements, "units": args.units}
     frames = [atoms for path in (*args.data, *args.add) for atoms in read_frames(path, **stated)]
     options = {"n_members": args.n_members, "seed": args.seed}
@@ -144,9 +150,10 @@ def _fit_property(args: argparse.Namespace, out: Path) -> None:
         fit = fit_tensor(frames, args.property, args.kind, **options)
     save(fit.model, out)
     fraction = float(np.sqrt((fit.errors**2).mean() / max((fit.size**2).mean(), 1e-300)))
+    percent = f"{100 * fraction:.2g}" if fraction < 0.1 else f"{100 * fraction:.0f}"
     print(
         f"{out}: {args.property}, {args.n_members} members, fitted to {len(frames)} structures; "
-        f"off by {100 * fraction:.0f} % of what it varies by, on structures left out one by one"
+        f"off by {percent} % of what it varies by, on structures left out one by one"
     )
     if args.kind is None and len(fit.size) in (3, 6, 9) and args.axis is None:
         print(

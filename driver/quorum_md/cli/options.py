@@ -199,11 +199,16 @@ def add_learn(parser: Parser, add: Add) -> None:
     add_shared(add, "--json")
 
 
+def _british(word: str) -> str:
+    return word.lower().replace("polariz", "polaris")
+
+
 def add_fit(parser: Parser, add: Add) -> None:
     """Prints errors, spread and rms z-scores (error over spread) on held-out structures, for each
     config_type. Start an interrupted fit again to continue it.
-    Example:
+    Examples:
       quorum fit data.extxyz -o model.pt --members 32 --cutoff 5.0
+      quorum fit data.extxyz -o dipole.pt --property mu --as dipole --formal-charges O=-2,H=1
     """
     parser.usage = "quorum fit DATA.extxyz ... -o OUT.pt [options]"
     # names are those of `FitOptions` and `Training`
@@ -263,7 +268,7 @@ def add_fit(parser: Parser, add: Add) -> None:
     add("--axis", metavar="NAME", help="name of the property's grid, such as the energies of a DOS")
     kinds = "vector", "tensor", "dipole", "polarisability"
     turns = f"it turns with the structure, and needs no --features: {', '.join(kinds)}"
-    add("--as", dest="kind", choices=kinds, metavar="KIND", help=turns)
+    add("--as", dest="kind", type=_british, choices=kinds, metavar="KIND", help=turns)
     unit = "its unit; for a dipole e*angstrom (default), debye or atomic"
     add("--property-unit", default="", metavar="U", help=unit)
     formal = "whole charges of the elements, for the dipole of a periodic cell: O=-2,H=1"

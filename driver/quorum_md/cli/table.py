@@ -122,10 +122,13 @@ def columns(sections: Sequence[Section]) -> str:
         head.append(f"# {number}: {title}" + (f" against {against}" if axes else ""))
         curve = len(axes) == 1 and not names
         for k, (mean, sampling, model, bound) in enumerate(_rows_of(result)):
-            place = float(axes[0].values[k]) if curve else k
+            place, name = float(axes[0].values[k]) if curve else k, names[k] if names else ""
+            if len(axes) == 2 and axes[1].name == "wavenumber":  # a curve for each part
+                part, column = divmod(k, len(axes[1].values))
+                place, name = float(axes[1].values[column]), axes[0].labels[part]
             errors = (math.nan, bound) if is_bound(model) else (model, math.nan)
             cells = [f"{x:.10g}" for x in (T, place, mean, sampling, *errors)]
-            lines.append(" ".join([str(number), *cells]) + (f"  # {names[k]}" if names else ""))
+            lines.append(" ".join([str(number), *cells]) + (f"  # {name}" if name else ""))
     return "\n".join([*head, *lines]) + "\n"
 
 

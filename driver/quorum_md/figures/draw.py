@@ -28,6 +28,7 @@ from . import (
     plain,
     style,
 )
+from .quantities import typeset
 from .series import Averages
 
 if TYPE_CHECKING:
@@ -280,7 +281,7 @@ def draw_curves(ax: Axes, data: Averages, panel: int = 0, against: str = "T / K"
         marker = "o" if len(x) <= _MARKED else None
         ax.plot(x, mean, color=color, ls=_DASHES.get(verdict, "-"), marker=marker, label=label)
     symbol = f"${along.name}$" if len(along.name) == 1 else along.name  # a word is no formula
-    ax.set_xlabel(f"{symbol} / {along.unit}" if along.unit else along.name)
+    ax.set_xlabel(f"{symbol} / {typeset(along.unit)}" if along.unit else along.name)
     if along.name == "lag":  # a displacement starts at the origin, and its slope is read from there
         ax.update_datalim([(0, 0)])
         ax.autoscale_view()

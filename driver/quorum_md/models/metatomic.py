@@ -285,8 +285,12 @@ class FileOutput:
     ):
         self.__name__ = f"{path}:{name}" if name else str(path)
         is_shipped = str(path) in shipped_names() and not Path(path).is_file()
+        if not is_shipped and not Path(path).is_file() and Path(path).suffix == ".pt":
+            names = ", ".join(shipped_names())
+            raise QuorumError(f"{path}: no such model file; give one that exists, or {names}")
         model = load_file(SHIPPED / f"{path}.pt" if is_shipped else find_model(path), extensions)
         capabilities = model.capabilities()
+        self._types = sorted(capabilities.atomic_types)
         offered = {full.rpartition("::")[2]: full for full in capabilities.outputs}
         if not name:
             name, *others = sorted({output.removesuffix("_ensemble") for output in offered})
@@ -349,6 +353,12 @@ class FileOutput:
         return pairs, values if self.committee else values[None]
 
     def _blocks(self, atoms: Atoms) -> list[TensorBlock]:
+        if others := {*atoms.numbers.tolist()}.difference(self._types):
+            known = " ".join(chemical_symbols[z] for z in self._types if z < len(chemical_symbols))
+            raise QuorumError(
+                f"{self.__name__}: got the element {chemical_symbols[min(others)]}, expected only "
+                f"{known}; fit a model for it (quorum fit --property)"
+            )
         batch = SystemBatch([atoms], self._requests, *self._options)
         options = mta.ModelEvaluationOptions("angstrom", outputs={self._name: self._output})
         try:

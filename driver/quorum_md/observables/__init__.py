@@ -26,7 +26,7 @@ from typing import Any
 import numpy as np
 
 from .. import former
-from .._electric import CHARGES, DIPOLE, POLARISABILITY, shipped_names
+from .._electric import CHARGES, DIPOLE, POLARISABILITY, known_sources
 from ..arrays import Array
 from ..checks import nearest
 from ..errors import QuorumError
@@ -107,17 +107,19 @@ def _in_each_frame(first: Frames, of: str | Function, user: str) -> tuple[str, P
     """The name and the recipe of an observable that another one is made of."""
     if isinstance(of, str) and of == CHARGES:
         return of, _dipoles.with_charges(_dipoles.OfCharges())
-    if isinstance(of, str) and ":" not in of and of.partition(",")[0] not in RECIPES:
-        known = ", ".join([*shipped_names(), "model.pt", CHARGES])
-        raise QuorumError(f"{user}: got {of!r}, expected {known} or my.py:function")
+    recipes = () if user in (DIPOLE, POLARISABILITY) else RECIPES  # alpha is an angle there
+    if isinstance(of, str) and ":" not in of and of.partition(",")[0] not in recipes:
+        raise QuorumError(f"{user}: got {of!r}, expected {known_sources(user)}")
     name, build, options = _resolve(of)
     if build in MOVING:
         raise QuorumError(f"{user}: {name} needs the whole run; expected a value for each frame")
     return name, build(first, **options)
 
 
-def _source(first: Frames, of: str | Function, quantity: str) -> PerFrame:
-    """Recipe for a dipole in e Å, or for a polarisability in Å³."""
+def _source(first: Frames, of: str | Function | PerFrame, quantity: str) -> PerFrame:
+    """Recipe for a dipole in e Å, or for a polarisability in Å³; `of` may be that already."""
+    if isinstance(of, PerFrame):
+        return of
     name, observable = _in_each_frame(first, of, quantity)
     return _dipoles.checked(observable, name, quantity, first)
 
@@ -150,6 +152,7 @@ _UNITS = {  # of the recipes, for the manual; the others are pure numbers
     **{"diffusion": "Å²/ps", "vibrations": "1/THz", "spectrum": "(its unit/ps)²/THz"},
     **{"infrared": _optical.INFRARED_UNIT, "raman": _optical.RAMAN_UNIT},
 }
+_QUANTITIES: dict[Function, str] = {_infrared: DIPOLE, _raman: POLARISABILITY}  # that they are of
 _WHOLE = (diffusion.msd, diffusion.diffusion, diffusion.vibrations)  # need the whole trajectory
 MOVING = (*_WHOLE, _spectrum, _infrared, _raman)  # need real dynamics, not that of beads
 _OF_CELL = ("volume", "density", "lattice_parameter", "cell", "unit_cell", *_unit_cell.UNITS)
@@ -278,7 +281,14 @@ def _one_pass(
 ) -> list[Series]:
     first = trajectory.first()
     per_frame: dict[int, PerFrame] = {}
+    sources: dict[tuple[Any, str], PerFrame] = {}  # each is computed once for all that use it
     for k, (_, build, options) in enumerate(resolved):
+        if quantity := options["quantity"] if build is _source else _QUANTITIES.get(build):
+            of = options["of"]
+            key = of if isinstance(of, str) else id(of), quantity
+            if key not in sources:
+                sources[key] = _dipoles.shared(_source(first, of, quantity))
+            options = options | {"of": sources[key]}
         if build not in _WHOLE:
             per_frame[k] = build(first, **options)
     whole = diffusion.Whole(dynamics) if len(per_frame) < len(resolved) else None
@@ -360,6 +370,8 @@ def _converted(name: str, options: dict[str, Any]) -> dict[str, Any]:
             converted[key] = convert(hints[key], value, unit_of(key))
         except QuorumError as error:
             raise QuorumError(f"{name}: {key}: {error}") from None
+    if "of" not in converted and (quantity := _QUANTITIES.get(RECIPES[name])):
+        raise QuorumError(f"{name}: needs a {quantity} after a colon: {known_sources(quantity)}")
     for key, parameter in known.items():
         if parameter.default is parameter.empty and key not in converted:
             raise QuorumError(f"{name}: {key}: this option is missing; add {key}=…")

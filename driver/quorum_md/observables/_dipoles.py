@@ -42,7 +42,10 @@ class OfCharges:
     def _local_and_charges(self, atoms: Atoms) -> tuple[Array, Array]:
         charges_e = atoms.get_initial_charges()
         if not charges_e.any():
-            raise QuorumError("charges: the trajectory has none; dump them (column q)")
+            raise QuorumError(
+                "charges: the trajectory has none; write them (q in a dump, initial_charges in "
+                "extended XYZ), or give the dipole as my.py:function"
+            )
         return np.zeros(3), charges_e
 
 
@@ -135,6 +138,19 @@ def checked(observable: PerFrame, name: str, quantity: str, first: Frames) -> Pe
         return values.reshape(*kept, *shape)
 
     return replace(observable, evaluate=evaluate, unit=UNITS[quantity], notes=notes)
+
+
+def shared(observable: PerFrame) -> PerFrame:
+    """An observable that several others can ask for the same frames, at the cost of one."""
+    last: tuple[Frames, Array] | None = None
+
+    def evaluate(frames: Frames) -> Array:
+        nonlocal last
+        if last is None or last[0] is not frames:
+            last = frames, observable.evaluate(frames)
+        return last[1]
+
+    return replace(observable, evaluate=evaluate)
 
 
 def _refuse_jumps(evaluate: Callable[[Frames], Array], frames: Frames, name: str) -> None:

@@ -9,17 +9,15 @@ from ..arrays import Array
 from ..errors import QuorumError
 from ..structures.frames import Frames, check_periodic
 from ..units import _EV_DA, COULOMB_EV_A, thermal_energy_eV
-from .diffusion import _check_positive, power_spectrum
+from .diffusion import _WAVENUMBER_THZ, _check_positive, power_spectrum
 from .frames import Axis, PerFrame, Series
 
 INFRARED_UNIT, RAMAN_UNIT = "1/cm", "Å cm/Da"
-_LIGHT_A_PS, _CM_A = 2.99792458e6, 1e8
-_WAVENUMBER_THZ = _LIGHT_A_PS / _CM_A  # 1 cm⁻¹ in THz
 
 
 def infrared(powers: Array) -> Array:
     """n(ω) α(ω) in 1/cm from P/(V kT) of the dipole: nα = P/(12 ε₀ c V kT)."""
-    return powers * (4 * np.pi * COULOMB_EV_A / (12 * _LIGHT_A_PS) * _CM_A)
+    return powers * (4 * np.pi * COULOMB_EV_A / (12 * _WAVENUMBER_THZ))  # c in cm/ps
 
 
 def raman(powers: Array) -> Array:
@@ -40,7 +38,11 @@ def spectrum_of(
     resolution_cm: float | None,
 ) -> PerFrame:
     """The spectrum of a source against wavenumbers; `convert` is `infrared` or `raman`."""
-    check_periodic(first, convert.__name__)
+    try:
+        check_periodic(first, convert.__name__)
+    except QuorumError as error:
+        advice = "intensities are per volume, so give a molecule a box: --cell 20 20 20"
+        raise QuorumError(f"{error}; {advice}") from None
     _check_positive("temperature_K", temperature_K)
     resolution_THz = None
     if resolution_cm is not None:

@@ -375,6 +375,7 @@ def stride_of(steps: Integers) -> int:
 # A run is cut into segments. Each has a power spectrum, which belongs to its first frame. The
 # factor (x/sin x)² with x = πνΔt corrects for derivatives that are differences between frames.
 
+_WAVENUMBER_THZ = 0.0299792458  # 1 cm⁻¹ in THz
 _SEGMENTS = 40  # number of segments if no resolution is given
 _FEWEST_FRAMES = 16  # shortest segment
 _FASTEST = 0.9  # start of the end of the spectrum, as a fraction of the Nyquist frequency
@@ -392,15 +393,29 @@ class _Segments:
             # longer segments than the run are refused below
             self.length = int(np.ceil(min(n_rates + 1, 1 / (resolution_THz * self.step_ps))))
         if self.length < _FEWEST_FRAMES or n_rates < 2 * self.length:
-            raise QuorumError(
-                f"spectrum: {n_rates} frames are too few for segments of {self.length}; write "
-                "frames more often, run longer, or state resolution_THz"
-            )
+            raise QuorumError(self._advice(n_rates, resolution_THz is not None))
         self.n = n_rates // self.length
         self.steps = steps[: self.n * self.length : self.length]
         self.span = stride_of(steps) * self.length
         self.frequencies = np.fft.rfftfreq(self.length, self.step_ps)
         self.axis = Axis("frequency", "THz", tuple(self.frequencies.tolist()))
+
+    def _advice(self, n_rates: int, is_stated: bool) -> str:
+        """The message for a run that cannot be cut, with resolutions that it allows."""
+        if n_rates < 2 * _FEWEST_FRAMES:
+            return (
+                f"spectrum: {n_rates} frames are too few, expected at least {2 * _FEWEST_FRAMES}; "
+                "write frames more often, or run longer"
+            )
+        ends_THz = (1 / (n * self.step_ps) for n in (n_rates // 2 - 0.5, _FEWEST_FRAMES - 0.5))
+        allowed = " to ".join(f"{x:.4g} THz ({x / _WAVENUMBER_THZ:.4g} 1/cm)" for x in ends_THz)
+        if is_stated and self.length < _FEWEST_FRAMES:
+            found = f"segments of {self.length} frames are too short; write frames more often"
+        elif is_stated:
+            found = f"{n_rates} frames are too few for two segments of that resolution; run longer"
+        else:
+            found = f"{n_rates} frames are too few for {_SEGMENTS} segments; run longer"
+        return f"spectrum: {found}, or state resolution_THz, from {allowed}"
 
     def powers(self, values: Array) -> Array:
         """Power spectra (n, …, ν) of the time derivative of (F, …); ∫ dν gives its mean square."""
@@ -416,12 +431,14 @@ class _Segments:
         total = powers.reshape(-1, len(self.frequencies)).mean(axis=0)
         highest = self.frequencies[-1]
         fast = total[self.frequencies > _FASTEST * highest].sum() / max(total.sum(), 1e-300)
+        cut = f"its frames in the table are segments of {self.length * self.step_ps:.3g} ps"
         if fast < _MOST_AT_END:
-            return (DYNAMICS,)
+            return DYNAMICS, cut
         return (
             f"{100 * fast:.0f} % of the spectrum lies at its end, {highest:.3g} THz: atoms vibrate "
             "faster than frames are written, so write them more often",
             DYNAMICS,
+            cut,
         )
 
 

@@ -248,6 +248,7 @@ def _joined(runs: Sequence[Run]) -> Run:
         n_discarded=sum(run.n_discarded for run in runs),
         committee_paths=tuple(path for run in runs for path in run.committee_paths),
         checked=all(run.checked for run in runs),
+        _shares_kicks=any(run._shares_kicks for run in runs),
         departures=tuple(sorted((x for run in runs for x in run.departures), key=lambda x: x.step)),
         digests=tuple(dict.fromkeys(digest for run in runs for digest in run.digests)),
         weights=None,

@@ -124,6 +124,8 @@ def _write(group: h5py.Group, run: Run) -> None:
     group.attrs["timestep_fs"] = np.nan if run.timestep_fs is None else run.timestep_fs
     if run.damping_time_fs is not None:
         group.attrs["damping_time_fs"] = run.damping_time_fs
+    if run._shares_kicks:
+        group.attrs["shares_kicks"] = True
     group.attrs["n_atoms"] = run.n_atoms or 0
     group.attrs["driven_by"] = run.reference_name
     group.attrs["notes"] = [str(note) for note in run.notes]  # h5py takes no subclass of str
@@ -204,6 +206,7 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
         exchange=str(attributes.get("exchange", "")),
         damped=bool(attributes.get("damped", False)),
         damping_time_fs=float(attributes.get("damping_time_fs", 0.0)) or None,
+        _shares_kicks=bool(attributes.get("shares_kicks", False)),
         biases=tuple(Bias(**fields) for fields in json.loads(attributes.get("biases", "[]"))),
         trajectories=trajectories,
         first_step=int(attributes["first_step"]) if "first_step" in attributes else None,

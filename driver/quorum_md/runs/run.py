@@ -28,6 +28,7 @@ from ..errors import QuorumError
 from ..tables import Column, Table, check_finite, fluctuates
 from ..units import ENERGY_EV, energy_unit_eV, thermal_energy_eV
 from ._departures import Departure
+from ._dielectric import CONSTANT, TENSOR
 from ._fluctuations import Fluctuation, converted, fluctuation_named
 
 if TYPE_CHECKING:
@@ -38,6 +39,13 @@ REPLICA = "replica"  # column with the replica that each frame of a replica exch
 HEAT_CAPACITY = "heat_capacity"  # an observable without a column
 ALLOWED_KT = 0.1  # error of the driving energy, in kT, that does not change averages visibly
 _RESIDUAL = 1e-3  # relative residual below which a column is linear in the potential energy
+# One force on all atoms, whatever their masses, drives the optical modes at k = 0 without friction
+# to match. With two masses their temperature rises by the factor (m₁ + m₂)²/4m₁m₂, in any box.
+_SHARED_KICKS = (
+    "`zero yes` of fix langevin heats the vibrations in which light atoms move against heavy ones, "
+    "which makes this too large; run without it, or with temp/csvr"
+)
+_OPTICAL = (CONSTANT, TENSOR, "infrared", "raman")
 
 
 @dataclass(frozen=True)
@@ -130,6 +138,7 @@ class Run:
     damping_time_fs: float | None = None  # time of the thermostat of a `damped` run
     _starts: tuple[int, ...] = ()  # steps at which a `run` of LAMMPS computed the forces anew
     _has_one_temperature: bool = True  # no thermostat gives modes temperatures of their own
+    _shares_kicks: bool = False  # see `_SHARED_KICKS`
 
     @property
     def rows(self) -> NDArray[np.intp]:
@@ -241,10 +250,13 @@ class Run:
             return replace(result, verdict="invalid", reasons=[self.departures[0].sentence])
         if observable.fault:
             return replace(result, verdict="invalid", reasons=[observable.fault])
-        if not self.doubts:
+        doubts = self.doubts
+        if self._shares_kicks and observable.name.partition(":")[0] in _OPTICAL:
+            doubts += (_SHARED_KICKS,)
+        if not doubts:
             return result
         verdict = worst(result.verdict, "doubtful")
-        return replace(result, verdict=verdict, reasons=[*self.doubts, *result.reasons])
+        return replace(result, verdict=verdict, reasons=[*doubts, *result.reasons])
 
     def _averaged(self, average: Any, observable: Observable, method: str, order: int) -> Any:
         name, values = f"column {observable.name}", observable.values

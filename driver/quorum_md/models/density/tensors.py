@@ -89,8 +89,10 @@ def fit_tensor(
     ]
     y = np.concatenate(labels)
     if len(y) < 2 * n_members:
+        fewer = f", or --members {len(y) // 2}" if len(y) >= 4 else ""
         raise QuorumError(
-            f"{name}: {len(y)} labels are too few for {n_members} members; give more, or --members"
+            f"{name}: {len(y)} labels are too few, expected two for each of {n_members} members; "
+            f"give more{fewer}"
         )
     if kind in _UNITS:
         y, unit = y * _electric.unit_size(kind, unit, "--property-unit"), _UNITS[kind]

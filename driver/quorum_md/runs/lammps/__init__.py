@@ -15,7 +15,7 @@ from ...units import LAMMPS_UNITS, thermal_energy_eV
 from .._assembly import assemble
 from ..run import ALLOWED_KT, Bias, Run, positive_temperature
 from ._columns import accumulated
-from ._damping import damping_time_fs, damps
+from ._damping import damping_time_fs, damps, shares_kicks
 from ._temper import at_one_temperature, exchanged_K
 from .driving import with_driving_potential
 from .log import ThermoTable, read_log, read_logs, with_scripts
@@ -167,6 +167,7 @@ def _run_in(
         exchange=exchange,
         damped=any(map(damps, script.fixes.values())),
         damping_time_fs=damping_time_fs(script),
+        _shares_kicks=any(map(shares_kicks, script.fixes.values())),
         potentials=() if committee else names_of(script, script.member_columns),
         departures=log.departures,
         first_step=int(log.steps[0]),

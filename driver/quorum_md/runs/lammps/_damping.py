@@ -1,5 +1,7 @@
 """Find the thermostats of a LAMMPS run that act on each atom, and their damping times."""
 
+from itertools import pairwise
+
 from .script import DAMPING, Fix, Script, number_of
 
 # position of the damping time among the arguments; gle and gld have several times
@@ -9,6 +11,13 @@ _PLACES = {"langevin": 2, "langevin/eff": 2, "gjf": 2, "temp/csld": 2, "ffl": 0}
 def damps(fix: Fix) -> bool:
     """True for a thermostat with friction on each atom, or on each rigid body."""
     return fix.style in DAMPING or fix._has_langevin
+
+
+def shares_kicks(fix: Fix) -> bool:
+    """True for `fix langevin … zero yes`, which takes the mean random force off every atom."""
+    return fix.style.startswith("langevin") and any(
+        key == "zero" and value in ("yes", "on", "true", "1") for key, value in pairwise(fix.args)
+    )
 
 
 def damping_time(fix: Fix, script: Script) -> float | None:
