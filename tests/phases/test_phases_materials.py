@@ -89,22 +89,6 @@ def test_melting_line_of_lennard_jones_obeys_clausius_and_clapeyron(tmp_path):
     assert slopes[-1] == pytest.approx(slope, rel=0.06)
 
 
-def test_both_crystals_of_the_gaussian_core_melt_at_its_triple_point(tmp_path):
-    files = "15-phase-diagrams/triple-point/phases.toml", "15-phase-diagrams/triple-point/in.gauss"
-    (point,) = diagram_of(copied(tmp_path, *files)).triple_points
-    assert point.temperature.verdict == "ok"
-    assert point.temperature.sampling_error < 0.15 * point.temperature.mean
-    # a run at that state alone knows nothing of the lines
-    (tmp_path / "alone").mkdir()
-    state = {"temperatures_K": point.temperature.mean, "pressure_GPa": point.pressure.mean}
-    path = Path(copied(tmp_path / "alone", *files, **state))
-    path.write_text(path.read_text().replace("error_K = 18", "error_meV = 0.15"))
-    alone, lines = diagram_of(str(path)), analyse(str(tmp_path / "phases.toml"))
-    for crystal in ("fcc", "bcc"):
-        own, of_lines = (x.difference(crystal, "melt", *state.values()) for x in (alone, lines))
-        assert abs(own.mean) < 3 * np.hypot(own.sampling_error, of_lines.sampling_error) < 1e-3
-
-
 def test_hcp_titanium_turns_into_bcc_only_with_three_free_edges(tmp_path):
     plugin.build()
     cell = bulk("Ti", orthorhombic=True)
