@@ -237,9 +237,10 @@ class NumberRows:
         if not self.add_row(row):
             n_words = len(row.split())
             got = f"{row:.40s}" if n_words == self._width else f"{n_words} numbers"
+            wanted = f"{self._width} numbers, {self._meaning}" if self._width else "a row of them"
             raise QuorumError(
-                f"{self._path}, line {line}: got {got}, expected {self._width} numbers, "
-                f"{self._meaning}; repair or cut the file there"
+                f"{self._path}, line {line}: got {got}, expected {wanted}; repair or cut the file "
+                "there"
             )
 
     def add_many(self, rows: Mapping[int, str]) -> None:
@@ -252,7 +253,7 @@ class NumberRows:
         """Add one row if it is valid, and return whether it was."""
         words = row.split()
         self._width = self._width or len(words)
-        if len(words) != self._width or "_" in row or not row.isascii():
+        if not words or len(words) != self._width or "_" in row or not row.isascii():
             return False
         try:
             self._values.extend([*map(float, words)])

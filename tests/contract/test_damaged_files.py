@@ -483,6 +483,8 @@ def of_theirs(kind, folder, trials, seed=3):
         ("log_temper", {"10 300 nvt": "10 step nvt"}),
         ("dump", {"1 Ar 0 0 0": "1\0Ar 0 0 0"}),
         ("dump", {"Ar": "²"}),
+        ("dump", {"element x y z": "element x y" + " w" * 600}),
+        ("extxyz", {'step=0 energy_ensemble="': 'step=0 energy_ensemble="" lost="'}),
         ("pin_toml", {'"Ar"': '"99999999999999999999"'}),
         ("fit_data", {"R:3": "R:68410269"}),
         ("template_extxyz", {"2\nLattice": "99999999999999999999\nLattice"}),
@@ -496,6 +498,13 @@ def test_damage_that_chance_has_found(kind, changes, tmp_path):
         assert old in text
         text = text.replace(old, new)
     tried(path, text.encode(), read, unchanged)
+
+
+@pytest.mark.parametrize("data", [b"\0" * 9, b"\xff\xfe", b"\xef\xbb\xbf\n"])
+@pytest.mark.parametrize("kind", THEIRS)
+def test_a_file_of_nothing_but_zeros_or_a_byte_order_mark(kind, data, tmp_path):
+    name, read = THEIRS[kind](tmp_path)
+    tried(tmp_path / name, data, read)
 
 
 @pytest.mark.parametrize("kind", THEIRS)

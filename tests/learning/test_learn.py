@@ -57,7 +57,10 @@ def rounds_of(folder):
 def z_scores(folder):
     """Value less truth over the claimed errors, for the committee and for DFT."""
     entry, z = rounds_of(folder)[-1], []
-    for value, own in zip(entry["values"], entry["verification"]["corrections"], strict=True):
+    corrections = entry["verification"]["corrections"]
+    if entry["verification"]["uncovered"]:  # the loop says that it has not verified them
+        corrections = [dict.fromkeys(("shift", "single_point_error", "run_error"), np.nan)] * 2
+    for value, own in zip(entry["values"], corrections, strict=True):
         miss_A, sampling_A = (
             value["mean"] - TRUTH_A[value["temperature_K"]],
             value["sampling_error"],
@@ -119,4 +122,5 @@ def test_errors_are_true(tmp_path):
         path = start(folder := tmp_path / str(seed), (300, 600), 0.002, epochs=30, seed=seed)
         assert main(["learn", path]) == 0
         z += z_scores(folder)
-    assert np.abs(z).max() < 3.5 and np.sqrt(np.mean(np.square(z), axis=0)).max() < 1.6, z
+    assert np.isnan(z).sum() <= 2  # a run of 8 atoms may leave the data of its committee
+    assert np.nanmax(np.abs(z)) < 3.5 and np.sqrt(np.nanmean(np.square(z), axis=0)).max() < 1.6, z

@@ -263,7 +263,11 @@ def test_compound_of_two_masses_with_free_edges_on_two_ranks_after_a_stop(tmp_pa
 @pytest.mark.slow
 @pytest.mark.parametrize("freedom", ["all", "fixed"])
 def test_ring_polymers_in_a_skew_cell_and_at_a_fixed_volume(tmp_path, freedom):
-    bulk("Ar", "fcc", a=3 * 2**0.5).write(tmp_path / "cell.xyz")
+    cell = bulk("Ar", "fcc", a=3 * 2**0.5)
+    if freedom == "all":  # without a symmetry; it relaxes to the cubic crystal
+        strain = np.array([[1, 0.3, 0.5], [0.3, -1, 0.7], [0.5, 0.7, 0]]) / 100
+        cell.set_cell(cell.cell @ (np.eye(3) + strain), scale_atoms=True)
+    cell.write(tmp_path / "cell.xyz")
     state = f"temperatures_K = 40{PATHS}"
     state += f"\nvolume_A3 = {27 / 2**0.5}" if freedom == "fixed" else ""
     phases, more = 'fcc = { file = "cell.xyz" }', "[run]\natoms = 27"

@@ -403,7 +403,8 @@ def _dump_columns(item: str) -> ColumnLayout:
     names = item.split()
     position = next((kind for kind in _COORDINATES if {*kind} <= {*names}), None)
     if position is None:
-        raise Unusable(f"its columns are {' '.join(names)}, expected x y z or the like among them")
+        found = " ".join(names)
+        raise Unusable(f"its columns are {found:.200}, expected x y z or the like among them")
     flagged = position[0] in ("x", "xs") and {*_FLAGS} <= {*names}
     element = "element" if "element" in names else "typelabel"
     texts = element, "type"

@@ -41,7 +41,10 @@ def frame_format(path: PathLike) -> str:
         return ""
     # a full disk may leave zeros, which `scan` refuses; ASE would read them
     text = head.decode(encoding or "latin-1", "replace").replace("\x00", "")
-    first = text.lstrip("\ufeff \t\r\n").splitlines()[0].strip()
+    lines = text.lstrip("\ufeff \t\r\n").splitlines()
+    if not lines:
+        raise QuorumError(f"{path}: begins with nothing but blanks or zeros; {REPAIR}")
+    first = lines[0].strip()
     if first.startswith("ITEM:"):
         return "dump"
     return "xyz" if first.isascii() and first.isdecimal() else ""
