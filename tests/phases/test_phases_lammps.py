@@ -1,5 +1,6 @@
 """`quorum phases` with LAMMPS: free energies against exact and published values, and its guards."""
 
+import os
 import re
 import signal
 import subprocess
@@ -191,6 +192,15 @@ def test_hybrid_and_long_range_potentials_are_scaled_whole(tmp_path, capsys, scr
     path = write(tmp_path, script, "temperatures_K = 500", phases, "[run]\natoms = 64", potential)
     assert main(["phases", path, "--check"]) == 0
     assert "no committee" in capsys.readouterr().out
+
+
+def test_a_plugin_that_is_not_built_is_named(tmp_path):
+    text = '[potential]\nmodel = "hea25"\n[state]\ntemperatures_K = 300\n[phases]\n'
+    (tmp_path / "phases.toml").write_text(text + 'Cu = { structure = "fcc", formula = "Cu" }')
+    given = os.environ | {"XDG_CACHE_HOME": str(tmp_path / "cache"), "LAMMPS_PLUGIN_PATH": ""}
+    command = [sys.executable, "-m", "quorum_md.cli", "phases", "phases.toml"]
+    done = subprocess.run(command, cwd=tmp_path, env=given, capture_output=True, text=True)
+    assert done.returncode == 2 and "'quorum'; run `quorum lammps build`" in done.stderr
 
 
 def test_lattice_is_found_from_beyond_a_hump_of_the_model(tmp_path, capsys):

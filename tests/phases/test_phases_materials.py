@@ -13,7 +13,7 @@ from mpi4py import MPI
 from scipy.integrate import trapezoid
 
 from quorum_md.lammps import plugin
-from quorum_md.phases import analyse, run
+from quorum_md.phases import _state_run, analyse, run
 from quorum_md.units import BOLTZMANN_EV_K, EV_A3_GPA
 
 pytestmark = pytest.mark.slow
@@ -106,3 +106,28 @@ def test_hcp_titanium_turns_into_bcc_only_with_three_free_edges(tmp_path):
     assert "Bragg" in "".join(column.changes.values())
     gap = diagram.difference("bcc", "hcp", 700)
     assert gap.mean > 5 * gap.sampling_error  # one that had turned would have the G of bcc
+
+
+def test_a_salt_that_refreezes_in_the_box_of_its_crystal_gets_a_looser_one(tmp_path, monkeypatch):
+    """Tosi–Fumi NaCl melts at 1081 K, doi:10.1063/5.0012253; the shift at 8.5 Å may cost 10 K."""
+    script = (EXAMPLES / "12-validation/melting/in.nacl").read_text()
+    (tmp_path / "in.nacl").write_text(script.replace("tail yes", "shift yes"))
+    lines = [
+        '[potential]\nscript = "in.nacl"\nelements = ["Na", "Cl"]\natom_style = "charge"',
+        "[state]\ntemperatures_K = [1000, 1160]\n[goal]\nerror_K = 25\n[phases]",
+        'crystal = { structure = "rocksalt", formula = "NaCl" }\nmelt = { melt = "NaCl" }',
+    ]
+    (tmp_path / "phases.toml").write_text("\n".join(lines))
+    attempt, scales = _state_run._attempt, []
+
+    def frozen_unless_loose(bench, state, number, n_steps, start, scale=1.0):
+        if bench.store.phase.is_melt and start is None:
+            scales.append(scale)
+            if scale == 1:  # whether it does is a matter of chance
+                return {"change": "it freezes", "steps": 0, "outside": ""}
+        return attempt(bench, state, number, n_steps, start, scale)
+
+    monkeypatch.setattr(_state_run, "_attempt", frozen_unless_loose)
+    (found,) = diagram_of(str(tmp_path / "phases.toml")).transitions
+    assert scales == [1.0, _state_run._LOOSER]
+    assert abs(found.mean - 1081) < 3 * np.hypot(found.sampling_error, 10) < 90

@@ -270,9 +270,13 @@ def test_ring_polymers_in_a_skew_cell_and_at_a_fixed_volume(tmp_path, freedom):
     cell.write(tmp_path / "cell.xyz")
     state = f"temperatures_K = 40{PATHS}"
     state += f"\nvolume_A3 = {27 / 2**0.5}" if freedom == "fixed" else ""
-    phases, more = 'fcc = { file = "cell.xyz" }', "[run]\natoms = 27"
-    path = write_for_lammps(tmp_path, SCRIPT + "mass 1 600", state, phases, more)
-    assert run(path, MPI.COMM_WORLD) == 0
-    diagram = analyse(path)
-    assert diagram._system.phases[0].freedom == freedom
-    assert abs(score(diagram, 600)) < 3
+    scores = []
+    for seed in range(1, 5):
+        (folder := tmp_path / str(seed)).mkdir()
+        phases, more = 'fcc = { file = "../cell.xyz" }', f"[run]\natoms = 27\nseed = {seed}"
+        path = write_for_lammps(folder, SCRIPT + "mass 1 600", state, phases, more)
+        assert run(path, MPI.COMM_WORLD) == 0
+        diagram = analyse(path)
+        assert diagram._system.phases[0].freedom == freedom
+        scores.append(score(diagram, 600))
+    assert abs(sum(scores)) / 2 < 3 and rms(scores) < 2

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import hashlib
 import math
+import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -371,6 +372,9 @@ class Replica:
             self._failed = True
             lines = [line for line in str(error).splitlines() if line.strip()]
             place = f"{where}: " if where else ""
+            if style := re.search(r"Unrecognized (\w+ style 'quorum(/swap|/bias)?')", str(error)):
+                cure = "run `quorum lammps build`"
+                raise QuorumError(f"{place}LAMMPS has no {style[1]}; {cure}") from error
             raise QuorumError(
                 f"{place}{self.label}: LAMMPS: {'; '.join(lines)}; {self.log} has more"
             ) from error

@@ -29,7 +29,7 @@ _FLOW = 0.25  # least mean square displacement of a melt, in ρ^(−2/3)
 _GROWTH = 1.6  # largest change of the volume within a run, as a factor
 _SWELLING = 1.15  # the same between the first and the last quarter of its rows
 
-BOILS, EXPLODES = "it boils", "its run fails"
+BOILS, FREEZES, EXPLODES = "it boils", "it freezes", "its run fails"
 LEAVES_SITES, BREAKS = "its atoms leave their sites", "it breaks a molecule"
 
 
@@ -112,7 +112,7 @@ class Watch:
         waves = self._waves(scaled)
         if self._phase.is_melt:
             limit = min((_FROZEN / self._n_atoms) ** 0.5, _FROZEN_AMPLITUDE)
-            return "it freezes" if np.abs(waves).max() > limit else ""
+            return FREEZES if np.abs(waves).max() > limit else ""
         self._sum_of_waves += waves * np.exp(-2j * np.pi * self._numbers @ self._centre)
         self._n_looks += 1
         strong = self._ideal > min(_STRONG, 0.7 * self._ideal.max())

@@ -13,7 +13,7 @@ from ..units import EV_A3_GPA, thermal_energy_eV
 from ._box import Bench, Box, Frame
 from ._grid import State
 from ._molecule_watch import watch_of
-from ._order import EXPLODES
+from ._order import EXPLODES, FREEZES
 from ._start import ANGLE, ideal_frame, relax_volume, square_forces, stiffness_of, warm_up
 from ._store import Block
 from ._swaps import EVERY, Swaps
@@ -25,6 +25,7 @@ _LOOK_ROWS = 10  # rows between two looks at the density waves
 _TUNING_STEPS, _MOST_TUNINGS = 150, 12  # steps with one μ, and how many μ are tried
 _KEPT_FRAMES = 8  # of a block of a molecular phase, for its anchor
 _PATIENCE = 6  # a block of a slow melt goes on until it has flowed, up to this many lengths
+_LOOSER = 1.11  # factor on the lengths of a melt whose first start has frozen
 _LEAST_CHANGES = 5  # of the composition, in a block
 
 
@@ -43,6 +44,19 @@ def run_state(bench: Bench, state: State, number: int, n_steps: int, start: Bloc
     A block of number 0 settles first. Raises `QuorumError` if LAMMPS refuses the potential; what
     goes wrong in the dynamics is the block's "change".
     """
+    phase, block = bench.store.phase, _attempt(bench, state, number, n_steps, start)
+    can_loosen = start is None and phase.freedom != "fixed" and not phase.molecule
+    if can_loosen and block["change"] == FREEZES:
+        # a salt expands by a third on melting, and refreezes at the volume of its crystal
+        lost_steps, block = block["steps"], _attempt(bench, state, number, n_steps, None, _LOOSER)
+        block["steps"] += lost_steps
+    return block
+
+
+def _attempt(
+    bench: Bench, state: State, number: int, n_steps: int, start: Block | None, scale: float = 1.0
+) -> Block:
+    """Run a block. Without `start`, the lengths of the box at rest are multiplied by `scale`."""
     phase, generator = bench.store.phase, bench.generator("state", state, number)
     frame = ideal_frame(bench, state, generator) if start is None else Frame.last_of(start)
     log = bench.store.folder("state", state) / "log.lammps"
@@ -51,6 +65,8 @@ def run_state(bench: Bench, state: State, number: int, n_steps: int, start: Bloc
         box.set_up()
         if start is None:
             relax_volume(box, state)
+        if scale != 1:
+            box.scale(scale)
         run = _Run(box, state, generator)
         try:
             run.begin(start)
