@@ -1,5 +1,9 @@
 """Fits outside their data: cohesion, no holes, no harm, the repulsion, and the stored range."""
 
+import subprocess
+import sys
+from pathlib import Path
+
 import numpy as np
 import pytest
 from ase import Atoms
@@ -7,6 +11,7 @@ from ase.build import bulk, molecule
 from ase.calculators.emt import EMT
 from ase.calculators.singlepoint import SinglePointCalculator
 from ase.data import covalent_radii
+from ase.io import read
 
 from alarm_tools import range_of
 from fit_tools import rms
@@ -92,6 +97,19 @@ def test_a_free_atom_of_the_data_takes_the_place_of_the_table(copper, tmp_path):
     potential = fitted(tmp_path / "cu.pt", [*copper[:60], free], epochs=20)
     free_eV, dimer_eV = heights_eV(potential, bulk("Cu", a=3.6))
     assert free_eV == pytest.approx(5.5, abs=0.1) and dimer_eV > 5.5 / 2
+
+
+@pytest.mark.slow
+def test_pairs_of_ions_in_the_data_prevail_over_the_made_up_dimers(tmp_path):
+    """A fence that grows firm with the loss of these data leaves the pairs off by 2 eV."""
+    pytest.importorskip("lammps")
+    script = Path(__file__).parents[2] / "examples" / "18-long-range" / "make_data.py"
+    subprocess.run([sys.executable, script], cwd=tmp_path, check=True)
+    frames, pairs = (read(tmp_path / f"{name}.extxyz", ":") for name in ("bulk", "pairs"))
+    potential = fitted(tmp_path / "short.pt", [*frames, *pairs], epochs=40, cutoff_A=6.0)
+    found_eV = np.array([x.energy_eV for x in potential.evaluate(pairs)])
+    assert np.median(np.abs(found_eV - [atoms.get_potential_energy() for atoms in pairs])) < 0.1
+    assert force_error(potential, [x for x in frames if x.info["config_type"] == "melt"]) < 0.12
 
 
 @pytest.mark.slow
