@@ -25,7 +25,7 @@ _LOOK_ROWS = 10  # rows between two looks at the density waves
 _TUNING_STEPS, _MOST_TUNINGS = 150, 12  # steps with one μ, and how many μ are tried
 _KEPT_FRAMES = 8  # of a block of a molecular phase, for its anchor
 _PATIENCE = 6  # a block of a slow melt goes on until it has flowed, up to this many lengths
-_LOOSER = 1.11  # factor on the lengths of a melt whose first start has frozen
+_LOOSER = 1.11  # factor on the lengths of a melt whose first start has frozen or failed
 _LEAST_CHANGES = 5  # of the composition, in a block
 
 
@@ -45,9 +45,10 @@ def run_state(bench: Bench, state: State, number: int, n_steps: int, start: Bloc
     goes wrong in the dynamics is the block's "change".
     """
     phase, block = bench.store.phase, _attempt(bench, state, number, n_steps, start)
-    can_loosen = start is None and phase.freedom != "fixed" and not phase.molecule
-    if can_loosen and block["change"] == FREEZES:
-        # a salt expands by a third on melting, and refreezes at the volume of its crystal
+    can_loosen = start is None and phase.is_melt and phase.freedom != "fixed" and not phase.molecule
+    if can_loosen and block["change"].startswith((FREEZES, EXPLODES)):
+        # A salt expands by a third on melting. At the volume of its crystal it freezes again, or is
+        # heated to pressures that its model has not seen.
         lost_steps, block = block["steps"], _attempt(bench, state, number, n_steps, None, _LOOSER)
         block["steps"] += lost_steps
     return block

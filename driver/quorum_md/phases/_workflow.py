@@ -141,7 +141,8 @@ class _Workflow(Groups):
         return begin(bench, job.state, bench.store.blocks("state", job.state))
 
     def _after_steps(self, n: int) -> None:
-        self._bar.update(min(n, self._bar.total - self._bar.n))
+        self._bar.total = max(self._bar.total, self._bar.n + n)  # a slow melt takes more steps
+        self._bar.update(n)
         self._unseen += n
         if self._unseen >= _CLOCK_STEPS:
             if self._must_stop(self._since):
