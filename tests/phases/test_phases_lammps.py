@@ -17,7 +17,7 @@ from mpi4py import MPI
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin
-from quorum_md.phases import _order, _state_run, analyse, run
+from quorum_md.phases import _anchor_run, _order, _potential, _state_run, analyse, run
 from quorum_md.phases._report import shortfalls
 from quorum_md.units import BOLTZMANN_EV_K as K
 
@@ -192,6 +192,33 @@ def test_hybrid_and_long_range_potentials_are_scaled_whole(tmp_path, capsys, scr
     path = write(tmp_path, script, "temperatures_K = 500", phases, "[run]\natoms = 64", potential)
     assert main(["phases", path, "--check"]) == 0
     assert "no committee" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stuck_looks", [1, 2])
+def test_atoms_that_stick_in_one_anchor_spoil_all(tmp_path, monkeypatch, stuck_looks):
+    """A pair that is close in the last two looks of a period has stuck; in the last alone, not."""
+    switch = _anchor_run._switch
+
+    def with_a_close_pair(box, frame, leg_steps, offset_eV):
+        look, end = box.look, _anchor_run.SETTLING_STEPS + 2 * leg_steps
+
+        def altered():
+            seen, forces = look()
+            if "128K" in box.log.parent.name and box.step > end - stuck_looks * _anchor_run.CHUNK:
+                seen.scaled[1] = seen.scaled[0] + [2.0 / seen.cell_A[0, 0], 0, 0]
+            return seen, forces
+
+        box.look = altered
+        return switch(box, frame, leg_steps, offset_eV)
+
+    monkeypatch.setattr(_potential.Potential, "has_model", True)
+    monkeypatch.setattr(_anchor_run, "_switch", with_a_close_pair)
+    state, melt = "temperatures_K = [112, 128]\nvolume_A3 = 48", 'melt = { melt = "Ar" }'
+    run(path := write(tmp_path, ARGON, state, melt), MPI.COMM_WORLD)
+    found = analyse(path).free_energy("melt", 120)
+    assert found.verdict == ("ok" if stuck_looks == 1 else "invalid")
+    assert ("stick together" in "".join(found.reasons)) == (stuck_looks == 2)
 
 
 def test_a_plugin_that_is_not_built_is_named(tmp_path):

@@ -11,12 +11,15 @@ from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
+from ase import Atoms
+from ase.neighborlist import neighbor_list
 
+from ..arrays import Array
 from ..errors import QuorumError
 from ..units import thermal_energy_eV
 from ._box import Bench, Box, Frame, seed_of
 from ._grid import State
-from ._order import EXPLODES, LEAVES_SITES, Watch
+from ._order import EXPLODES, LEAVES_SITES, STICKS, Watch
 from ._potential import COUPLING, REST
 from ._reference import FLUID_REACH, FLUID_STRENGTH, fluid_sigma_A
 from ._store import Block
@@ -24,6 +27,7 @@ from ._store import Block
 ANGLE = 0.3  # ω Δt
 SETTLING_STEPS = 200
 CHUNK = 100  # steps between two looks; a leg has a whole number of them
+_STUCK = 0.8  # least distance of two atoms after a period, over that before it
 _LEAST = 1e-7  # λ, by which the energy is divided
 
 
@@ -136,16 +140,31 @@ def _begin(box: Box, start: Block, leg_steps: int, generator: np.random.Generato
 def _switch(box: Box, frame: Frame, leg_steps: int, offset_eV: float) -> dict[str, object]:
     phase = box.bench.store.phase
     watch, sums = Watch(phase, frame.cell_A, frame.scaled), []
-    for _ in range((SETTLING_STEPS + 2 * leg_steps) // CHUNK):
+    n_chunks, ends = (SETTLING_STEPS + 2 * leg_steps) // CHUNK, [frame.scaled]
+    for number in range(n_chunks):
         box.steps(CHUNK)
         box.energy_eV()  # raises if it is not finite
         sums.append(box.scalar_of_fix("quorum_work") * (CHUNK // 2) * box.units.energy_eV)
         scaled = box.look()[0].scaled
+        if not SETTLING_STEPS // CHUNK <= number < n_chunks - 2:
+            ends.append(scaled)
         if not phase.is_melt:
             watch.displacements(scaled, frame.cell_A)
         change = watch.of_frame(scaled, frame.cell_A)
         if change or watch.has_strays:
             return {"change": change or LEAVES_SITES}
+    if phase.is_melt and box.bench.potential.has_model:
+        # The reference fluid brings any atoms together, also like ions, which a fit has never seen.
+        *before_A, late_A, last_A = (_closest_A(scaled, frame.cell_A) for scaled in ends)
+        if max(late_A, last_A) < _STUCK * min(before_A):
+            return {"change": STICKS}
     weight = np.sin(np.pi * np.arange(2, leg_steps + 1, 2) / leg_steps).sum()
     legs = np.reshape(sums[SETTLING_STEPS // CHUNK :], (2, -1)).sum(axis=1)
     return {"works_eV": (legs * [1, -1] / weight + offset_eV) / box.n_atoms, "change": ""}
+
+
+def _closest_A(scaled: Array, cell_A: Array) -> float:
+    """Least distance of two atoms; at most that of the densest packing."""
+    reach_A = (2**0.5 * np.linalg.det(cell_A) / len(scaled)) ** (1 / 3)
+    atoms = Atoms(scaled_positions=scaled, cell=cell_A, pbc=True)
+    return float(neighbor_list("d", atoms, reach_A).min(initial=reach_A))

@@ -15,6 +15,7 @@ from ..averages.verdict import Reason
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
 from ._grid import RUNG, State
 from ._measurements import Cumulant, Mean
+from ._order import AGAINST_STICKING, STICKS
 from ._quantum import Nuclei
 from ._reference import SIZE_ERROR_KT, TIMESTEP_ERROR_KT, of_mixing_eV, of_momenta_eV
 from ._surface import Fit, Function, Polynomials, Stencil, Surface, fitted, of_values, value_at
@@ -222,7 +223,11 @@ def _doubts(survey: Survey) -> list[Reason]:
     if phase.table.hold_shape and shear_GPa > _SHEAR_GPA:
         text = f"the held shape of {phase.name} strains it by {shear_GPa:.2g} GPa"
         doubts.append(f"{text}, which raises its free energy; give it the ratios of its free cell")
-    return [("doubtful", text) for text in doubts]
+    reasons: list[Reason] = [("doubtful", text) for text in doubts]
+    periods = (x for state in survey.states for x in survey.store.blocks("anchor", state))
+    if phase.is_melt and any(x["change"] == STICKS for x in periods):  # in others too, unseen
+        reasons.append(("invalid", f"in an anchor of {phase.name}, {STICKS}; {AGAINST_STICKING}"))
+    return reasons
 
 
 def _allowances(survey: Survey) -> dict[str, Surface]:

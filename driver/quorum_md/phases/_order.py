@@ -31,6 +31,8 @@ _SWELLING = 1.15  # the same between the first and the last quarter of its rows
 
 BOILS, FREEZES, EXPLODES = "it boils", "it freezes", "its run fails"
 LEAVES_SITES, BREAKS = "its atoms leave their sites", "it breaks a molecule"
+STICKS = "atoms that met in the reference fluid stick together"
+AGAINST_STICKING = "take `quorum pin`, or fit the model to disordered melts too"
 
 
 class Watch:

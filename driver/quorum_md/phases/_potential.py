@@ -37,6 +37,11 @@ class Potential:
         return [line.text for line in self.lines if line.words[0] not in scripts.BEFORE_BOX]
 
     @property
+    def has_model(self) -> bool:
+        """True if `pair_style quorum` is a part of it."""
+        return any(x.words[0] == "pair_style" and "quorum" in x.words for x in self.lines)
+
+    @property
     def without_alarm(self) -> list[str]:
         """`commands` for a way on which a model meets what it has never seen, and need not."""
         style = re.compile(r"(\s*pair_style\s+quorum\s[^#]*).*")

@@ -25,7 +25,7 @@ from ._additions_report import (
 )
 from ._diagram import Diagram
 from ._grid import State, first_columns
-from ._order import BOILS, BREAKS
+from ._order import AGAINST_STICKING, BOILS, BREAKS, EXPLODES, STICKS
 from ._plan import Aim, aims_of, first_jobs, further_jobs
 from ._surface import states_of
 from ._survey import HELD, Survey
@@ -176,6 +176,8 @@ def _why_none(survey: Survey) -> str:
         advice = "raise the range" if survey.phase.is_melt else "let the range begin lower"
         if reason == BREAKS:
             advice = "lower the range, or fit the model to hotter molecules"
+        elif survey.phase.is_melt and reason.startswith((STICKS, EXPLODES)):
+            advice = AGAINST_STICKING
         return f"{name}: has no free energy, as it cannot be anchored: {reason}; {advice}"
     changes = [change for column in survey.columns.values() for change in column.changes.items()]
     state, reason = changes[0] if survey.phase.is_melt else changes[-1]
