@@ -22,7 +22,7 @@ HEADER = (
 # A commit picks one of n parts at random, so all have run after n (1 + 1/2 + … + 1/n) commits on
 # average: 5.5 for three parts, 8.3 for four.
 LEAST_PARTS = 3
-LONGEST_PART_S = 3600  # on two cores: 30 minutes
+LONGEST_PART_S = 4500  # on two cores: 38 minutes
 SPLIT_FILES = {"tests/contract/test_damaged_files.py"}  # too long for one part
 # these files of `make test` start first, so that no process is left alone with one at the end
 LONGEST_FILES = """
