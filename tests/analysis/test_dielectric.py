@@ -90,6 +90,18 @@ def test_members_of_potential_dipole_and_polarisability(run_of):
     assert alone.model_error == pytest.approx(of_properties.std(ddof=1), rel=0.03)
 
 
+def test_a_hidden_part_of_the_potential_leaves_a_bound(run_of):
+    """The members of the dipole differ by next to nothing, those of the potential by noise."""
+    results = []
+    for seed in range(8):
+        rng = np.random.default_rng(seed)
+        dipoles = rng.normal(size=(300, 1, 3)) * np.array([0.9999, 1.0, 1.0001])[:, None]
+        run = run_of(0.5 * KT_EV * rng.normal(size=(300, 16)), M_ensemble=dipoles)
+        results.append(run.reweight(NAME))
+    assert any(x.model_error == 0 for x in results)
+    assert all(x.model_error_or_bound > 0.1 * x.model_error_noise for x in results)
+
+
 def test_units_and_jumps(run_of):
     dipoles = np.random.default_rng(4).normal(0, 0.2, (1000, 3))
     plain = run_of(M=dipoles).reweight(NAME)

@@ -11,7 +11,7 @@ from scipy.optimize import brentq, fsolve
 
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.phases import analyse, run
+from quorum_md.phases import _workflow, analyse, run
 from quorum_md.phases._report import lines, shortfalls
 
 TWO = 'fcc = { structure = "fcc", formula = "Cu" }\nmelt = { melt = "Cu" }'
@@ -43,6 +43,17 @@ def melting(monkeypatch):
     models = {"fcc": FCC, "melt": MELT, "bcc": BCC}
     use(monkeypatch, models)
     return models
+
+
+def test_a_crossing_of_parallel_free_energies_is_doubtful(monkeypatch, tmp_path):
+    """Two phases that are the same cross by noise alone, in either order."""
+    use(monkeypatch, {"fcc": FCC, "melt": FCC})
+    monkeypatch.setattr(_workflow, "further_jobs", lambda *_: ([], 0))
+    found = []
+    for seed in range(12):
+        run(path := write(tmp_path / str(seed), TWO, RANGE, f"[run]\nseed = {seed}"), Alone())
+        found += analyse(path).transitions
+    assert len(found) > 1 and sum("parallel" in "".join(x.reasons) for x in found) > len(found) / 2
 
 
 def test_melting_point_has_true_errors(melting, tmp_path):

@@ -49,6 +49,7 @@ def of_momenta(masses_Da, kelvin):
     [
         (ICE + '\nwater = { melt = "H2O" }', "but water is not; give it molecular = true"),
         ('x = { melt = "H2O2", molecular = true }', "two or three atoms"),
+        ('x = { melt = "H2O", molecular = true, atoms = 3 }', "expected at least 24"),
         ('x = { melt = "HO2", molecular = true }', 'add molecule = "FILE"'),
         ('x = { melt = "HO2", molecular = true, molecule = "one.xyz" }', "expected one HO2"),
         ('x = { melt = "H2O", molecule = "one.xyz" }', "with melt and molecular = true"),

@@ -10,6 +10,7 @@ import numpy as np
 
 from .._unit_symbols import split_per
 from ..analysis import load_runs
+from ..averages._result import is_bound
 from ..averages._rounding import rounded
 from ..errors import QuorumError
 from ..figures import save
@@ -167,13 +168,17 @@ def _rows(title: str, result: Verified) -> list[list[str]]:
     numbers = np.stack(
         [np.ravel(x) for x in (*fields, result.single_point_error, result.run_error)], 1
     )
+    cells = [_cells(*row) for row in numbers]
+    for row, is_hidden in zip(cells, np.ravel(is_bound(model.model_error)), strict=True):
+        if is_hidden:
+            row[1] = f"< {row[1]}"
     if not np.ndim(result.mean):
-        return [[title, *_cells(*numbers[0]), result.verdict]]
+        return [[title, *cells[0], result.verdict]]
     names = result.origin.parts if len(numbers) <= _MOST_PARTS else ()
     head = [title, "", "", "" if names else "see --json", "", "", result.verdict]
     return [
         head,
-        *([f"  {name}", *_cells(*row), ""] for name, row in zip(names, numbers, strict=False)),
+        *([f"  {name}", *row, ""] for name, row in zip(names, cells, strict=False)),
     ]
 
 

@@ -41,9 +41,13 @@ class Balance:
         """The same sums at states that lie a step (3,) away."""
         return Balance((phase, x._replace(states=x.states + step)) for phase, x in self.parts)
 
+    def derivative(self, axis: int) -> Balance:
+        """The derivatives of the sums along the temperature or the pressure."""
+        return Balance((phase, differentiated(x, axis)) for phase, x in self.parts)
+
     def slope(self, axis: int) -> Array:
-        """(m,) derivative along the temperature or the pressure."""
-        return Balance((phase, differentiated(x, axis)) for phase, x in self.parts).value
+        """(m,) value of the `derivative`."""
+        return self.derivative(axis).value
 
     @property
     def value(self) -> Array:

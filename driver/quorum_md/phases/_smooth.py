@@ -32,7 +32,8 @@ def spread_states(survey: Survey, n: int, is_usable: Callable[[State], bool]) ->
         # the last state before a change may change at any time
         edges = [column.held[end] for end in (0, -1) if column.neighbour(end) in column.changes]
         usable = [x for x in column.held if is_usable(x)]
-        usable = [x for x in usable if x not in edges] or usable
+        inner = [x for x in usable if x not in edges]
+        usable = inner if len(inner) > 1 else usable  # one state tells no slope
         if usable:
             ends_K = usable[0].temperature_K, usable[-1].temperature_K
             low_K, high_K = np.clip(survey.system.temperatures_K, *ends_K)

@@ -29,6 +29,7 @@ _NOBLE_GASES = (2, 10, 18, 36, 54)  # they touch at their van der Waals radii
 _LOOSE = 1.1  # first guess of a bond, in sums of covalent radii: the search comes from outside
 _FULL = 1.3  # sites per atom with which a melt may begin
 _SLOWNESS = {False: {"state": 2, "anchor": 2}, True: {"state": 10, "anchor": 4}}  # by `is_melt`
+_LEAST_MOLECULES = 8
 _MELT_EDGES = np.array([1 / 1.06, 1.0, 1.06])  # a melt freezes sooner in a box that fits a crystal
 
 
@@ -328,6 +329,8 @@ def _molecular_melt(file: PhasesFile, melt: Phase, n_atoms: int) -> Phase:
         if sum(melt.counts.values()) not in (2, 3):
             text = f"got {melt.table.melt}, expected a molecule of two or three atoms"
             raise QuorumError(f"melt: {text}; for larger ones take `quorum pin`")
+        if n_atoms < (least := _LEAST_MOLECULES * sum(melt.counts.values())):
+            raise QuorumError(f"atoms: got {n_atoms}, expected at least {least}; 600 is usual")
         one = read_frames(file.place(path), "-1")[0] if path else known_molecule(melt.counts)
         if _counts_of(found := one.get_chemical_formula()) != melt.counts:
             raise QuorumError(f"molecule: {path}: got {found}, expected one {melt.table.melt}")

@@ -15,6 +15,7 @@ import numpy as np
 from .._electric import DIPOLE, POLARISABILITY, SHAPES, UNITS, VOIGT, unit_size
 from ..arrays import Array, Integers
 from ..averages._fluctuations import Response, average_response
+from ..averages._result import is_bound
 from ..averages.ensemble import CommitteeRun
 from ..averages.reweighting import Reweighted, _unresolved, reweight
 from ..averages.verdict import worst
@@ -206,6 +207,9 @@ def _with_own_members(result: Reweighted, own: Reweighted) -> Reweighted:
     """Add the model error of `own`, which has the members of the properties and one potential."""
     names = "model_error", "model_error_uncorrected", "model_error_noise"
     errors = {x: np.hypot(np.nan_to_num(getattr(result, x)), getattr(own, x)) for x in names}
+    # a part that noise hides, and that may be the larger one, leaves only a bound on the whole
+    is_hidden = is_bound(result.model_error) & (own.model_error < result.model_error_bound)
+    errors["model_error"] = np.where(is_hidden, 0.0, errors["model_error"])[()]
     members = result.members[:, None] + (own.members[0] - own.members[0].mean(axis=0))
     return replace(
         result,
