@@ -49,8 +49,8 @@ def run_state(bench: Bench, state: State, number: int, n_steps: int, start: Bloc
     if can_loosen and block["change"].startswith((FREEZES, EXPLODES)):
         # A salt expands by a third on melting. At the volume of its crystal it freezes again, or is
         # heated to pressures that its model has not seen.
-        lost_steps, block = block["steps"], _attempt(bench, state, number, n_steps, None, _LOOSER)
-        block["steps"] += lost_steps
+        again = _attempt(bench, state, number, n_steps, None, _LOOSER)
+        return {**again, "steps": block["steps"] + again["steps"]}
     return block
 
 
