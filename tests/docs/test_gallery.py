@@ -1,5 +1,6 @@
 """The commands of the gallery draw its pictures, here from shorter runs."""
 
+import json
 import os
 import re
 import shutil
@@ -12,6 +13,7 @@ import pytest
 from test_readme import dft_like_frames
 
 from lammps_tools import environment
+from quorum_md.cli import main
 
 GALLERY = Path(__file__).parents[2] / "docs" / "gallery"
 EXAMPLE = GALLERY.parents[1] / "examples" / "10-curie-temperature"
@@ -23,6 +25,7 @@ SECTIONS = {
 SHORT_COMMANDS = {
     "quorum curie": "quorum curie --spins 64 --measurements 100",
     "quorum fit": "quorum fit --epochs 2",
+    " -var steps 250000": "",
 }
 SHORTER = r"""
 s/^(variable +steps +index) [0-9]+/\1 1000/
@@ -86,6 +89,14 @@ def test_the_commands_draw_the_pictures(title, folder):
     for name in pictures(section):
         (drawn,) = folder.rglob(name)
         assert drawn.stat().st_size > 10_000
+
+
+def test_the_stored_results_are_ok_and_can_be_drawn(tmp_path):
+    paths = sorted(GALLERY.glob("results/averages.*.json"))
+    verdicts = [x["verdict"] for path in paths for x in json.loads(path.read_text())["observables"]]
+    assert verdicts == ["ok"] * 12
+    options = "--per-atom", "--with-momenta", "-o", str(tmp_path / "averages.png")
+    assert main(["plot", *map(str, paths), *options]) == 0
 
 
 def test_pictures_are_small():
