@@ -32,7 +32,8 @@ def test_skips(): pytest.skip()
 
 
 def test_parts_are_even_and_hold_every_file_once():
-    seconds = {f"{k}.py::test[{j}]": 5.0 * k for k in range(50) for j in range(2)}
+    unit_s = rotation.LONGEST_PART_S / 720  # all together fill 3.4 parts
+    seconds = {f"{k}.py::test[{j}]": unit_s * k for k in range(50) for j in range(2)}
     parts = rotation.parts_of(seconds)
     assert sorted(file for part in parts for file in part) == sorted(f"{k}.py" for k in range(50))
     totals = [part.total() for part in parts]
