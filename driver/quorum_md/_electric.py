@@ -42,7 +42,7 @@ def shipped_names() -> list[str]:
 
 
 def known_sources(quantity: str) -> str:
-    """What may be named for a dipole, a polarisability or anything else, as part of a message."""
+    """The models and functions that can give a quantity, such as the dipole, for a message."""
     names = [name for name in shipped_names() if quantity not in UNITS or name.endswith(quantity)]
     names += ["model.pt"] if quantity == POLARISABILITY else ["model.pt", CHARGES]
     return f"{', '.join(names)} or my.py:function"
