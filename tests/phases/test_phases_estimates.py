@@ -4,6 +4,7 @@ import csv
 import json
 from dataclasses import replace
 
+import made_up_phases
 import numpy as np
 import pytest
 from made_up_phases import Alone, K, Model, diagram_of, rms, use, write
@@ -11,7 +12,7 @@ from scipy.optimize import brentq, fsolve
 
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.phases import _workflow, analyse, run
+from quorum_md.phases import _plan, _workflow, analyse, run
 from quorum_md.phases._report import lines, shortfalls
 
 TWO = 'fcc = { structure = "fcc", formula = "Cu" }\nmelt = { melt = "Cu" }'
@@ -187,6 +188,23 @@ def test_unseen_change_opens_the_loop_of_two_anchors(melting, tmp_path):
     (found,) = diagram_of(tmp_path, TWO, RANGE).transitions
     assert found.verdict != "ok"
     assert "anchors of fcc" in found.reasons[0]
+
+
+@pytest.mark.parametrize(("short", "verdict"), [(_plan._SHORT, "ok"), (0, "doubtful")])
+def test_short_states_that_disagree_are_run_longer(melting, tmp_path, monkeypatch, short, verdict):
+    """The enthalpy of the melt has a part so slow that one block does not show it."""
+
+    def state_block(model, bench, state, number, n_steps, plain=made_up_phases.state_block):
+        block = plain(model, bench, state, number, n_steps)
+        slow = np.random.default_rng([int(state[0]), number]).normal() * (model is MELT)
+        return block | {"enthalpy_eV": block["enthalpy_eV"] + slow * 50 / n_steps**0.5}
+
+    monkeypatch.setattr(made_up_phases, "state_block", state_block)
+    monkeypatch.setattr(_plan, "_SHORT", short)
+    use(monkeypatch, melting)
+    diagram = diagram_of(tmp_path, TWO, "temperatures_K = [800, 1900]", "[goal]\nerror_K = 60")
+    assert diagram._phases[1].is_uneven == (verdict != "ok")
+    assert diagram.transitions[0].verdict == verdict
 
 
 def test_crystal_whose_atoms_diffuse_is_anchored_colder(melting, tmp_path):

@@ -25,6 +25,7 @@ _FLAT_EV = 1e4  # expected size of what the data alone decide
 _POOLED = 30.0  # weight of a phase's mean inefficiency against a state's own, in independent rows
 _MISFIT_CHANCE, _MISFIT_DOUBTFUL = 0.01, 3.0  # of χ², and χ² per degree of freedom
 _OPEN_LOOP = 4.0  # largest difference of an anchor from all the rest, in errors
+_UNEVEN = "errors from a smooth free energy"
 _LEAST_MELT = 200  # atoms, or molecules
 _SHEAR_GPA = 0.3
 
@@ -57,6 +58,11 @@ class FreeEnergy:
     @property
     def name(self) -> str:
         return self.survey.phase.name
+
+    @property
+    def is_uneven(self) -> bool:
+        """True if the means of its states disagree so much that its verdict is doubtful."""
+        return any(_UNEVEN in text for _, text in self.doubts)
 
     def __call__(self, states: Array) -> Array:
         return self.known(states) + sum(term(states) for term in (self.fit, *self.terms.values()))
@@ -202,7 +208,7 @@ def _judged(survey: Survey, fit: Fit) -> tuple[float, list[Reason]]:
             advice = "it may change unseen near there; narrow its fractions or the temperatures"
         doubts.append(("invalid" if worst > 2 * _OPEN_LOOP else "doubtful", f"{text}: {advice}"))
     elif widening**2 > _MISFIT_DOUBTFUL and scores.max() > _OPEN_LOOP:
-        text = f"the states of {name} lie {widening:.1f} errors from a smooth free energy"
+        text = f"the states of {name} lie {widening:.1f} {_UNEVEN}"
         doubts.append(
             ("doubtful", f"{text}: it may change unseen within the range; take a narrower one")
         )

@@ -25,6 +25,7 @@ _STATE_STEPS, _BLOCK_STEPS = 1000, 3000  # of the first block of a state, and of
 _LEGS = {False: 500, True: 1000}  # steps of the shortest legs, of a crystal and of a melt
 _LONGEST_LEG, _PERIODS = 10_000, 8  # an anchor has about so many periods, until its legs are long
 _MELT_COST, _SWAP_COST = 1.4, 3.0  # of a step of a melt's anchor, and of a step with swaps
+_SHORT = 6  # a state with fewer times the steps of its first block
 _GROWTH = 3.0  # most steps of a round, over those so far
 _MARGIN = 0.9  # part of the allowed variance that a round aims at
 _DEFAULT_PART, _DEFAULT_FRACTION = 0.005, 0.01  # default goals: of a temperature; of a tie line's x
@@ -246,6 +247,17 @@ def _new_pressures(phase: FreeEnergy, aims: list[Aim], is_limited: Any) -> list[
     return [_first_job(survey, state, None) for state in states]
 
 
+def _doubled(phase: FreeEnergy) -> list[Job]:
+    """Jobs that double the short states of a phase. These do not show a slow relaxation, so that
+    their errors are too small."""
+    survey, least = phase.survey, _least_steps(phase.survey.phase, "state")
+    return [
+        Job(phase.name, "state", x, survey.store.next_number("state", x), (n,), n, x)
+        for x, means in survey.states.items()
+        if (n := _whole(means.steps)) < _SHORT * least
+    ]
+
+
 def further_jobs(diagram: Diagram, aims: list[Aim]) -> tuple[list[Job], int]:
     """The jobs of the next round, and the steps that the goals would still take."""
     if not aims:
@@ -264,7 +276,9 @@ def further_jobs(diagram: Diagram, aims: list[Aim]) -> tuple[list[Job], int]:
             )
     allowed = np.maximum(wanted, sum(floors))
     if (sum(share.variances for share in shares) <= allowed).all():
-        return [], 0
+        jobs = [job for phase in diagram._phases if phase.is_uneven for job in _doubled(phase)]
+        steps = sum(job.steps for job in jobs)
+        return (jobs, steps) if steps <= most else ([], 0)
     total, of_round = 0.0, [share.added.copy() for share in shares]
     while total < 1e3 * spent:
         excess = sum(share.variances for share in shares) / allowed
