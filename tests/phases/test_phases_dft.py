@@ -3,6 +3,7 @@
 import json
 import zlib
 from dataclasses import replace
+from itertools import product
 
 import made_up_phases
 import numpy as np
@@ -11,8 +12,9 @@ from ase.calculators.singlepoint import SinglePointCalculator
 from ase.io import read, write
 from made_up_phases import K, Model, diagram_of, rms
 from scipy.optimize import brentq, fsolve
-from test_phases_binary import SOLUTIONS, eutectic, molten, regular
+from test_phases_binary import SOLUTIONS, eutectic, molten, potentials, regular
 
+from described_keys import undescribed
 from quorum_md import QuorumError
 from quorum_md.cli import main
 from quorum_md.figures import save
@@ -212,12 +214,62 @@ def test_a_eutectic_with_other_zeros_of_energy(use, tmp_path):
     use(models)
     more = "[goal]\nerror_K = 5\n[run]\natoms = 1000\ntimestep_factor = 0.1"
     diagram_of(tmp_path, SOLUTIONS, "temperatures_K = [800, 1450]", more)
-    found = verify_transitions("phases.toml", dft(models, truths))
+    found = verify_transitions("phases.toml", dft(models, truths), tie_lines=False)
     exact = eutectic(*truths.values())[0], 1270, 1310
     assert [*found.results][1:] == ["fcc → melt at x = 1", "fcc → melt at x = 0"]
     for result, kelvin in zip(found.results.values(), exact, strict=True):
         assert abs(score(result, kelvin)) < 2.5 < 4 < abs(result.shift) / result.sampling_error
-    assert len(found._differences) <= 10
+    assert len(found._differences) <= 10 and not found.tie_lines
+    truths = changed({"fcc": regular(0.26), "melt": molten(0.09, 1310, 1270)})
+    found = verify_transitions("phases.toml", dft(models, truths))
+    assert {line.phases for line in found.tie_lines} == {*product(models, models)} - {("melt",) * 2}
+    scores, without = tie_scores(found, truths)
+    assert 0.4 < rms(scores) < 1.5 < 3 < rms(without) and len(found._differences) <= 22
+
+
+def tie_scores(found, truths):
+    """z of the ends of the tie lines of DFT, and of the model's with the same errors."""
+    scores, without = [], []
+    for line in found.tie_lines:
+
+        def gaps(x, line=line):
+            ends = zip(line.phases, x, strict=True)
+            return np.subtract(*(potentials(truths[a], line.temperature_K, b) for a, b in ends))
+
+        exact = fsolve(gaps, [end.mean for end in line.fractions])
+        for end, x in zip(line.fractions, exact, strict=True):
+            scores.append(score(end, x))
+            without += [(end.of_model.mean - x) / end.sampling_error] * bool(np.isfinite(end.shift))
+    return scores, without
+
+
+def test_a_miscibility_gap_and_its_critical_point(use, tmp_path, capsys):
+    models, truths = {"fcc": regular(2 * K * 900)}, changed({"fcc": regular(2 * K * 990)})
+    use(models)
+    more = "[goal]\nerror_K = 8\n[run]\natoms = 1000\ntimestep_factor = 0.1"
+    diagram_of(tmp_path, SOLUTIONS.split("\n")[0], "temperatures_K = [600, 1100]", more)
+    found = verify_transitions("phases.toml", code := dft(models, truths), n=50)
+    (critical,) = found.results.values()
+    assert abs(critical.mean - 990) < 3 * critical.single_point_error < 45
+    assert critical.run_error > critical.shift / 3 and critical.verdict == "ok"
+    scores, without = tie_scores(found, truths)
+    assert rms(scores) < 1.5 < 3 < rms(without)
+    # at 975 K only DFT has the gap
+    assert np.isnan(found.tie_lines[-1].fractions[0].of_model.mean)
+    assert main(["verify", "phases.toml", "-n", "50", "-o", "check.extxyz"]) == 0
+    frames = read("check.extxyz", ":")
+    for atoms in frames:
+        atoms.calc = code(atoms)
+    write("done.extxyz", frames)
+    words = ["verify", "phases.toml", "--dft", "done.extxyz", "--json", "v.json", "--plot", "v.png"]
+    assert main(words) == 0
+    said = capsys.readouterr().out
+    assert "x of [fcc] + fcc at 600 K" in said
+    report = json.loads((tmp_path / "v.json").read_text())
+    assert report["tie_lines"][0]["fractions"][0]["mean"] == pytest.approx(
+        found.tie_lines[0].fractions[0].mean, abs=1e-4
+    )
+    assert not undescribed({"tie_lines": report["tie_lines"]}, "json.md", "quorum-verify")
 
 
 @pytest.fixture

@@ -8,6 +8,7 @@ So the vibrations have no part in the free energy of mixing.
 import numpy as np
 import pytest
 from ase import Atoms
+from ase.calculators.lammpslib import LAMMPSlib
 from made_up_phases import K, rms, write
 from mpi4py import MPI
 from scipy.optimize import brentq
@@ -28,6 +29,7 @@ from quorum_md.phases._store import Store
 from quorum_md.phases._surface import states_of, value_at
 from quorum_md.phases._swaps import KAPPA_KT
 from quorum_md.phases._system import read_system
+from quorum_md.verification import verify_transitions
 
 CHAINS, LAYERS = (4.0, 2.4), (2.5, 5.0)  # a and c in Å
 ISING = 'bct = { file = "bct.xyz", formula = "CuAg", fractions = [0, 1] }'
@@ -202,11 +204,26 @@ def test_miscibility_gap_of_ising_layers(tmp_path):
     assert run(path, MPI.COMM_WORLD) == 0
     diagram = analyse(path)
     assert not diagram.transitions  # layers of both elements are no phase of their own
+
+    def solubility(kelvin, bond_eV):
+        return (1 - (1 - np.sinh(bond_eV / (K * kelvin)) ** -4) ** (1 / 8)) / 2
+
     for kelvin in (280, 310, 340):
-        (line,) = diagram.tie_lines(kelvin)
-        order = (1 - np.sinh(unlike_eV / (K * kelvin)) ** -4) ** (1 / 8)
-        for found, x in zip(line.fractions, ((1 - order) / 2, (1 + order) / 2), strict=True):
-            assert abs(found.mean - x) < 3 * found.sampling_error < 0.03
+        (line,), x = diagram.tie_lines(kelvin), solubility(kelvin, unlike_eV)
+        for found, exact in zip(line.fractions, (x, 1 - x), strict=True):
+            assert abs(found.mean - exact) < 3 * found.sampling_error < 0.03
+    # in place of DFT, layers with T_c = 460 K
+    ising(other := tmp_path / "other", LAYERS, 1.15 * unlike_eV, "", "")
+    commands = (other / "in.potential").read_text().replace("bonds", f"{other}/bonds").splitlines()
+    code = LAMMPSlib(lmpcmds=commands, atom_types={"Cu": 1, "Ag": 2}, keep_alive=True)
+    verified = verify_transitions(path, code, n_atoms=50, folder=tmp_path / "verify")
+    scores, without = [], []
+    for line in verified.tie_lines:
+        x = solubility(line.temperature_K, 1.15 * unlike_eV)
+        for found, exact in zip(line.fractions, (x, 1 - x), strict=True):
+            scores.append((found.mean - exact) / found.sampling_error)
+            without.append((found.of_model.mean - exact) / found.sampling_error)
+    assert len(scores) == 18 and rms(scores) < 1 < 2 < rms(without)
 
 
 @pytest.mark.slow

@@ -4,6 +4,7 @@ import argparse
 import math
 import sys
 import textwrap
+from collections.abc import Iterator
 from typing import Any
 
 import numpy as np
@@ -55,6 +56,8 @@ def run_verify(args: argparse.Namespace) -> int:
     is_run_file = len(args.files) == 1 and args.files[0].endswith(".toml")
     inputs, options = _of_run_file(args) if is_run_file else _of_run(args)
     choose, correct = _functions_for(args.files[0]) if is_run_file else _FOR_RUNS
+    if args.no_tie_lines and correct is not verify_transitions:
+        raise QuorumError("--no-tie-lines: is for phases.toml; leave it out")
     try:
         with _signals_as_ctrl_c():
             if args.output is not None:
@@ -109,7 +112,8 @@ def _of_run_file(args: argparse.Namespace) -> tuple[list[Any], dict[str, Any]]:
                 f"--{name.replace('_', '-')}: is not for {args.files[0]}; leave it out"
             )
     n_atoms = 32 if args.atoms is None else args.atoms
-    return args.files, {"n_atoms": n_atoms, "folder": args.folder, "tell": _tell}
+    options = {"n_atoms": n_atoms, "folder": args.folder, "tell": _tell}
+    return args.files, options | ({"tie_lines": False} if args.no_tie_lines else {})
 
 
 def _of_run(args: argparse.Namespace) -> tuple[list[Any], dict[str, Any]]:
@@ -144,7 +148,7 @@ def _write(args: argparse.Namespace, frames: list[Any]) -> None:
 def _table(verification: Verification) -> list[str]:
     rows = [["observable", "model", "± model", "DFT", "± single points", "± run", "verdict"]]
     reasons: list[list[str]] = [[]]
-    for name, result in verification.results.items():
+    for name, result in (*verification.results.items(), *_ends_of_tie_lines(verification)):
         unit = " per ".join(filter(None, split_per(result.unit)))
         lines = _rows(f"{name}/{unit}" if unit else name, result)
         new = [reason for reason in result.reasons if not any(reason in x for x in reasons)]
@@ -159,6 +163,15 @@ def _table(verification: Verification) -> list[str]:
         text += [_WRAP.fill(f"  {sentence}") for sentence in sentences]
     notes = [*_shifts_in_model_errors(verification), *verification.notes]
     return [*text, "", *(_WRAP.fill(note).replace("\u00a0", " ") for note in notes)]
+
+
+def _ends_of_tie_lines(verification: Verification) -> Iterator[tuple[str, Any]]:
+    """Names and results of the ends that can move, which are those of solutions."""
+    for line in verification.tie_lines:
+        for side, end in enumerate(line.fractions):
+            if end.sampling_error:
+                names = [f"[{x}]" if k == side else x for k, x in enumerate(line.phases)]
+                yield f"x of {' + '.join(names)} at {line.temperature_K:.4g} K", end
 
 
 def _rows(title: str, result: Verified) -> list[list[str]]:

@@ -148,6 +148,7 @@ def _add_verify(parser: Parser, add: Add) -> None:
     add = parser.add_argument_group("DFT and small cells").add_argument
     mesh = "mesh of k-points with Γ, for atoms.info as in `quorum learn`"
     add("--k-points", type=int, nargs=3, default=(), metavar="N", help=mesh)
+    add("--no-tie-lines", action="store_true", help="of a T–x diagram, only the invariant points")
     add("--at-once", type=int, default=1, metavar="N", help="calculations side by side [1]")
     add("--most", type=int, default=200, metavar="N", help="most single points for --error [200]")
     add("--folder", default="verify", help="place of calculations and small cells [verify]")

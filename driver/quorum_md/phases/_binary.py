@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
@@ -69,6 +70,12 @@ class Binary:
             return []
         tables = self.hulls.on_grid(shifts)
         return [self.hulls.shifted([x[..., k] for x in tables]) for k in range(tables[0].shape[-1])]
+
+    def of_driving(self) -> Binary:
+        """The same diagram for planning, which is quick as it needs no hulls of members."""
+        other = copy.copy(self)
+        other._by_members, other.members = False, []
+        return other
 
     def draws(self, n: int) -> Iterator[Hulls]:
         """Hulls of free energies that are drawn within their sampling errors."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -16,7 +17,7 @@ from ._binary import Binary
 from ._diagram import Diagram
 from ._hull import Hulls
 from ._surface import states_of, value_at
-from ._transitions import cut_off, lowest_at
+from ._transitions import Transition, cut_off, lowest_at
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -202,18 +203,8 @@ def _draw_binary(ax: Axes, diagram: Diagram, binary: Binary) -> None:
                 colors=[color],
                 alpha=alpha,
             )
-    _draw_boundaries(ax, hulls, kelvins)
-    for transition in diagram.transitions:
-        ends = min(transition.fractions), max(transition.fractions)
-        ax.plot(
-            ends,
-            [transition.mean] * 2,
-            "-" if np.ptp(ends) else "o",
-            color=DARK,
-            lw=0.8,
-            ms=2,
-            clip_on=False,
-        )
+    draw_boundaries(ax, hulls, kelvins)
+    draw_invariants(ax, diagram.transitions)
     _mark(ax, [(np.median(x.fractions), x.mean, x.verdict) for x in diagram.transitions])
     n = len(names)
     fields = {n * n + k: name for k, name in enumerate(names)}
@@ -225,7 +216,15 @@ def _draw_binary(ax: Axes, diagram: Diagram, binary: Binary) -> None:
     _name_bands(ax, diagram)
 
 
-def _draw_boundaries(ax: Axes, hulls: Hulls, kelvins: Array) -> None:
+def draw_invariants(ax: Axes, transitions: Sequence[Transition], color: Any = DARK) -> None:
+    """A line for each invariant point of three phases, and a dot for the others."""
+    for transition in transitions:
+        ends = min(transition.fractions), max(transition.fractions)
+        style = "-" if np.ptp(ends) else "o"
+        ax.plot(ends, [transition.mean] * 2, style, color=color, lw=0.8, ms=2, clip_on=False)
+
+
+def draw_boundaries(ax: Axes, hulls: Hulls, kelvins: Array, color: Any = DARK) -> None:
     """The ends of the tie lines, joined between two changes of the stable phases."""
     rows = [(float(kelvin), hulls.fields(kelvin)) for kelvin in kelvins]
     for change in hulls.changes():
@@ -238,4 +237,4 @@ def _draw_boundaries(ax: Axes, hulls: Hulls, kelvins: Array) -> None:
     ):
         own_K, fields = zip(*group, strict=True)
         ends = np.array([[x for field in row for x in field[1:]][1:-1] for row in fields])
-        ax.plot(ends, own_K, color=DARK, lw=0.8) if ends.size else None
+        ax.plot(ends, own_K, color=color, lw=0.8) if ends.size else None

@@ -365,9 +365,13 @@ def _stability_rows(diagram: Diagram) -> list[str]:
     return ["", *_aligned(rows, [x["lead"].reasons for x in found])] if found else []
 
 
+def kelvins_of_table(diagram: Diagram) -> list[float]:
+    """The temperatures at which tie lines are printed."""
+    return [*map(float, np.linspace(*diagram._system.temperatures_K, 2 * _N_ROWS - 1))]
+
+
 def _tie_rows(diagram: Diagram) -> list[str]:
-    kelvins = np.linspace(*diagram._system.temperatures_K, 2 * _N_ROWS - 1)
-    found = [line for kelvin in kelvins for line in diagram.tie_lines(kelvin)]
+    found = [line for kelvin in kelvins_of_table(diagram) for line in diagram.tie_lines(kelvin)]
     rows = [["tie line at", *["phase", "x", "± sampling", "± model"] * 2, "verdict"]]
     alike = defaultdict(list)  # a line between compounds is the same at many temperatures
     for line in found:

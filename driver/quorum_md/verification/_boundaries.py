@@ -36,7 +36,7 @@ _NEXT_DEGREE = 1 / 3  # the error of a parabola along a line, over its distance 
 _REACH = 0.13  # a line ends in a triple point within this part of the range: a step of its points
 # For forces that are off by the part ε, the change of entropy or volume in a transition is off by ε
 # times half of itself, or by ε times these if that is more.
-_ENTROPY_K, _VOLUME_PART = 0.6, 0.03
+ENTROPY_K, _VOLUME_PART = 0.6, 0.03
 _MOST_STEPS = 30
 
 _Node = tuple[float, float]  # temperature in K and pressure in GPa
@@ -65,6 +65,10 @@ class Boundary:
         if not isinstance(first, Transition):
             return 0.0
         return first.entropy_k * thermal_energy_eV(first.temperature_K)
+
+    def has(self, phase: str) -> bool:
+        """True if a phase of this name takes part in it."""
+        return any(x.name == phase for x, _ in self.responses[0].parts)
 
     def places(self, cells: SmallCells) -> list[Place]:
         """The cells that it needs."""
@@ -232,7 +236,7 @@ def _error_of_slope(boundary: Boundary, force_error: float, step: Array) -> floa
     """The relative error of a step, as the entropies and volumes of DFT are not the model's."""
     first, response = boundary.of_model[0], boundary.responses[0]
     per_eV = max(abs(float(x.weights.sum())) for _, x in response.parts)  # 1/Δs or 1/Δv
-    least_eV = _ENTROPY_K * BOLTZMANN_EV_K
+    least_eV = ENTROPY_K * BOLTZMANN_EV_K
     if first.unit == "GPa":
         states = response.parts[0][0].survey.states.values()
         least_eV = _VOLUME_PART * float(np.mean([x.volume_A3 for x in states])) / EV_A3_GPA

@@ -9,6 +9,7 @@ import numpy as np
 from ..figures import BLUE, DARK, GREY, legend, new_panels
 from ..figures.draw import mark_verdicts
 from ..figures.quantities import quantity
+from ..phases._figure import draw_boundaries, draw_invariants
 from ._results import Verification, Verified
 
 if TYPE_CHECKING:
@@ -24,14 +25,15 @@ def figure(verification: Verification) -> Figure:
     """Draw each result beside the model's, and the fit against the single points.
 
     A single number is drawn against the number of single points, several along their axis, and
-    the lines of a phase diagram in the P–T plane.
+    the lines of a phase diagram in their plane.
     """
     on_lines = {name for line in verification._lines for name in line}
     others = [pair for pair in verification.results.items() if pair[0] not in on_lines]
-    results = dict(others[:_MOST_PANELS])
-    drawn, panels = new_panels(len(results) + (2 if on_lines else 1))
-    if on_lines:
-        _draw_lines(panels[-2], verification)
+    draw_plane = _draw_lines if on_lines else _draw_binary if verification._binaries else None
+    results = dict(others[: 0 if verification._binaries else _MOST_PANELS])
+    drawn, panels = new_panels(len(results) + (2 if draw_plane else 1))
+    if draw_plane:
+        draw_plane(panels[-2], verification)
     n = verification.n_single_points
     counts = np.unique(np.linspace(min(n, _FIRST_POINTS), n, 8).round().astype(int))
     assert verification._with_first is not None
@@ -76,6 +78,23 @@ def _draw_lines(ax: Axes, verification: Verification) -> None:
         ax.errorbar(dft[:, 0], dft[:, 1], **bars, fmt="o", color=color, label=label)
         mark_verdicts(ax, dft[:, 0], dft[:, 1], [x.verdict for x in results], color)
     ax.set(xlabel="pressure / GPa", ylabel="temperature / K")
+
+
+def _draw_binary(ax: Axes, verification: Verification) -> None:
+    for binary, color in zip(verification._binaries, (DARK, BLUE), strict=True):
+        kelvins = np.linspace(*binary.hulls.kelvins[[0, -1]], 201)
+        draw_boundaries(ax, binary.hulls, kelvins, color)
+        draw_invariants(ax, binary.of_driving().transitions(), color)
+    ends = [(x, line.temperature_K) for line in verification.tie_lines for x in line.fractions]
+    across, up = [x.mean for x, _ in ends], [kelvin for _, kelvin in ends]
+    errors = [x.sampling_error for x, _ in ends]
+    ax.plot([], [], color=DARK, label="model")
+    ax.errorbar(across, up, xerr=errors, fmt="o", ms=2, color=BLUE, label="DFT")
+    mark_verdicts(ax, across, up, [x.verdict for x, _ in ends], BLUE)
+    second = binary.phases[0].survey.system.axis[1]
+    ax.set(
+        xlabel=f"fraction of {second}", ylabel="temperature / K", xlim=(0, 1), ylim=kelvins[[0, -1]]
+    )
 
 
 def _draw_parts(ax: Axes, result: Verified) -> None:

@@ -100,6 +100,24 @@ class SmallCells:
         self._states.append((float(f"{kelvin:.4g}"), pressure_GPa))
         return self._states[-1]
 
+    def state_of(self, place: Place) -> State:
+        """The state of a place, with the fraction that a compound has."""
+        phase = self.diagram._phase(place.phase).survey.phase
+        return (
+            place.state if phase.is_solution else place.state._replace(fraction=phase.fractions[0])
+        )
+
+    def enthalpy_eV(self, place: Place) -> float:
+        """The enthalpy per atom, less the kinetic energy, that the large runs give for a place."""
+        own, state = self.diagram._phase(place.phase), self.state_of(place)
+        if np.ptp(self.system.temperatures_K):
+            (enthalpy_eV,) = enthalpy_at(state).of(lambda at: own.known(at) + own.fit(at))
+            return float(enthalpy_eV - 1.5 * thermal_energy_eV(state.temperature_K))
+        held = sorted(own.survey.states)  # the free energy of one temperature does not tell it
+        sums_eV = [own.survey.store.blocks("state", x)[-1]["enthalpy_eV"].mean() for x in held]
+        whole_eV = np.interp(state.pressure_GPa, [x.pressure_GPa for x in held], sums_eV)
+        return float(whole_eV / own.survey.phase.n_atoms)
+
     def sample(self, place: Place, latent_eV: float) -> Sample:
         """Frames of a place, where the heat of the transition is `latent_eV` per atom.
 
@@ -107,9 +125,8 @@ class SmallCells:
         """
         own, start = self.diagram._phase(place.phase), self.starts[place.phase]
         phase, (kelvin, pressure_GPa, x) = own.survey.phase, place.state
-        state = (
-            place.state if phase.is_solution else place.state._replace(fraction=phase.fractions[0])
-        )
+        state = self.state_of(place)
+        gap_eV = max(latent_eV / 2, _LEAST_GAP_KT * thermal_energy_eV(kelvin))
         block = _nearest_block(own, state)
         atoms = _like_block(phase, start, block, x)
         stem = f"{phase.name}-{atoms.get_chemical_formula()}"
@@ -127,7 +144,7 @@ class SmallCells:
             kelvin,
             pressure_GPa,
             melt_K=HOT * kelvin if phase.is_melt else 0.0,
-            limit_eV=_least_enthalpy_eV(own, state, latent_eV) if phase.is_melt else np.inf,
+            limit_eV=self.enthalpy_eV(place) - gap_eV if phase.is_melt else np.inf,
             is_solution=phase.is_solution,
             seed_offset=100 * (zlib.crc32(f"{folder.parent.name}/{stem}".encode()) % 100_000),
         )
@@ -157,21 +174,6 @@ def _nearest_block(phase: FreeEnergy, state: State) -> Block:
     spans = np.array([state.temperature_K, np.ptp(survey.system.pressures_GPa) + 1e-9, 1.0])
     nearest = min(survey.states, key=lambda x: np.abs(np.subtract(x, state) / spans).sum())
     return survey.store.blocks("state", nearest)[-1]
-
-
-def _least_enthalpy_eV(melt: FreeEnergy, state: State, latent_eV: float) -> float:
-    """The enthalpy per atom, less the kinetic energy, below which a small melt has frozen."""
-    survey, kT_eV = melt.survey, thermal_energy_eV(state.temperature_K)
-    if np.ptp(survey.system.temperatures_K):
-        (enthalpy_eV,) = (
-            enthalpy_at(state).of(lambda at: melt.known(at) + melt.fit(at)) - 1.5 * kT_eV
-        )
-    else:  # the free energy of one temperature does not tell it
-        held = sorted(survey.states)
-        sums_eV = [survey.store.blocks("state", x)[-1]["enthalpy_eV"].mean() for x in held]
-        enthalpy_eV = np.interp(state.pressure_GPa, [x.pressure_GPa for x in held], sums_eV)
-        enthalpy_eV /= survey.phase.n_atoms
-    return float(enthalpy_eV - max(latent_eV / 2, _LEAST_GAP_KT * kT_eV))
 
 
 def _like_block(phase: Phase, start: Start, block: Block, fraction: float) -> Atoms:

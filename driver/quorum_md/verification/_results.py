@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
@@ -17,6 +17,9 @@ from ..units import BOLTZMANN_EV_K
 from ._difference import Difference
 from ._sample import Sample
 from ._shifts import Shift
+
+if TYPE_CHECKING:
+    from ..phases._binary import Binary, TieLine
 
 FEWEST_POINTS = 3
 USUAL_POINTS, _POINTS_INVALID = 20, 10  # fewer are doubtful, and invalid
@@ -141,6 +144,7 @@ class Verification:
         notes: sentences on the method, and on what would reduce the errors.
         is_met: False if an error was asked for, and a result is above it or not "ok".
         n_needed: single points that would give that error; infinite if none would.
+        tie_lines: of a T–x diagram, at some temperatures; their fractions are `Verified`.
     """
 
     results: dict[str, Verified]
@@ -150,17 +154,20 @@ class Verification:
     notes: list[str]
     is_met: bool = True
     n_needed: float = 0.0
+    tie_lines: Sequence[TieLine] = ()
     # for the figure: the difference of each sample, and the results from the first n points
     _differences: dict[str, Difference] = field(default_factory=dict, repr=False)
     _with_first: Callable[[int], dict[str, Verified]] | None = field(default=None, repr=False)
     _lines: Sequence[Sequence[str]] = field(default=(), repr=False)  # the results on each P–T line
+    _binaries: Sequence[Binary] = field(default=(), repr=False)  # T–x diagrams of model and DFT
 
     def report(self) -> dict[str, Any]:
         """The content of `quorum verify --json`, which has the form of `quorum reweight`."""
         names = "temperature_K", "n_single_points", "force_error", "notes", "is_met"
         inputs = {name: getattr(self, name) for name in names}
         observables = [result.numbers() for result in self.results.values()]
-        return dict(as_json({"inputs": inputs, "observables": observables}))
+        lines = {"tie_lines": [x.numbers() for x in self.tie_lines]} if self._binaries else {}
+        return dict(as_json({"inputs": inputs, "observables": observables, **lines}))
 
     def __str__(self) -> str:
         return "; ".join(f"{name} = {result}" for name, result in self.results.items())
@@ -173,7 +180,7 @@ class Verification:
         is_small = all(np.max(x.sampling_error) <= error for x in results)
         if is_small and all(x.verdict == "ok" for x in results):
             return replace(self, notes=[*self.notes, f"± {error:g}: reached"])
-        needed = float(max(USUAL_POINTS, *(_needed(x, n, error) for x in results)))
+        needed = float(max([USUAL_POINTS, *(_needed(x, n, error) for x in results)]))
         if self.force_error > _FORCE_ERROR_DOUBTFUL or needed <= n:
             needed, why = math.inf, "the verdict is not ok, and more single points do not mend that"
         elif is_small:

@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from ..arrays import Array
 from ..averages import Result
 from ..runs.run import Run
 from ..tables import PathLike
@@ -61,21 +62,32 @@ def error_of_size(
         kelvin: the transition's temperature, which the enthalpies times the factors are in large
             cells. None if the shift is of a pressure: the volumes then stand for them, and give −1.
     """
-    found, whole, products = 0.0, kelvin or -1.0, np.zeros(2)
-    for sample, factor in terms:
+    samples, factors = zip(*terms, strict=True)
+    heats_eV, slope = heats_and_slope(samples, n, of_volumes=not kelvin)
+    found, whole = float(heats_eV @ factors), kelvin or -1.0
+    part = found / whole
+    reason = f"the small cells have {part:.0%} of the change in the transition; give more --atoms"
+    doubts = [] if _LEAST_PART < part < 1 / _LEAST_PART else [("doubtful", reason)]
+    return float(abs(slope * (whole - found))), doubts
+
+
+def heats_and_slope(
+    samples: Sequence[Sample], n: int | None, *, of_volumes: bool
+) -> tuple[Array, float]:
+    """The enthalpy per atom of each sample, less the kinetic energy, and how ΔV follows that of
+    the single runs. With `of_volumes`, volumes in eV/GPa take its place."""
+    heats_eV, products = [], np.zeros(2)
+    for sample in samples:
         difference, runs = sample.difference(n), sample.frames.runs
         series = sample.volumes_A3 / EV_A3_GPA
-        if kelvin:
+        if not of_volumes:
             series = sample.energies_eV + sample.pressure_GPa * series
-        found += factor * series.mean() / sample.n_atoms
+        heats_eV.append(series.mean() / sample.n_atoms)
         own = runs == runs[difference.rows, None]  # (n, M) the run of each point
         x, y = (own @ values / own.sum(axis=1) for values in (series, difference.fit_eV))
         x, y = x - x.mean(), y + difference.rest_eV - difference.rest_eV.mean()
         products += np.array([y, x]) @ x / sample.n_atoms**2
-    part, slope = found / whole, products[0] / max(products[1], 1e-12)
-    reason = f"the small cells have {part:.0%} of the change in the transition; give more --atoms"
-    doubts = [] if _LEAST_PART < part < 1 / _LEAST_PART else [("doubtful", reason)]
-    return float(abs(slope * (whole - found))), doubts
+    return np.array(heats_eV), float(products[0] / max(products[1], 1e-12))
 
 
 class SmallRun:

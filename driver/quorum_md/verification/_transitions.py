@@ -1,5 +1,6 @@
 """The phase diagram of DFT: that of the model, moved by the free energies of small cells."""
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -8,8 +9,9 @@ from typing import Any
 from ase import Atoms
 
 from ..errors import QuorumError
-from ..phases import analyse
+from ..phases import Transition, analyse
 from ..phases._plan import first_jobs
+from ..phases._report import kelvins_of_table
 from ..tables import PathLike
 from ._boundaries import Boundary, Moved, boundaries_of, moved
 from ._cells import Tell, UselessCells, folder_of_cells
@@ -17,6 +19,8 @@ from ._phase_cells import Place, SmallCells, small_starts
 from ._results import Verification, Verified, corrected, verification_of
 from ._sample import Sample
 from ._single_points import Dft, check_request, frames_wanted, is_code, verified
+from ._tie_cells import places_of_tie_lines
+from ._tie_lines import ShiftedDiagram
 
 
 def frames_of_phases(
@@ -27,6 +31,7 @@ def frames_of_phases(
     folder: PathLike = "verify",
     results: Any = (),
     k_points: Sequence[int] = (),
+    tie_lines: bool = True,
     tell: Callable[[str], None] | None = None,
 ) -> list[Atoms]:
     """Choose frames of small cells, whose DFT results `verify_transitions` then takes.
@@ -34,7 +39,7 @@ def frames_of_phases(
     The arguments are those of `verify_transitions` and `frames_to_verify`.
     """
     check_request(results, n, k_points=k_points)
-    study = _study(phases, folder_of_cells(folder, n_atoms), n_atoms, n, tell)
+    study = _study(phases, folder_of_cells(folder, n_atoms), n_atoms, n, tie_lines, tell)
     return frames_wanted([*study.samples.values()], n, results, k_points)
 
 
@@ -47,17 +52,20 @@ def verify_transitions(
     n: int = 20,
     error: float | None = None,
     most: int = 200,
+    tie_lines: bool = True,
     tell: Callable[[str], None] | None = None,
 ) -> Verification:
     """The transitions that DFT would have given, from single points of small cells of the phases.
 
     These are the stable transitions, the points of lines and the triple points of a P–T diagram,
-    and the invariant points of a T–x diagram. Each `of_model` of a transition is its `Transition`.
+    and the invariant points, critical points and tie lines of a T–x diagram. Each `of_model` of a
+    transition is its `Transition`.
 
     Args:
         phases: the input of a finished `quorum phases`.
         n_atoms: smallest number of atoms in the cells.
         folder: place of their runs, which are made once.
+        tie_lines: False leaves out tie lines and critical points, and saves their cells.
         dft, n, error, most, tell: as in `verify`; the numbers of single points are for each cell.
 
     Raises:
@@ -65,11 +73,13 @@ def verify_transitions(
     """
     dft = Dft(dft, folder) if isinstance(dft, str) and is_code(dft) else dft
     check_request(dft, n, error, most)
-    study = _study(phases, folder_of_cells(folder, n_atoms), n_atoms, n, tell)
+    study = _study(phases, folder_of_cells(folder, n_atoms), n_atoms, n, tie_lines, tell)
     return verified([*study.samples.values()], study.judged, dft, n, error, most, tell)
 
 
-def _study(path: PathLike, folder: Path, n_atoms: int, n: int, tell: Tell | None) -> "DiagramStudy":
+def _study(
+    path: PathLike, folder: Path, n_atoms: int, n: int, tie_lines: bool, tell: Tell | None
+) -> "DiagramStudy":
     diagram, tell = analyse(str(path)), tell or (lambda _: None)
     if any(first_jobs(survey) for survey in diagram._surveys):
         raise QuorumError(f"{path}: has not been run to its end; run `quorum phases {path}` first")
@@ -79,40 +89,58 @@ def _study(path: PathLike, folder: Path, n_atoms: int, n: int, tell: Tell | None
             "phase with --per-molecule, and divide their difference by Δs"
         )
     cells = SmallCells(diagram, small_starts(diagram._system, n_atoms), folder, tell)
-    if not (boundaries := boundaries_of(cells)):
+    boundaries, others = boundaries_of(cells), places_of_tie_lines(cells) if tie_lines else []
+    if not (boundaries or others):
         raise QuorumError(
             f"{path}: has no transition to verify; see `quorum phases {path} --analyse`"
         )
-    n_cells = len({place for boundary in boundaries for place in boundary.places(cells)})
-    tell(f"{path}: {n_cells} small cells, so {n_cells * n} single points")
-    return DiagramStudy(cells, boundaries)
+    of_points = {place for boundary in boundaries for place in boundary.places(cells)}
+    n_cells = len(of_points | {*others})
+    saving = f"; {len(of_points) * n} with --no-tie-lines" if 0 < len(of_points) < n_cells else ""
+    tell(f"{path}: {n_cells} small cells, so {n_cells * n} single points{saving}")
+    return DiagramStudy(cells, boundaries, others)
 
 
 class DiagramStudy:
-    """Boundaries with the runs of their cells. Those whose cells are useless are left out.
+    """Boundaries with the runs of their cells, and the further cells of tie lines.
 
-    Raises `UselessCells` if none remains.
+    Those whose cells are useless are left out. Raises `UselessCells` if none remains.
     """
 
-    def __init__(self, cells: SmallCells, boundaries: Sequence[Boundary]) -> None:
+    def __init__(
+        self, cells: SmallCells, boundaries: Sequence[Boundary], of_tie_lines: Sequence[Place] = ()
+    ) -> None:
         self.cells, self.boundaries = cells, list[Boundary]()
-        made, self._useless = dict[Place, Sample](), dict[Place, UselessCells]()
-        self._left_out: dict[str, UselessCells] = {}
+        made, useless = dict[Place, Sample](), dict[Place, UselessCells]()
+        self._left_out: list[str] = []
+
+        def holds(place: Place, latent_eV: float) -> bool:
+            try:
+                if place not in made and place not in useless:
+                    made[place] = cells.sample(place, latent_eV)
+            except UselessCells as error:
+                useless[place] = error
+            return place in made
+
         for boundary in boundaries:
-            for place in boundary.places(cells):
-                try:
-                    if place not in made and place not in self._useless:
-                        made[place] = cells.sample(place, boundary.latent_eV)
-                except UselessCells as error:
-                    self._useless[place] = error
-                if place in self._useless:
-                    self._left_out[boundary.of_model[0].origin.name] = self._useless[place]
-                    break
+            if bad := next(
+                (x for x in boundary.places(cells) if not holds(x, boundary.latent_eV)), None
+            ):
+                name = boundary.of_model[0].origin.name
+                self._left_out.append(f"{name}: is not verified: {useless[bad]}")
             else:
                 self.boundaries.append(boundary)
-        if not self.boundaries:
-            raise next(iter(self._useless.values()))
-        self.samples = {x: made[x] for own in self.boundaries for x in own.places(cells)}
+        kept = [x for own in self.boundaries for x in own.places(cells)]
+        for place in of_tie_lines:
+            heats_eV = [x.latent_eV for x in boundaries if x.has(place.phase)]
+            if holds(place, max(heats_eV, default=0.0)):
+                kept.append(place)
+            else:
+                self._left_out.append(f"tie lines lack a cell, and are less sure: {useless[place]}")
+        if not kept:
+            raise next(iter(useless.values()))
+        self.samples, self._has_tie_lines = {x: made[x] for x in kept}, bool(of_tie_lines)
+        self._critical = [x for x in cells.diagram.transitions if x.kind == "critical"]
 
     def moved(self, n: int | None = None) -> list[list[Moved]]:
         """The numbers of each boundary, by the first n single points of each cell or by all."""
@@ -124,6 +152,12 @@ class DiagramStudy:
             for name, of_model, own in zip(boundary.names, boundary.of_model, numbers, strict=True):
                 origin = replace(of_model.origin, name=name)
                 results[name] = corrected(of_model, own.of_driving, *own.judged, origin)
+        if self._has_tie_lines and self._critical:
+            shifted = ShiftedDiagram(self.cells, self.samples, n)
+            for k, point in enumerate(self._critical):
+                name = point.origin.name + (f" ({k + 1})" if point.origin.name in results else "")
+                if (critical := shifted.critical_point(point)) is not None:
+                    results[name] = replace(critical, origin=replace(critical.origin, name=name))
         return results
 
     def judged(self) -> Verification:
@@ -132,15 +166,24 @@ class DiagramStudy:
         lines: dict[str, list[str]] = {}
         for boundary in (x for x in self.boundaries if x.line):
             lines.setdefault(boundary.line, []).extend(boundary.names)
-        notes = [*self._notes(verification.results), *verification.notes]
+        notes = self._notes(verification.results)
+        if self._has_tie_lines:
+            shifted = ShiftedDiagram(self.cells, self.samples, None)
+            found = [
+                x for at in kelvins_of_table(self.cells.diagram) for x in shifted.tie_lines(at)
+            ]
+            binaries = shifted.of_model, shifted.binary
+            verification = replace(verification, tie_lines=found, _binaries=binaries)
+            notes += _other_points(self.cells.diagram.transitions, shifted.transitions)
+        notes += verification.notes
         return replace(verification, notes=notes, _lines=[*lines.values()])
 
     def _notes(self, results: dict[str, Verified]) -> list[str]:
         """Sentences on what is not verified, and on transitions that change their order."""
         diagram = self.cells.diagram
-        notes = [f"{name}: is not verified: {error}" for name, error in self._left_out.items()]
-        if any(x.kind == "critical" for x in diagram.transitions):
-            notes.append("a critical point is not verified: its fluctuations need a large cell")
+        notes = [*dict.fromkeys(self._left_out)]
+        if self._critical and not self._has_tie_lines:
+            notes.append("a critical point is not verified; leave out --no-tie-lines")
         if others := sorted(set(diagram.phases) - {place.phase for place in self.samples}):
             notes.append(f"{', '.join(others)}: has no single points, so DFT may make it stable")
         row = [results[x.names[0]] for x in self.boundaries if len(x.names) == 1 and not x.line]
@@ -151,3 +194,15 @@ class DiagramStudy:
                     "between them is never stable"
                 )
         return notes
+
+
+def _other_points(of_model: Sequence[Transition], of_dft: Sequence[Transition]) -> list[str]:
+    """Sentences on the invariant points that only one of the two diagrams has in its range."""
+    before, after = (Counter(x.origin.name for x in points) for points in (of_model, of_dft))
+    return [
+        *(f"{x}: DFT's diagram lacks it within temperatures_K" for x in before - after),
+        *(
+            f"{x}: only DFT's diagram has it; fit the model to these single points"
+            for x in after - before
+        ),
+    ]

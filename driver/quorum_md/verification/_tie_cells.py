@@ -1,0 +1,82 @@
+"""The small cells that a T–x diagram needs for its tie lines and critical points.
+
+They lie on the boundaries, where their phases last. Invariant points have cells of their own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import product
+
+import numpy as np
+
+from ..phases import TieLine
+from ..phases._binary import Binary
+from ..phases._grid import State
+from ..phases._surface import states_of
+from ..phases._survey import HELD
+from ._phase_cells import Place, SmallCells
+
+_BESIDE = 1 / 16  # the cells on both sides of the end of a tie line, which tell the slope there
+_AROUND = -0.25, 0.0, 0.25  # cells of a critical point, which tell the curvature
+
+
+def places_of_tie_lines(cells: SmallCells) -> list[Place]:
+    """Cells for each field of two phases, and for each critical point.
+
+    A field has them where it leaves the range of temperatures, or else in its middle.
+    """
+    diagram, places = cells.diagram, list[Place]()
+    if diagram._binary is None:
+        return places
+    binary = diagram._binary.of_driving()
+    limits_K = binary.hulls.kelvins[[0, -1]]
+    for field in _fields(binary):
+        if any(diagram._phase(name).survey.phase.is_solution for name in field[0].phases):
+            at_limits = [line for line in field if line.temperature_K in limits_K]
+            for line in at_limits or [field[len(field) // 2]]:
+                places += _of_tie_line(line, cells)
+    for point in (x for x in diagram.transitions if x.kind == "critical"):
+        node = cells.state_near(point.temperature_K, point.pressure_GPa)
+        fractions = np.add(point.fractions[0], _AROUND)
+        places += [_place(point.phases[0], node, x, cells) for x in fractions]
+    return [*dict.fromkeys(places)]
+
+
+def is_like(first: TieLine, second: TieLine) -> bool:
+    """True if two tie lines join the same phases, and are not far apart for their lengths."""
+    ends = np.array([[end.mean for end in line.fractions] for line in (first, second)])
+    gap = ends[:, 0].max() - ends[:, 1].min()
+    return first.phases == second.phases and gap < 0.1 + np.ptp(ends, axis=1).min()
+
+
+def _fields(binary: Binary) -> list[list[TieLine]]:
+    """The tie lines of each field of two phases, with rising temperature."""
+    fields, going = list[list[TieLine]](), list[list[TieLine]]()
+    for kelvin in binary.hulls.kelvins:
+        before, going = going, []
+        for line in binary.tie_lines(float(kelvin)):
+            field = next((x for x in before if is_like(x[-1], line)), None)
+            if field is None:
+                fields.append(field := [])
+            before = [x for x in before if x is not field]
+            field.append(line)
+            going.append(field)
+    return fields
+
+
+def _of_tie_line(line: TieLine, cells: SmallCells) -> Iterator[Place]:
+    """Cells on both sides of each end; nearer to it where the phase has not held."""
+    node = cells.state_near(line.temperature_K, cells.system.pressures_GPa[0])
+    for (name, end), side in product(zip(line.phases, line.fractions, strict=True), (-1, 1)):
+        survey = cells.diagram._phase(name).survey
+        tried = np.clip(end.mean + side * _BESIDE * np.array([1, 0.5]), *survey.phase.fractions)
+        held = tried[survey.standing(states_of(*node, tried)) == HELD]
+        yield _place(name, node, [*held, end.mean][0], cells)
+
+
+def _place(name: str, node: tuple[float, float], fraction: float, cells: SmallCells) -> Place:
+    """The cell of a phase whose composition is nearest to a fraction."""
+    phase, n_atoms = cells.diagram._phase(name).survey.phase, len(cells.starts[name].atoms)
+    count = round(float(np.clip(fraction, *phase.fractions)) * n_atoms) if phase.is_solution else 0
+    return Place(name, State(*node, count / n_atoms))

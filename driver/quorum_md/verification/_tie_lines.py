@@ -1,0 +1,141 @@
+"""The tie lines and critical points of DFT: those of the model's free energies plus their shifts.
+
+The shift of each phase is a smooth function of temperature and composition, which is fitted to all
+small cells together. It has a part that all phases share, and a part of its own.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import cached_property
+
+import numpy as np
+
+from ..arrays import Array
+from ..averages._result import PlainResult
+from ..phases import TieLine, Transition
+from ..phases._balance import Balance
+from ..phases._binary import Binary
+from ..phases._surface import Polynomials, Surface, fitted
+from ..units import BOLTZMANN_EV_K
+from ._boundaries import ENTROPY_K
+from ._phase_cells import Place, SmallCells
+from ._results import Verified, corrected
+from ._sample import Sample
+from ._shifts import Shift
+from ._small_run import added, heats_and_slope, per_atom
+from ._tie_cells import is_like
+
+# Expected sizes of the terms of a shift: in kT those that are linear in x, and those of x², of
+# which the data choose one; in k the entropy that all phases share. Each further degree falls so.
+_LINEAR_KT, _CURVED_KT, _SHARED_ENTROPY_K, _FALL = 10.0, (0.1, 0.3, 1.0), 0.5, 0.3
+_DEGREES = 2, 0, 5  # along T, P and x
+_OF_FLUCTUATIONS = (
+    1 / 3
+)  # relative error of the shift of a critical point, as small cells lack them
+
+
+class ShiftedDiagram:
+    """The T–x diagram at the level of DFT, by the first n single points of each cell or by all."""
+
+    def __init__(self, cells: SmallCells, samples: Mapping[Place, Sample], n: int | None) -> None:
+        diagram, (low_K, high_K) = cells.diagram, cells.system.temperatures_K
+        assert diagram._binary is not None
+        self.of_model, self._diagram = diagram._binary, diagram
+        self._basis = Polynomials((low_K, 0.0, 0.0), (high_K, 0.0, 1.0), _DEGREES)
+        self._shifts = [per_atom(sample, n) for sample in samples.values()]
+        self._measured = {place.phase for place in samples}
+        self._force_error = max(x.difference(n).force_error for x in samples.values())
+        states = np.array([cells.state_of(place) for place in samples])
+        values_eV = np.array([x.shift.value[0] for x in self._shifts])
+        # DFT has other zeros of energy for both elements, which move no boundary
+        zeros = np.vander(states[:, 2], 2)
+        values_eV -= zeros @ np.linalg.lstsq(zeros, values_eV, rcond=None)[0]
+        errors_eV = [math.hypot(x.point_error[0], x.run_error[0]) for x, _ in self._shifts]
+        self._errors_eV = np.array(errors_eV) + 1e-7
+        rows = [
+            self._terms(x.phase, self._basis(at)) for x, at in zip(samples, states, strict=True)
+        ]
+        self._rows = np.array(rows) / self._errors_eV[:, None]
+        scaled = values_eV / self._errors_eV
+        self._fit = fitted(self._basis, self._rows, scaled, self._widths, [_CURVED_KT]).surface
+        heats_eV, slope = heats_and_slope([*samples.values()], n, of_volumes=False)
+        self._of_heat_eV = slope * (np.array([cells.enthalpy_eV(x) for x in samples]) - heats_eV)
+        self._n_atoms = min(sample.n_atoms for sample in samples.values())
+
+    def _terms(self, name: str, values: Array) -> Array:
+        """The polynomials (p,) as terms of the fit: the shared ones, then those of each phase."""
+        return np.kron([True, *(x == name for x in self._diagram.phases)], values)
+
+    def _widths(self, curved_kT: float) -> Array:
+        """Expected sizes of the coefficients in eV."""
+        of_kelvin, _, of_fraction = self._basis.orders.T
+        low_K, high_K = self._diagram._system.temperatures_K
+        sizes_K = (high_K + low_K) / 2 * np.where(of_fraction > 1, curved_kT / _FALL, _LINEAR_KT)
+        falls = _FALL ** (np.maximum(of_kelvin - 1, 0) + np.maximum(of_fraction - 1, 0))
+        own_k = [ENTROPY_K * self._force_error] * len(self._diagram.phases)
+        widths_K = [
+            falls * np.where(of_kelvin, entropy_k * (high_K - low_K) / 2, sizes_K)
+            for entropy_k in (_SHARED_ENTROPY_K, *own_k)
+        ]
+        return BOLTZMANN_EV_K * np.ravel(widths_K)
+
+    @cached_property
+    def binary(self) -> Binary:
+        """The diagram of the shifted free energies. Its errors are those of the model's runs."""
+        shared, *own = self._fit.coefficients.reshape(1 + len(self._diagram.phases), -1)
+        exact = np.zeros((len(shared), 1))
+        phases = [
+            replace(
+                x.with_term("dft", Surface(self._basis, shared + c, exact)), shifts=None, third=None
+            )
+            for x, c in zip(self._diagram._phases, own, strict=True)
+        ]
+        return Binary(self._diagram._system, phases, self.of_model.origin, by_members=True)
+
+    @cached_property
+    def transitions(self) -> list[Transition]:
+        """The invariant points of `binary`."""
+        return self.binary.transitions()
+
+    def tie_lines(self, kelvin: float) -> list[TieLine]:
+        """The tie lines at a temperature. Their `of_model` is NaN if the model lacks them there."""
+        of_model, lines = self.of_model.tie_lines(kelvin), []
+        for line in self.binary.tie_lines(kelvin):
+            like = [x.fractions for x in of_model if is_like(x, line)]
+            ends = like[0] if like else [replace(x, mean=math.nan) for x in line.fractions]
+            first, second = map(self._verified, ends, line.fractions, line._responses)
+            lines.append(replace(line, fractions=(first, second)))
+        return lines
+
+    def critical_point(self, of_model: Transition) -> Verified | None:
+        """The critical point that is nearest to one of the model; None if none is in the range."""
+        alike = [x for x in self.transitions if (x.kind, x.phases) == ("critical", of_model.phases)]
+        if not alike:
+            return None
+        point = min(alike, key=lambda x: abs(x.fractions[0] - of_model.fractions[0]))
+        return self._verified(of_model, point, point._balance, _OF_FLUCTUATIONS)
+
+    def _verified(
+        self, of_model: PlainResult, shifted: PlainResult, response: Balance, share: float = 0.0
+    ) -> Verified:
+        """A number of `binary`, with the errors of the cells and a `share` of its own shift."""
+        terms = sum(self._terms(x.name, at.of(self._basis)[0]) for x, at in response.parts)
+        spread = terms @ self._fit.root
+        weights = self._rows @ (self._fit.root @ spread)  # of the cells, times their errors
+        factors = weights / self._errors_eV
+        of_cells = [x.times(factor) for x, factor in zip(self._shifts, factors, strict=True)]
+        (_, parts, run_error), doubts = added(of_cells, is_one_run=False)
+        between_cells = math.sqrt(max(spread @ spread - weights @ weights, 0.0))
+        shift = shifted.mean - of_model.mean
+        # N atoms of a fixed composition have more unlike neighbours than many, by the part 1/N
+        of_mixing = max(share, 1 / self._n_atoms) * np.nan_to_num(shift)
+        error = math.hypot(run_error[0], between_cells, factors @ self._of_heat_eV, of_mixing)
+        for phase, _ in response.parts:
+            if phase.name not in self._measured:
+                reason = f"{phase.name} has no single points; fit the model to these, and run again"
+                doubts.append(("invalid", reason))
+        errors = Shift(np.zeros(1), parts, np.array([error]))
+        return replace(corrected(of_model, shifted, errors, doubts, shifted.origin), shift=shift)
