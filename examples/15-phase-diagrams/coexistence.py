@@ -10,9 +10,10 @@ from pathlib import Path
 import ase.io
 import numpy as np
 from ase.build import bulk
-from lammps import lammps
 from mpi4py import MPI
 from scipy.stats import sem
+
+from lammps import lammps
 
 HERE = Path(__file__).resolve().parent
 PRESSURE_BAR, START_K = 72_200, 1270

@@ -82,7 +82,7 @@ def _draw_lines(ax: Axes, verification: Verification) -> None:
 
 def _draw_binary(ax: Axes, verification: Verification) -> None:
     for binary, color in zip(verification._binaries, (DARK, BLUE), strict=True):
-        kelvins = np.linspace(*binary.hulls.kelvins[[0, -1]], 201)
+        kelvins = np.linspace(binary.hulls.kelvins[0], binary.hulls.kelvins[-1], 201)
         draw_boundaries(ax, binary.hulls, kelvins, color)
         draw_invariants(ax, binary.of_driving().transitions(), color)
     ends = [(x, line.temperature_K) for line in verification.tie_lines for x in line.fractions]

@@ -67,7 +67,7 @@ class ShiftedDiagram:
 
     def _terms(self, name: str, values: Array) -> Array:
         """The polynomials (p,) as terms of the fit: the shared ones, then those of each phase."""
-        return np.kron([True, *(x == name for x in self._diagram.phases)], values)
+        return np.asarray(np.kron([True, *(x == name for x in self._diagram.phases)], values))
 
     def _widths(self, curved_kT: float) -> Array:
         """Expected sizes of the coefficients in eV."""
