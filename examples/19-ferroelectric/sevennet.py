@@ -1,0 +1,5 @@
+"""A universal potential in the place of DFT. Its weights come with the package sevenn."""
+
+from sevenn.calculator import SevenNetCalculator
+
+calculator = SevenNetCalculator("7net-l3i5", device="cpu")
