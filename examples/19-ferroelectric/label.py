@@ -1,21 +1,22 @@
-"""Label structures with the truth: those of dumps, or without a dump made-up ones.
+"""Label structures with the shell model, and write them to a file.
 
-python label.py shell.py first.extxyz
-python label.py shell.py second.extxyz small.dump large.dump
+python label.py cells.extxyz                    made-up unit cells
+python label.py chains.extxyz --chains          made-up larger cells
+python label.py run.extxyz a.dump b.dump        the frames of dumps, but the first
 """
 
-import runpy
 import sys
 from pathlib import Path
 
 import numpy as np
+from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 from ase.io import read, write
+from shell import calculator
 
 CUBIC = read(Path(__file__).with_name("cubic.xyz"))
 # Å along x, y and z of Ba, Ti and the three O in the polar mode
 MODE = np.array([[0, 0, 0], [1, 1, 1], [-1, -0.5, -0.5], [-0.5, -1, -0.5], [-0.5, -0.5, -1]]) * 0.07
-COUNTS = {(1, 1, 1): 150, (1, 1, 4): 15, (2, 2, 2): 20}
 
 
 def made_up(repeats, rng):
@@ -32,20 +33,21 @@ def made_up(repeats, rng):
     return atoms
 
 
-def labelled(atoms, calculator, source):
-    copy = type(atoms)(atoms.symbols, atoms.positions, cell=atoms.cell, pbc=True)
-    calculator.get_stress(copy)
-    known = {"energy", "forces", "stress", "dipole"} & {*calculator.results}
-    copy.calc = SinglePointCalculator(copy, **{name: calculator.results[name] for name in known})
-    copy.info["config_type"] = "unit_cell" if len(atoms) == 5 else source
+def labelled(atoms, kind):
+    copy = Atoms(atoms.symbols, atoms.positions, cell=atoms.cell, pbc=True)
+    calculator.calculate(copy)
+    copy.calc = SinglePointCalculator(copy, **calculator.results)
+    copy.info["config_type"] = kind
     return copy
 
 
 if __name__ == "__main__":
-    truth, output, *dumps = sys.argv[1:]
-    calculator, rng = runpy.run_path(truth)["calculator"], np.random.default_rng(0)
-    if dumps:
-        frames = [atoms for dump in dumps for atoms in read(dump, "1:", "lammps-dump-text")]
+    output, *sources = sys.argv[1:]
+    rng = np.random.default_rng(0)
+    if not sources:
+        kind, frames = "unit_cell", [made_up((1, 1, 1), rng) for _ in range(150)]
+    elif sources == ["--chains"]:
+        kind, frames = "chains", [made_up(x, rng) for x in [(1, 1, 4)] * 15 + [(2, 2, 2)] * 20]
     else:
-        frames = [made_up(repeats, rng) for repeats, n in COUNTS.items() for _ in range(n)]
-    write(output, [labelled(x, calculator, "run" if dumps else "made_up") for x in frames])
+        kind, frames = "run", [x for dump in sources for x in read(dump, "1:", "lammps-dump-text")]
+    write(output, [labelled(atoms, kind) for atoms in frames])

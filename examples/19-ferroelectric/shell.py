@@ -50,7 +50,9 @@ class ShellModel(Calculator):
         energy_eV, gradient, virial_eV = ions(springs, with_virial=True)
         formal_e = np.array([FORMAL_E[name] for name in atoms.symbols])
         # the cubic crystal has the dipole of the formal charges, as its Berry phase has
-        of_ions = formal_e @ atoms.positions + (ions.q.sum(axis=0) - formal_e) @ displacements(atoms)
+        of_ions = formal_e @ atoms.positions + (ions.q.sum(axis=0) - formal_e) @ displacements(
+            atoms
+        )
         self.results = {
             "energy": energy_eV,
             "forces": -gradient.sum(axis=0),

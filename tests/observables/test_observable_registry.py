@@ -69,8 +69,9 @@ def test_every_recipe_runs_by_name(run):
         "msd": "msd:Na,lags=5",
         "diffusion": "diffusion:Na,timestep_fs=1,window_ps=(0.005,0.05)",
     }
-    # spectra, which have fewer frames, have tests of their own
-    assert set(requests) == set(RECIPES) - {"vibrations", "spectrum", "infrared", "raman"}
+    # spectra, which have fewer frames, and what needs a dipole have tests of their own
+    others = {"vibrations", "spectrum", "infrared", "raman", "polarisation"}
+    assert set(requests) == set(RECIPES) - others
     series = compute_many(list(requests.values()), Trajectory(path, chunk_bytes=3000))
     for (name, text), one in zip(requests.items(), series, strict=True):
         alone = compute(text, path)

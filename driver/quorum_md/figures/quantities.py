@@ -21,6 +21,7 @@ _SYMBOLS = {
     **{"alpha": r"\alpha", "beta": r"\beta", "gamma": r"\gamma"},
     **{"bulk_modulus": "B_T", "compressibility": r"\kappa_T", "thermal_expansion": r"\alpha_V"},
     **{"elastic_constants": "C_{ij}", "infrared": r"n\,\alpha"},
+    "polarisation": "P",
     "raman": r"\mathrm{Raman\ activity}",
     **{"dielectric_constant": r"\varepsilon", "dielectric_tensor": r"\varepsilon_{ij}"},
     **{"rdf": "g_{}(r)", "short_range_order": r"\alpha", "steinhardt": "Q_{}"},

@@ -34,7 +34,7 @@ from ..structures.frames import Frames
 from ..structures.trajectory import Trajectory
 from ..tables import PathLike, in_order, match_steps
 from ..values import convert, meant, path, unit_of
-from . import _dipoles, _optical, _unit_cell, diffusion, order, structure
+from . import _dipoles, _optical, _polar, _unit_cell, diffusion, order, structure
 from .frames import Axis, PerFrame, Series
 
 __all__ = ["RECIPES", "Axis", "Series", "Trajectory", "compute", "compute_many", "parse"]
@@ -103,6 +103,25 @@ def _raman(
     return _optical.spectrum_of(source, first, _optical.raman, _optical.RAMAN_UNIT, *options)
 
 
+def _polarisation(
+    first: Frames,
+    of: str | Function,
+    *,
+    crystal: _unit_cell.CrystalName | None = None,
+    by_size: bool = False,
+) -> PerFrame:
+    """Polarisation, the dipole of the cell over its volume, along x, y and z.
+
+    Args:
+        of: the dipole: water-dipole, dipole.pt, charges (of the trajectory) or my.py:dipole.
+        crystal: for ions, a file with the unit cell of the phase that has a centre of inversion.
+            Its polarisation is zero.
+        by_size: in each frame, drop the signs of the components and sort them. In a cubic crystal
+            all domains then give the same.
+    """
+    return _polar.polarisation(_source(first, of, DIPOLE), first, crystal, by_size)
+
+
 def _in_each_frame(first: Frames, of: str | Function, user: str) -> tuple[str, PerFrame]:
     """The name and the recipe of an observable that another one is made of."""
     if isinstance(of, str) and of == CHARGES:
@@ -144,6 +163,7 @@ RECIPES: dict[str, Function] = {
     "spectrum": _spectrum,
     "infrared": _infrared,
     "raman": _raman,
+    "polarisation": _polarisation,
 }
 _UNITS = {  # of the recipes, for the manual; the others are pure numbers
     **_unit_cell.UNITS,
@@ -151,8 +171,14 @@ _UNITS = {  # of the recipes, for the manual; the others are pure numbers
     **{"volume": "Å³", "density": "g/cm³", "lattice_parameter": "Å", "msd": "Å²"},
     **{"diffusion": "Å²/ps", "vibrations": "1/THz", "spectrum": "(its unit/ps)²/THz"},
     **{"infrared": _optical.INFRARED_UNIT, "raman": _optical.RAMAN_UNIT},
+    "polarisation": _polar.UNIT,
 }
-_QUANTITIES: dict[Function, str] = {_infrared: DIPOLE, _raman: POLARISABILITY}  # that they are of
+# the quantities that recipes are made of
+_QUANTITIES: dict[Function, str] = {
+    _infrared: DIPOLE,
+    _raman: POLARISABILITY,
+    _polarisation: DIPOLE,
+}
 _WHOLE = (diffusion.msd, diffusion.diffusion, diffusion.vibrations)  # need the whole trajectory
 MOVING = (*_WHOLE, _spectrum, _infrared, _raman)  # need real dynamics, not that of beads
 _OF_CELL = ("volume", "density", "lattice_parameter", "cell", "unit_cell", *_unit_cell.UNITS)

@@ -104,13 +104,23 @@ class Crystal:
 
     def sites_of(self, fractions: Array) -> Integers:
         """(N,) site of each atom, or −1 if none is near. The atoms may be shifted as a whole."""
+        distances, sites = self._tree.query(self._points(fractions), distance_upper_bound=_RADIUS)
+        return np.where(np.isfinite(distances), sites % len(self.fractions), -1)
+
+    def displacements(self, fractions: Array) -> Array:
+        """(N, 3) fractions from its site to each atom, or NaN if none is near; see `sites_of`."""
+        points = self._points(fractions)
+        distances, sites = self._tree.query(points)
+        moves = (points - self._tree.data[sites]) @ np.linalg.inv(self.cell)
+        return np.where(distances[:, None] < _RADIUS, moves, np.nan)
+
+    def _points(self, fractions: Array) -> Array:
+        """(N, 3) places in the cell of atoms that are shifted together onto the sites."""
         phases = _amplitudes(fractions, self.reflections) * self.amplitudes.conj()
         first = np.linalg.solve(self.reflections[:3], np.angle(phases[:3]) / (2 * np.pi))
         shifts = first + self._shifts
         overlaps = (np.exp(-2j * np.pi * shifts @ self.reflections.T) @ phases).real
-        points = (fractions - shifts[overlaps.argmax()]) % 1 @ self.cell
-        distances, sites = self._tree.query(points, distance_upper_bound=_RADIUS)
-        return np.where(np.isfinite(distances), sites % len(self.fractions), -1)
+        return np.asarray((fractions - shifts[overlaps.argmax()]) % 1 @ self.cell)
 
     def strain(self, metrics: Array) -> Array:
         """(…) largest logarithmic strain, at equal volume, of cells given as cell · cellᵀ."""

@@ -1,8 +1,8 @@
 """Dipoles along a trajectory, which must not jump when atoms are wrapped into the cell."""
 
 from collections.abc import Callable
-from dataclasses import replace
-from typing import Any, NamedTuple
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 from ase import Atoms
@@ -22,6 +22,7 @@ OF_IONS = (
     "a constant"
 )
 _SAME = 1e-3  # part of the quantum by which two dipoles may differ
+_T = TypeVar("_T")
 
 
 class Source(NamedTuple):
@@ -29,6 +30,14 @@ class Source(NamedTuple):
 
     of: str | Callable[..., Any]
     quantity: str
+
+
+@dataclass(frozen=True)
+class WithCharges(PerFrame):
+    """A dipole that is a local part plus Σ q r."""
+
+    # for each of some frames, its local part (…, 3) in e Å and its charges (N,) in e
+    parts: Callable[[Frames], list[tuple[Array, Array]]] = field(kw_only=True)
 
 
 class OfCharges:
@@ -65,11 +74,8 @@ class ChargeDipoles:
     def __call__(self, frames: Frames, atoms: Atoms, charges_e: Array) -> Array:
         """The dipole (3,) in e Å of `atoms`, which are the next frame and one of `frames`."""
         step = atoms.info["step"]
-        if frames.pbc.any() and abs(total := charges_e.sum()) > NEUTRAL_E * len(atoms) ** 0.5:
-            raise QuorumError(
-                f"dipole: the charges add up to {total:.4g} e at step {step}, expected a neutral "
-                "cell; dump all atoms"
-            )
+        if frames.pbc.any():
+            check_neutral(charges_e, step)
         cell = complete_cells(np.where(frames.pbc[:, None], atoms.cell.array, 0.0)[None])[0]
         positions = None if self.has_ions else whole_molecules(atoms, charges_e)
         self.has_ions = positions is None
@@ -96,21 +102,34 @@ class ChargeDipoles:
         return np.asarray(self._start + self._moved @ cell)
 
 
+def check_neutral(charges_e: Array, step: int) -> None:
+    """Raise `QuorumError` if the charges of a periodic cell do not add up to zero."""
+    if abs(total := charges_e.sum()) > NEUTRAL_E * len(charges_e) ** 0.5:
+        raise QuorumError(
+            f"dipole: the charges add up to {total:.4g} e at step {step}, expected a neutral "
+            "cell; dump all atoms"
+        )
+
+
 def with_charges(function: Any) -> PerFrame:
     """The observable of a dipole that has a local part and charges, see `FileOutput`."""
     of_charges = ChargeDipoles()
 
+    @_once
+    def parts(frames: Frames) -> list[tuple[Array, Array]]:
+        return [function._local_and_charges(frames.atoms(row)) for row in range(len(frames))]
+
     def evaluate(frames: Frames) -> Array:
         dipoles = []
-        for atoms in map(frames.atoms, range(len(frames))):
-            local, charges_e = function._local_and_charges(atoms)
-            dipoles.append(local + of_charges(frames, atoms, charges_e))
+        for row, (local, charges_e) in enumerate(parts(frames)):
+            dipoles.append(local + of_charges(frames, frames.atoms(row), charges_e))
         return np.stack(dipoles)
 
     def finish(series: Series) -> Series:
         return replace(series, notes=(*series.notes, OF_IONS)) if of_charges.has_ions else series
 
-    return PerFrame(evaluate, function.unit, (), (), getattr(function, "committee", None), finish)
+    committee = getattr(function, "committee", None)
+    return WithCharges(evaluate, function.unit, (), (), committee, finish, parts=parts)
 
 
 def checked(observable: PerFrame, name: str, quantity: str, first: Frames) -> PerFrame:
@@ -142,15 +161,20 @@ def checked(observable: PerFrame, name: str, quantity: str, first: Frames) -> Pe
 
 def shared(observable: PerFrame) -> PerFrame:
     """An observable that several others can ask for the same frames, at the cost of one."""
-    last: tuple[Frames, Array] | None = None
+    return replace(observable, evaluate=_once(observable.evaluate))
 
-    def evaluate(frames: Frames) -> Array:
+
+def _once(function: Callable[[Frames], _T]) -> Callable[[Frames], _T]:
+    """A function that remembers its result for the latest frames."""
+    last: tuple[Frames, _T] | None = None
+
+    def remembered(frames: Frames) -> _T:
         nonlocal last
         if last is None or last[0] is not frames:
-            last = frames, observable.evaluate(frames)
+            last = frames, function(frames)
         return last[1]
 
-    return replace(observable, evaluate=evaluate)
+    return remembered
 
 
 def _refuse_jumps(evaluate: Callable[[Frames], Array], frames: Frames, name: str) -> None:
