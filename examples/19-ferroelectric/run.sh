@@ -6,7 +6,7 @@
 set -eu
 here="$(cd "$(dirname "$0")" && pwd)"
 case "${1:-}" in
-  "") epochs=(60 100 70) cells=4 steps=(6000 2400 12000 10000) temperatures=(TEMPERATURES) ;;
+  "") epochs=(60 100 70) cells=4 steps=(6000 2400 12000 10000) temperatures=(60 85 97 110 130 160 220 300) ;;
   --quick) epochs=(20 1 20) cells=2 steps=(500 200 800 4000) temperatures=(20 300) ;;
   -h | --help) sed -n '2,5s/^# \{0,1\}//p' "$0"; exit ;;
   *) echo "error: got $1; expected --quick, or nothing" >&2; exit 2 ;;
@@ -47,4 +47,4 @@ done
 quorum reweight "${temperatures[@]/%/.log}" --trajectory "${temperatures[@]/%/.dump}" --each temperature \
   --observable polarisation:dipole.pt,crystal=cubic.xyz,by_size=true \
   --observable dielectric_constant:dipole.pt --json results.json
-python draw.py results.json results.png
+quorum plot results.json --observable polarisation --observable dielectric_constant -o results.png

@@ -1,4 +1,4 @@
-"""A universal potential in the place of DFT. Its weights come with the package sevenn."""
+"""A universal potential, for cold.py. Its weights come with the package sevenn."""
 
 from sevenn.calculator import SevenNetCalculator
 

@@ -139,7 +139,7 @@ def screened(products_e2, screen, r):
 
 
 def displacements(atoms):
-    """(N, 3) distances in Å from the sites of the cubic crystal, whose axes are those of the box."""
+    """(N, 3) moves in Å from the sites of the cubic crystal, whose axes are those of the box."""
     halves = 2 * np.rint(atoms.cell.lengths() / 4.0)  # sites lie on a grid of half unit cells
     grid = atoms.get_scaled_positions(wrap=False) * halves
     grid -= np.angle(np.exp(2j * np.pi * grid).mean(axis=0)) / (2 * np.pi)

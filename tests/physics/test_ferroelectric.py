@@ -35,7 +35,7 @@ def test_the_labels_of_the_shell_model_agree_with_its_energy():
 
 @pytest.mark.slow
 def test_the_example_in_small(tmp_path):
-    """At 20 K the crystal has the polarisation of the shell model's ground state; hot, it has less."""
+    """At 20 K the crystal has the polarisation of the shell model at 0 K; hot, it has less."""
     command = ["bash", str(EXAMPLE / "run.sh"), "--quick"]
     variables = environment() | {"WORK": str(tmp_path)}
     variables["PATH"] = f"{BIN}{os.pathsep}{variables['PATH']}"
