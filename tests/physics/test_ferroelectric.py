@@ -1,17 +1,16 @@
-"""The example of a ferroelectric: its shell model, and all its steps in a small form."""
+"""The example of a ferroelectric: its shell model, and the way from its labels to a polarisation."""
 
-import json
-import os
 import runpy
-import subprocess
 from pathlib import Path
 
 import numpy as np
 import pytest
 from ase.calculators.fd import calculate_numerical_forces, calculate_numerical_stress
-from ase.io import read
+from ase.io import read, write
 
-from lammps_tools import BIN, environment
+from quorum_md.cli import main
+from quorum_md.models.metatomic import FileOutput
+from quorum_md.observables import compute
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "19-ferroelectric"
 
@@ -34,19 +33,22 @@ def test_the_labels_of_the_shell_model_agree_with_its_energy():
 
 
 @pytest.mark.slow
-def test_the_example_in_small(tmp_path):
-    """At 20 K the crystal has the polarisation of the shell model at 0 K; hot, it has less."""
-    command = ["bash", str(EXAMPLE / "run.sh"), "--quick"]
-    variables = environment() | {"WORK": str(tmp_path)}
-    variables["PATH"] = f"{BIN}{os.pathsep}{variables['PATH']}"
-    done = subprocess.run(command, env=variables, capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
-    report = json.loads((tmp_path / "quick" / "results.json").read_text())
-    (cold, stiff), (hot, soft) = (row["observables"] for row in report["temperatures"])
-    shell, script = (runpy.run_path(str(EXAMPLE / name)) for name in ("shell.py", "cold.py"))
-    atoms = script["relaxed"](shell["calculator"], (1, 1, 1))
+def test_a_fitted_dipole_gives_the_polarisation_of_the_shell_model(tmp_path, monkeypatch):
+    """The dipole is fitted to unit cells, and used in a wrapped box whose dipole is many quanta."""
+    monkeypatch.syspath_prepend(EXAMPLE)
+    monkeypatch.chdir(tmp_path)
+    label, rng = runpy.run_path(str(EXAMPLE / "label.py")), np.random.default_rng(0)
+    cells = [label["labelled"](label["made_up"]((1, 1, 1), rng), "cell") for _ in range(40)]
+    write("cells.extxyz", cells)
+    words = "fit cells.extxyz --property dipole --as dipole --formal-charges Ba=2,Ti=4,O=-2"
+    assert main([*words.split(), "--cutoff", "4.5", "--members", "8", "-o", "dipole.pt"]) == 0
+    atoms = runpy.run_path(str(EXAMPLE / "cold.py"))["relaxed"](label["calculator"], (1, 1, 1))
     exact = 16.022 * atoms.get_dipole_moment() / atoms.get_volume()
-    assert cold["mean"] == pytest.approx(exact, rel=0.15)
-    assert hot["mean"][2] < 0.5 * cold["mean"][2] and soft["mean"] > 3 * stiff["mean"]
-    assert min(cold["model_error_bound"]) > 0 and stiff["model_error_bound"] > 0
-    assert (tmp_path / "quick" / "results.png").stat().st_size > 20_000
+    box = atoms * 4
+    box.translate([1.0, -2.3, 0.4])
+    box.wrap()
+    write("box.extxyz", box)
+    options = {"of": FileOutput("dipole.pt"), "crystal": str(EXAMPLE / "cubic.xyz")}
+    (members,) = compute("polarisation", "box.extxyz", **options).values
+    assert exact.min() > 0.1 and members.std(axis=0).min() > 0
+    assert members.mean(axis=0) == pytest.approx(exact, rel=0.02)
