@@ -1,4 +1,4 @@
-"""The example of a ferroelectric: its shell model, and the way from its labels to a polarisation."""
+"""The example of a ferroelectric: its shell model, and a dipole that is fitted to it."""
 
 import runpy
 from pathlib import Path
@@ -47,6 +47,7 @@ def test_a_fitted_dipole_gives_the_polarisation_of_the_shell_model(tmp_path, mon
     box = atoms * 4
     box.translate([1.0, -2.3, 0.4])
     box.wrap()
+    box.info["step"] = 0
     write("box.extxyz", box)
     options = {"of": FileOutput("dipole.pt"), "crystal": str(EXAMPLE / "cubic.xyz")}
     (members,) = compute("polarisation", "box.extxyz", **options).values
