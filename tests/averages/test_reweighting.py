@@ -299,6 +299,20 @@ def test_an_ok_model_error_is_right():
     assert len(within) > 24 and np.mean(within) >= 0.95
 
 
+def test_a_small_committee_of_observables_does_not_cover_a_hidden_part_of_the_potential():
+    rng = np.random.default_rng(2)
+    x, energies = rng.normal(size=400), 0.3 * KT * rng.normal(size=(400, 16))
+    alone = reweight(x, energies, kT_eV=KT)
+    assert alone.model_error == 0 < alone.model_error_bound
+    for size, is_bound in ((0.1, True), (10.0, False)):
+        offsets = size * alone.model_error_bound * np.resize([-1.0, 1.0], 16)
+        both = reweight(x[:, None] + offsets, energies, kT_eV=KT, committee="independent")
+        assert (both.model_error == 0) == is_bound
+        assert both.model_error_or_bound == pytest.approx(
+            max(size, 1) * alone.model_error_bound, rel=0.05
+        )
+
+
 def test_independent_committees():
     """Two committees with known spreads, whose squares add."""
     rng = np.random.default_rng(12)

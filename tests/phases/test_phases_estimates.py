@@ -351,6 +351,15 @@ def test_goal_that_is_out_of_reach_ends_with_advice(melting, tmp_path, capsys, g
     assert advice in " ".join(capsys.readouterr().out.split())
 
 
+@pytest.mark.parametrize(
+    ("n_atoms", "advice"), [(32, "give it atoms = 200"), (200, "give a range")]
+)
+def test_a_small_melt_that_seems_to_freeze_needs_more_atoms(melting, tmp_path, n_atoms, advice):
+    melting["melt"] = replace(MELT, change=lambda *_: "it freezes")
+    phases = TWO.replace("melt = {", f"melt = {{ atoms = {n_atoms},")
+    assert advice in shortfalls(diagram_of(tmp_path, phases, RANGE))[0]
+
+
 def test_phase_that_holds_nowhere_is_named(melting, tmp_path):
     melting["bcc"] = replace(BCC, change=lambda *_: "its cell changes shape")
     diagram = diagram_of(tmp_path, THREE, RANGE)

@@ -128,6 +128,9 @@ def test_two_steps_give_what_one_gives():
     in_one = verify("input.xml", names, Wells(FACTORS), n=4, **OPTIONS).results
     for name in names:
         assert in_two[name].mean == pytest.approx(in_one[name].mean, abs=1e-4)
+    short = verify("input.xml", names, done[:-1], **first)
+    assert short.n_single_points == 3 and "1 of the results lack their second" in short.notes[1]
+    assert short.results["free_energy"].reasons[0].startswith("3 pairs of beads do not tell")
     for atoms in done:
         del atoms.calc.results["forces"]
     with pytest.raises(QuorumError, match="has no forces"):

@@ -29,6 +29,15 @@ def is_bound(model_error: Any) -> Any:
     return np.equal(model_error, 0)
 
 
+def added_model_errors(own: Any, of_potential: Any, bound: Any) -> Any:
+    """(…) the model error of an observable that has its own committee, beside the potential's.
+
+    It is 0 where noise hides the potential's part, and the `bound` of this is the larger part.
+    """
+    is_hidden = is_bound(of_potential) & (own < bound)
+    return np.where(is_hidden, 0.0, np.hypot(own, np.nan_to_num(of_potential)))[()]
+
+
 def error_or_bound(model_error: Any, bound: Any) -> Any:
     """(…) the model error, or its upper bound where sampling noise hides it."""
     return np.where(is_bound(model_error), bound, model_error)[()]

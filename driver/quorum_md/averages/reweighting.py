@@ -13,7 +13,7 @@ from ..arrays import Array
 from ..checks import expect
 from ..errors import QuorumError
 from ._origin import Origin
-from ._result import Result
+from ._result import Result, added_model_errors
 from .ensemble import CommitteeRun, FrameWeights, check_method, ensemble, finite
 from .expansion import (
     MemberAverages,
@@ -336,7 +336,9 @@ def _independent(
         return np.sqrt(error_a + error_V).reshape(shape)[()]
 
     model_V = without_noise(whole_V, noise_V, n_V) if n_V > 1 else whole_V
-    model, noise = combine(without_noise(whole_a, noise_a, n_a), model_V), combine(noise_a, noise_V)
+    own, bound = without_noise(whole_a, noise_a, n_a), upper_bound(whole_V**0.5, noise_V**0.5, n_V)
+    model = added_model_errors(own**0.5, model_V**0.5, bound).reshape(shape)[()]
+    noise = combine(noise_a, noise_V)
     return replace(
         summary,
         members=every.values[:-1].reshape(n_V, n_a, *shape),

@@ -26,7 +26,7 @@ _POOLED = 30.0  # weight of a phase's mean inefficiency against a state's own, i
 _MISFIT_CHANCE, _MISFIT_DOUBTFUL = 0.01, 3.0  # of χ², and χ² per degree of freedom
 _OPEN_LOOP = 4.0  # largest difference of an anchor from all the rest, in errors
 _UNEVEN = "errors from a smooth free energy"
-_LEAST_MELT = 200  # atoms, or molecules
+LEAST_MELT = 200  # atoms, or molecules
 _SHEAR_GPA = 0.3
 
 
@@ -217,7 +217,7 @@ def _judged(survey: Survey, fit: Fit) -> tuple[float, list[Reason]]:
 
 def _doubts(survey: Survey) -> list[Reason]:
     phase, doubts = survey.phase, []
-    if phase.is_melt and phase.n_atoms < (least := _LEAST_MELT * phase.size):
+    if phase.is_melt and phase.n_atoms < (least := LEAST_MELT * phase.size):
         text = f"a melt of {phase.n_atoms // phase.size} {survey.system.per}s orders in part"
         doubts.append(f"{text}; give {phase.name} atoms = {least} or more, and a new name")
     if jumped := [x.planned for x in survey.anchors.values() if x.has_jumped]:

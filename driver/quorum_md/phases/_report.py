@@ -24,8 +24,9 @@ from ._additions_report import (
     left_to_add,
 )
 from ._diagram import Diagram
+from ._free_energy import LEAST_MELT
 from ._grid import State, first_columns
-from ._order import AGAINST_STICKING, BOILS, BREAKS, EXPLODES, STICKS
+from ._order import AGAINST_STICKING, BOILS, BREAKS, EXPLODES, FREEZES, STICKS
 from ._plan import Aim, aims_of, first_jobs, further_jobs
 from ._surface import states_of
 from ._survey import HELD, Survey
@@ -184,6 +185,8 @@ def _why_none(survey: Survey) -> str:
     advice = "give a range in which it does"
     if reason not in ("it melts", BOILS, BREAKS, "it does not flow"):
         advice += f", or {survey.phase.how_to_keep}"
+    if reason == FREEZES and survey.phase.n_atoms < (least := LEAST_MELT * survey.phase.size) / 2:
+        advice = f"so small a melt can look frozen when it is not; give it atoms = {least}"
     where = state.words(survey.phase, survey.system)
     return f"{name}: holds nowhere in the range (at {where} {reason}); {advice}"
 

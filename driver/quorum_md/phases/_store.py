@@ -90,8 +90,9 @@ class Store:
                 is_plain = isinstance(value, int | float)
                 was = f"{key} {stored.get(key)}, not {value}" if is_plain else f"another {key}"
                 cure = "give the phase a new name" if key in ("atoms", "structure") else cure
+                changed = "the potential" if key == "potential" else self._input
                 raise QuorumError(
-                    f"{self.path}: was run with {was}; change {self._input} back, or {cure}"
+                    f"{self.path}: was run with {was}; change {changed} back, or {cure}"
                 )
         return stored
 

@@ -15,7 +15,7 @@ import numpy as np
 from .._electric import DIPOLE, POLARISABILITY, SHAPES, UNITS, VOIGT, unit_size
 from ..arrays import Array, Integers
 from ..averages._fluctuations import Response, average_response
-from ..averages._result import is_bound
+from ..averages._result import added_model_errors
 from ..averages.ensemble import CommitteeRun
 from ..averages.reweighting import Reweighted, _unresolved, reweight
 from ..averages.verdict import worst
@@ -165,9 +165,9 @@ class Dielectric:
             )
         if (np.abs(self._mean.mean) > _POLAR * self._mean.sampling_error).any():
             notes.append(
-                f"the mean dipole is {np.linalg.norm(self._mean.mean):.3g} e Å: this is the "
-                "response of one state, without slower changes such as switching, or the rotations "
-                "of molecules in ice"
+                f"the mean dipole is {np.linalg.norm(self._mean.mean):.3g} e Å. Unless that is the "
+                "arbitrary constant of ions, this is the response of one state, without slower "
+                "changes such as switching, or the rotations of molecules in ice"
             )
         result = replace(result, notes=notes)
         if jump := self._jump():
@@ -205,11 +205,10 @@ class Dielectric:
 
 def _with_own_members(result: Reweighted, own: Reweighted) -> Reweighted:
     """Add the model error of `own`, which has the members of the properties and one potential."""
-    names = "model_error", "model_error_uncorrected", "model_error_noise"
+    names = "model_error_uncorrected", "model_error_noise"
     errors = {x: np.hypot(np.nan_to_num(getattr(result, x)), getattr(own, x)) for x in names}
-    # a part that noise hides, and that may be the larger one, leaves only a bound on the whole
-    is_hidden = is_bound(result.model_error) & (own.model_error < result.model_error_bound)
-    errors["model_error"] = np.where(is_hidden, 0.0, errors["model_error"])[()]
+    parts = own.model_error, result.model_error, result.model_error_bound
+    errors["model_error"] = added_model_errors(*parts)
     members = result.members[:, None] + (own.members[0] - own.members[0].mean(axis=0))
     return replace(
         result,

@@ -59,6 +59,10 @@ class BeadSample(Sample):
     def n_beads(self) -> int:
         return len(self.beads) // len(self.energies_eV)
 
+    @property
+    def n_unpaired(self) -> int:
+        return len(self._singles) - 2 * len(self.points)
+
     def _keys(self, row: int) -> list[int]:
         """The beads of a frame for DFT. They stay the same if the run grows."""
         generator = np.random.default_rng([self.frames.runs[row], self.frames.steps[row]])

@@ -90,8 +90,8 @@ def doubts_on(
     n, error, doubts = len(difference.rows), difference.force_error, []
     if n < USUAL_POINTS:
         reason = (
-            f"{n} single points do not tell their error, expected {USUAL_POINTS}; raise -n, and "
-            "for results in files add -o"
+            f"{n} {sample.points_word} do not tell their error, expected {USUAL_POINTS}; raise -n, "
+            "and for results in files add -o"
         )
         doubts.append(("invalid" if n < _POINTS_INVALID else "doubtful", reason))
     if error > _FORCE_ERROR_DOUBTFUL:
@@ -244,12 +244,15 @@ def notes_on(sample: Sample, difference: Difference) -> list[str]:
     ]
     if difference.fit_eV.any():
         facts[-1] += f", after a fit by {difference.rest_eV.std(ddof=1) / sample.kT_eV:.2g} kT"
+    unpaired = f"{sample.n_unpaired} of the results lack their second bead; -o writes it"
+    unused = [unpaired] if sample.n_unpaired else []
     if difference.has_forces:
-        return ["; ".join([*facts, f"forces are off by {error:.0%}"])]
+        return ["; ".join([*facts, f"forces are off by {error:.0%}"]), *unused]
     missing = (
         "--model, the potential that drove the run" if sample.model is None else "forces of DFT"
     )
     return [
         "; ".join([*facts, f"so forces should be off by about {error:.0%}"]),
         f"energies alone were used; with {missing}, the error would be smaller",
+        *unused,
     ]

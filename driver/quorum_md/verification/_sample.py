@@ -46,6 +46,16 @@ class Sample:
     def n_beads(self) -> int:
         return 1
 
+    @property
+    def points_word(self) -> str:
+        """The name of its `points` in messages."""
+        return "single points" if self.n_beads == 1 else "pairs of beads"
+
+    @property
+    def n_unpaired(self) -> int:
+        """Number of results that are of no use, as the other bead of their frame has none."""
+        return 0
+
     def row_of(self, key: int) -> int:
         """The row of the frame that a single point is of."""
         return key % len(self.energies_eV)

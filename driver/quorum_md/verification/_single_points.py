@@ -221,7 +221,7 @@ def _computed(
         if not n < verification.n_needed < math.inf or n >= limit:
             return verification
         if tell is not None:
-            tell(f"{n} single points: {verification}")
+            tell(f"{n} {samples[0].points_word}: {verification}")
         n = int(min(limit, max(verification.n_needed, n + 5)))
 
 
@@ -230,8 +230,9 @@ def _judged(
 ) -> Verification:
     for sample in samples:
         if len(sample.points) < FEWEST_POINTS:
+            word = "results" if sample.n_beads == 1 else sample.points_word
             raise QuorumError(
-                f"--dft: has {len(sample.points)} results for {sample.name}, expected "
+                f"--dft: has {len(sample.points)} {word} for {sample.name}, expected "
                 f"{FEWEST_POINTS} or more, better 20; let -o write more frames"
             )
     verification = judge()._with_advice(samples, labels)
