@@ -23,6 +23,7 @@ import measure
 import model_errors
 import numpy as np
 import verified
+import water
 from measure import HERE, QUORUM, Result, call
 from numpy.typing import ArrayLike
 
@@ -41,7 +42,7 @@ VERIFIED_HEADER = (
     *("± single points", "± run", "within 1 error", "within 2", "rms z"),
 )
 RUNS = {**measure.RUNS, **free_energies.RUNS, "committees": model_errors.committees}
-RUNS |= {"verified": verified.verified, "compound": verified.compound}
+RUNS |= {"verified": verified.verified, "compound": verified.compound, "water": water.water}
 Measured = dict[str, dict[str, Any]]  # by run: "seconds" of the processor, and its results
 
 

@@ -27,7 +27,7 @@ def script(monkeypatch):
     """The names of validate.py."""
     monkeypatch.syspath_prepend(FOLDER)
     yield runpy.run_path(str(FOLDER / "validate.py"))
-    for name in ("measure", "model_errors", "verified", "zhou"):
+    for name in ("measure", "model_errors", "verified", "water", "zhou"):
         del sys.modules[name]
 
 

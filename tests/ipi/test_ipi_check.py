@@ -45,7 +45,8 @@ def test_good_input(folder, capfd):
 
 
 # swaps need two elements, a bias its file: test_ipi_swaps.py, test_ipi_exchange.py, test_ipi_bias
-OTHERS = {INPUTS / "swaps.xml", INPUTS / "remd.xml", INPUTS / "pin.xml"}
+# water has its own committee: test_water.py
+OTHERS = {INPUTS / f"{name}.xml" for name in ("swaps", "remd", "pin", "water")}
 
 
 @pytest.mark.parametrize("path", sorted(set(INPUTS.glob("*.xml")) - OTHERS), ids=lambda p: p.name)
@@ -68,7 +69,8 @@ def test_inputs_as_they_are(monkeypatch):
     monkeypatch.chdir(INPUTS)
     for path in INPUTS.glob("*.xml"):
         for model in check_input(path.name)[0].values():
-            assert model.n_atoms == 54 and model.potential.n_members == 32, path.name
+            n_atoms = 96 if path.name == "water.xml" else 54
+            assert model.n_atoms == n_atoms and model.potential.n_members == 32, path.name
 
 
 REFUSED = [

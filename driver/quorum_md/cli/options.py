@@ -29,8 +29,8 @@ Add = Callable[..., Any]  # add_argument of a parser, or of a group of options
 
 # help of every argument that names a model
 MODEL = (
-    "nbmotaw2, hea25, a metatomic file (.pt), a MACE file (.model), a Python file that defines "
-    "`members` (ASE calculators or model files), or several of these in quotes"
+    "nbmotaw2, hea25, water, a metatomic file (.pt), a MACE file (.model), a Python file that "
+    "defines `members` (ASE calculators or model files), or several of these in quotes"
 )
 _CODE = "compiled code that the model needs; like the model, it runs with your permissions"
 _IF_UNKNOWN = "of the run, if its files do not say it"
@@ -126,13 +126,14 @@ KINDS = {
     "i-pi-swaps": ("swap Monte Carlo of unlike atoms", "ipi/swaps.xml ipi/start.xyz"),
     "i-pi-remd": ("replica exchange", "ipi/remd.xml ipi/start.xyz"),
     "i-pi-pin": ("bias on an order parameter", "ipi/pin.xml ipi/start.xyz plumed/bcc.dat"),
+    "water": ("water with quantum nuclei", "ipi/water.xml ipi/water.xyz ipi/heavy_water.xyz"),
 }
 _CODES = ("espresso", "vasp", "cp2k", "gpaw", "aims")  # each has a file in inputs/runs/dft
 
 
 def add_new(parser: Parser, add: Add) -> None:
-    """Kinds that begin with i-pi are for i-PI, the others for LAMMPS. All of them run as they are,
-    on NbMoTaW or argon; put in your own model and structure. Example:
+    """The kind water and those that begin with i-pi are for i-PI, the others for LAMMPS. All run
+    as they are, on NbMoTaW, argon or water; put in your own model and structure. Example:
       quorum new npt
     """
     width = max(map(len, KINDS))

@@ -48,7 +48,7 @@ def run_new(args: argparse.Namespace) -> None:
         print("\ni-PI is not installed:  pip install 'quorum-md[ipi]'", end="")
     if "i-pi" not in command and not installed_version("lammps") and not shutil.which("lmp"):
         print(f"\nLAMMPS is not installed:  {how_to_install_lammps()}", end="")
-    if not (args.kind.startswith(("i-pi", "potentials", "learn")) or plugin.is_built()):
+    if not ("i-pi" in command or args.kind in ("potentials", "learn") or plugin.is_built()):
         print("\nOnce per machine:  quorum lammps build", end="")
     text = first.read_text("utf-8")
     if match := re.search(r"\bTime: +(.+)", text):
