@@ -4,6 +4,7 @@ import json
 import zlib
 from dataclasses import replace
 from itertools import product
+from pathlib import Path
 
 import made_up_phases
 import numpy as np
@@ -23,8 +24,10 @@ from quorum_md.verification import _boundaries, _phase_cells, frames_of_phases, 
 from quorum_md.verification._cells import UselessCells
 from quorum_md.verification._figure import figure
 from quorum_md.verification._frames import RunFrames
+from quorum_md.verification._phase_cells import SmallCells, small_starts
 from quorum_md.verification._sample import Sample
 from quorum_md.verification._small_run import error_of_size
+from quorum_md.verification._tie_cells import places_of_tie_lines
 
 FCC, BCC = (f'{x} = {{ structure = "{x}", formula = "Cu" }}\n' for x in ("fcc", "bcc"))
 MELT = 'melt = { melt = "Cu" }\n'
@@ -243,11 +246,12 @@ def tie_scores(found, truths):
     return scores, without
 
 
+@pytest.mark.slow
 def test_a_miscibility_gap_and_its_critical_point(use, tmp_path, capsys):
     models, truths = {"fcc": regular(2 * K * 900)}, changed({"fcc": regular(2 * K * 990)})
     use(models)
     more = "[goal]\nerror_K = 8\n[run]\natoms = 1000\ntimestep_factor = 0.1"
-    diagram_of(tmp_path, SOLUTIONS.split("\n")[0], "temperatures_K = [600, 1100]", more)
+    diagram = diagram_of(tmp_path, SOLUTIONS.split("\n")[0], "temperatures_K = [600, 1100]", more)
     found = verify_transitions("phases.toml", code := dft(models, truths), n=50)
     (critical,) = found.results.values()
     assert abs(critical.mean - 990) < 3 * critical.single_point_error < 45
@@ -269,6 +273,20 @@ def test_a_miscibility_gap_and_its_critical_point(use, tmp_path, capsys):
     assert report["tie_lines"][0]["fractions"][0]["mean"] == pytest.approx(
         found.tie_lines[0].fractions[0].mean, abs=1e-4
     )
+    assert main([*words[:4], "--no-tie-lines"]) == 2
+    assert "leave out --no-tie-lines" in capsys.readouterr().err
+    # the point moves by one atom, and keeps its cells
+    cells = SmallCells(diagram, small_starts(diagram._system, 32), Path("verify/cells-32"), print)
+    before = places_of_tie_lines(cells)
+    (point,) = diagram.transitions
+    diagram.transitions[0] = replace(point, fractions=(point.fractions[0] + 1 / 32,))
+    assert places_of_tie_lines(cells) == before
+    frames[0].rattle(0.3)
+    frames[0].calc = code(frames[0])
+    write("done.extxyz", frames)
+    assert main([*words[:4], "-n", "50", "-o", "more.extxyz"]) == 0
+    said = capsys.readouterr()
+    assert "1 of 350 structures are of no cell" in said.err and "more.extxyz: 1 frames" in said.out
     assert not undescribed({"tie_lines": report["tie_lines"]}, "json.md", "quorum-verify")
 
 

@@ -91,6 +91,11 @@ def _draw_binary(ax: Axes, verification: Verification) -> None:
     ax.plot([], [], color=DARK, label="model")
     ax.errorbar(across, up, xerr=errors, fmt="o", ms=2, color=BLUE, label="DFT")
     mark_verdicts(ax, across, up, [x.verdict for x, _ in ends], BLUE)
+    points: list[Any] = [*verification.results.values()]
+    for x in points:
+        ax.errorbar(
+            np.median(x.of_model.fractions), x.mean, x.sampling_error, color=BLUE, clip_on=False
+        )
     second = binary.phases[0].survey.system.axis[1]
     ax.set(
         xlabel=f"fraction of {second}", ylabel="temperature / K", xlim=(0, 1), ylim=kelvins[[0, -1]]

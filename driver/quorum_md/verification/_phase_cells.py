@@ -107,6 +107,15 @@ class SmallCells:
             place.state if phase.is_solution else place.state._replace(fraction=phase.fractions[0])
         )
 
+    def folder_of(self, place: Place) -> Path:
+        """The folder of the runs of a place, whether it is there or not."""
+        phase, (kelvin, pressure_GPa, x) = (
+            self.diagram._phase(place.phase).survey.phase,
+            place.state,
+        )
+        formula = _filled(phase, self.starts[place.phase], x).get_chemical_formula()
+        return self.folder / f"{kelvin:g}K-{pressure_GPa:g}GPa" / f"{phase.name}-{formula}"
+
     def enthalpy_eV(self, place: Place) -> float:
         """The enthalpy per atom, less the kinetic energy, that the large runs give for a place."""
         own, state = self.diagram._phase(place.phase), self.state_of(place)
@@ -129,8 +138,7 @@ class SmallCells:
         gap_eV = max(latent_eV / 2, _LEAST_GAP_KT * thermal_energy_eV(kelvin))
         block = _nearest_block(own, state)
         atoms = _like_block(phase, start, block, x)
-        stem = f"{phase.name}-{atoms.get_chemical_formula()}"
-        folder = self.folder / f"{kelvin:g}K-{pressure_GPa:g}GPa" / stem
+        folder = self.folder_of(place)
         fixed = self.diagram._potential.fixed(self.system.file, phase)
         facts = [fixed[key] for key in ("potential", "structure", "volume_A3")], len(atoms)
         kept_temperature(folder, facts, kelvin, pressure_GPa=pressure_GPa)
@@ -146,9 +154,11 @@ class SmallCells:
             melt_K=HOT * kelvin if phase.is_melt else 0.0,
             limit_eV=self.enthalpy_eV(place) - gap_eV if phase.is_melt else np.inf,
             is_solution=phase.is_solution,
-            seed_offset=100 * (zlib.crc32(f"{folder.parent.name}/{stem}".encode()) % 100_000),
+            seed_offset=100
+            * (zlib.crc32(f"{folder.parent.name}/{folder.name}".encode()) % 100_000),
         )
-        return sample_of(self._engine(phase, block), cell, self.tell, PATIENT_RUNS)
+        sample = sample_of(self._engine(phase, block), cell, self.tell, PATIENT_RUNS)
+        return replace(sample, is_of_diagram=True)
 
     def _engine(self, phase: Phase, block: Block) -> Engine:
         """LAMMPS with one mass for all atoms, as in the large runs."""
@@ -176,12 +186,18 @@ def _nearest_block(phase: FreeEnergy, state: State) -> Block:
     return survey.store.blocks("state", nearest)[-1]
 
 
-def _like_block(phase: Phase, start: Start, block: Block, fraction: float) -> Atoms:
-    """The sites of a small cell, with the volume and shape of a block of the large run."""
-    atoms, mean_A = start.atoms.copy(), block["mean_cell_A"]
+def _filled(phase: Phase, start: Start, fraction: float) -> Atoms:
+    """The sites of a small cell; those of a solution get this fraction of its second element."""
+    atoms = start.atoms.copy()
     if phase.is_solution:
         is_second = np.arange(len(atoms)) < round(fraction * len(atoms))
         atoms.set_chemical_symbols([phase.axis[int(k)] for k in is_second])
+    return atoms
+
+
+def _like_block(phase: Phase, start: Start, block: Block, fraction: float) -> Atoms:
+    """The sites of a small cell, with the volume and shape of a block of the large run."""
+    atoms, mean_A = _filled(phase, start, fraction), block["mean_cell_A"]
     if start.repeats is not None:
         unit_A = phase.unit.cell.array @ np.linalg.solve(phase.atoms.cell.array, mean_A)
         atoms.set_cell(start.repeats @ unit_A, scale_atoms=True)

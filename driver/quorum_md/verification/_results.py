@@ -181,6 +181,8 @@ class Verification:
         if is_small and all(x.verdict == "ok" for x in results):
             return replace(self, notes=[*self.notes, f"± {error:g}: reached"])
         needed = float(max([USUAL_POINTS, *(_needed(x, n, error) for x in results)]))
+        if math.isinf(needed) and n < USUAL_POINTS:  # so few also make the error of the run vague
+            needed = USUAL_POINTS
         if self.force_error > _FORCE_ERROR_DOUBTFUL or needed <= n:
             needed, why = math.inf, "the verdict is not ok, and more single points do not mend that"
         elif is_small:

@@ -36,6 +36,7 @@ class Sample:
     extreme_in: Array | None = None  # (M,) an observable whose extremes are chosen first
     points: dict[int, Point] = field(default_factory=dict)  # by row
     pressure_GPa: float = 0.0
+    is_of_diagram: bool = False  # files may have results of cells that the diagram no longer needs
 
     @property
     def n_atoms(self) -> int:

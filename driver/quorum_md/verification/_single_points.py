@@ -255,8 +255,17 @@ def _take(samples: Sequence[Sample], results: Any) -> str:
             if atoms.calc is None or "energy" not in atoms.calc.results:
                 raise QuorumError(f"{name}: structure {k} has no energy; compute it, or remove it")
         found = [sample.find(frames) for sample in samples] if frames else []
+        is_known = [any(places) for places in zip(*found, strict=True)]
+        if samples[0].is_of_diagram and (n := is_known.count(False)):
+            text = (
+                f"{name}: {n} of {len(frames)} structures are of no cell that the diagram now needs"
+            )
+            if not any(is_known):
+                advice = "give the same --atoms as for -o, or let -o write new ones"
+                raise QuorumError(f"{text}; {advice}, and do not let DFT move the atoms")
+            warn(f"{text}; they are left out")
         for k, places in enumerate(zip(*found, strict=True)):
-            if not any(places):
+            if not (is_known[k] or samples[0].is_of_diagram):
                 raise QuorumError(
                     f"{name}: structure {k} is none of the frames of {samples[0].name} that are "
                     "averaged; give the run and the options with which -o wrote it, and do not "

@@ -76,7 +76,9 @@ def _of_tie_line(line: TieLine, cells: SmallCells) -> Iterator[Place]:
 
 
 def _place(name: str, node: tuple[float, float], fraction: float, cells: SmallCells) -> Place:
-    """The cell of a phase whose composition is nearest to a fraction."""
+    """A phase's cell with the composition nearest to a fraction, or an earlier one beside it."""
     phase, n_atoms = cells.diagram._phase(name).survey.phase, len(cells.starts[name].atoms)
     count = round(float(np.clip(fraction, *phase.fractions)) * n_atoms) if phase.is_solution else 0
-    return Place(name, State(*node, count / n_atoms))
+    counts = [n for n in (count, count - 1, count + 1) if 0 <= n <= n_atoms]
+    places = [Place(name, State(*node, n / n_atoms)) for n in counts]
+    return next((x for x in places if cells.folder_of(x).exists()), places[0])

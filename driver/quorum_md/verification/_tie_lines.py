@@ -10,6 +10,7 @@ import math
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import cached_property
+from typing import Any
 
 import numpy as np
 
@@ -31,6 +32,7 @@ from ._tie_cells import is_like
 # Expected sizes of the terms of a shift: in kT those that are linear in x, and those of x², of
 # which the data choose one; in k the entropy that all phases share. Each further degree falls so.
 _LINEAR_KT, _CURVED_KT, _SHARED_ENTROPY_K, _FALL = 10.0, (0.1, 0.3, 1.0), 0.5, 0.3
+_UNKNOWN: dict[str, Any] = {"mean": math.nan, "sampling_error": math.nan, "verdict": "invalid"}
 _DEGREES = 2, 0, 5  # along T, P and x
 _OF_FLUCTUATIONS = (
     1 / 3
@@ -105,7 +107,7 @@ class ShiftedDiagram:
         of_model, lines = self.of_model.tie_lines(kelvin), []
         for line in self.binary.tie_lines(kelvin):
             like = [x.fractions for x in of_model if is_like(x, line)]
-            ends = like[0] if like else [replace(x, mean=math.nan) for x in line.fractions]
+            ends = like[0] if like else [replace(x, **_UNKNOWN) for x in line.fractions]
             first, second = map(self._verified, ends, line.fractions, line._responses)
             lines.append(replace(line, fractions=(first, second)))
         return lines

@@ -91,6 +91,10 @@ def _study(
     cells = SmallCells(diagram, small_starts(diagram._system, n_atoms), folder, tell)
     boundaries, others = boundaries_of(cells), places_of_tie_lines(cells) if tie_lines else []
     if not (boundaries or others):
+        if not tie_lines and places_of_tie_lines(cells):
+            raise QuorumError(
+                f"{path}: has only tie lines and critical points; leave out --no-tie-lines"
+            )
         raise QuorumError(
             f"{path}: has no transition to verify; see `quorum phases {path} --analyse`"
         )
@@ -200,7 +204,10 @@ def _other_points(of_model: Sequence[Transition], of_dft: Sequence[Transition]) 
     """Sentences on the invariant points that only one of the two diagrams has in its range."""
     before, after = (Counter(x.origin.name for x in points) for points in (of_model, of_dft))
     return [
-        *(f"{x}: DFT's diagram lacks it within temperatures_K" for x in before - after),
+        *(
+            f"{x}: DFT's diagram lacks it; a wider temperatures_K may show it"
+            for x in before - after
+        ),
         *(
             f"{x}: only DFT's diagram has it; fit the model to these single points"
             for x in after - before
