@@ -235,7 +235,8 @@ def _texts(value: object) -> Iterator[str]:
 
 def _files(text: str) -> Iterator[str]:
     """Existing files that an argument may name: "a.pt", "a.pt b.pt", "mace_*.model", "my.py:f",
-    "nbmotaw"."""
-    for word in {text, *text.split()}:
-        names = word, word.rpartition(":")[0], str(_SHIPPED_MODELS / f"{word}.pt")
+    "nbmotaw", "bulk=a.json". A star between words is a product."""
+    for word in {text, *(x for x in text.split() if x.strip("*"))}:
+        shipped = str(_SHIPPED_MODELS / f"{word}.pt")
+        names = word, word.rpartition(":")[0], word.partition("=")[2], shipped
         yield from filter(os.path.isfile, (*names, *glob.glob(word)))

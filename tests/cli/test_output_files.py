@@ -25,7 +25,7 @@ from quorum_md.cli import COMMANDS, main, parser_of, write_report
 from quorum_md.errors import QuorumError
 from quorum_md.models.committee import check_output
 from quorum_md.models.density.training import Kept
-from quorum_md.outputs import OutputFile, TrainingFile
+from quorum_md.outputs import FigureFile, OutputFile, TrainingFile, check_outputs
 from quorum_md.runs.ipi import load_run
 from quorum_md.runs.read import write_records
 
@@ -113,6 +113,15 @@ def refused(capsys, *words):
     assert error.startswith("error: ") and error.count("\n") == 1, error
     assert listing() == before
     return error
+
+
+def test_a_formula_names_no_inputs_but_its_terms_do(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("old.png").touch()
+    output = FigureFile("old.png")
+    check_outputs({"formula": "2 * a ** 2", "plot": output})
+    with pytest.raises(QuorumError, match="is also an input"):
+        check_outputs({"files": ["a=old.png"], "plot": output})
 
 
 @pytest.mark.parametrize("words, action", CASES)
