@@ -141,7 +141,7 @@ def sample(
             continue
         print(f"{kind} of {isotopes} at {kelvin} K on {beads} beads", flush=True)
         changes = {"model": model, "temperature": kelvin, "beads": beads, "thermostat": "pile_l"}
-        changes |= {"pressure": 1 + (only_bar or 0), "steps": 360, "stride": 30, "seed": seed}
+        changes |= {"pressure": 1 + (only_bar or 0), "steps": 180, "stride": 15, "seed": seed}
         write_input(work := folder / str(k), ends[kind][start], isotopes, **changes)
         call(work, *QUORUM, "i-pi", "water.xml")
         paths = [read_frames(file) for file in sorted(work.glob("simulation.pos_*"))]

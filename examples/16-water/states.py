@@ -32,8 +32,8 @@ class State(NamedTuple):
 STATES = {
     "quantum-liquid": State("liquid", 32, 2, 100),
     "liquid": State("liquid", 1, 1000, 1000),
-    "heavy-liquid": State("liquid", 24, 1, 5, "D2O"),
-    "quantum-dense": State("liquid", 32, 1, 3, fixed_volume=True),
+    "heavy-liquid": State("liquid", 24, 1, 8, "D2O"),
+    "quantum-dense": State("liquid", 32, 1, 4, fixed_volume=True),
     "quantum-ih": State("Ih", 32, 1, 4),
     "heavy-ih": State("Ih", 24, 1, 4, "D2O"),
     "liquid-dense": State("liquid", 1, 50, 200, fixed_volume=True),

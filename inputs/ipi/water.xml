@@ -1,7 +1,7 @@
 <!-- Liquid water with quantum nuclei: 32 molecules on 32 beads, at 300 K and 1 bar.
 
      Run:      quorum i-pi water.xml
-     Time:     about 6 minutes for these 5 ps; the density needs ten times as many
+     Time:     about 4 minutes for these 5 ps; the density needs ten times as many
      Go on:    raise total_steps in the file RESTART; then quorum i-pi RESTART
      Average:  quorum reweight water.xml
 
@@ -47,7 +47,7 @@
       <pressure units='bar'> 1 </pressure>
     </ensemble>
     <!-- inner modes of the ring polymers get masses that slow them to this frequency. Averages stay
-         the same, and the time step can be the classical one. Remove it for dynamical properties -->
+         the same, and the time step can be long. For dynamics, remove it and take 0.25 fs -->
     <normal_modes>
       <frequencies style='pa-cmd' units='inversecm'> [ 1300 ] </frequencies>
     </normal_modes>

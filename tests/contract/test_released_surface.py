@@ -114,7 +114,7 @@ def test_every_new_public_name_is_a_decision():
         ("nbmotaw", "ac80ccd8dc8609e29d743ab7e17fcf121d95dc780753b4ef228db78d5cddb20f"),
         ("nbmotaw2", "ead4d9140306815cbb7e3920157237caea81b6ffbbf9e3370e9e42ced711b8e2"),
         ("hea25", "69f24a1d2b1e939edd84a01a783799401a4b491789f9b558dfb57d518c0685bd"),
-        ("water", "84513347c129bf2268b9df4370d931b35b8e61b4df89568dcb43ec0ac4acb2ec"),
+        ("water", "a5f507b136ab49a7c871b2cd0c31375bde2b374a7c9df433fff2fed2d22c5702"),
     ],
 )
 def test_a_shipped_name_stands_for_the_same_model(model, sha256):

@@ -9,6 +9,9 @@ from pathlib import Path
 import numpy as np
 import pytest
 from ase.io import read
+from ase.md.langevin import Langevin
+from ase.neighborlist import neighbor_list
+from ase.units import fs
 
 from quorum_md.cli import main
 from quorum_md.ipi import patches
@@ -21,13 +24,13 @@ ROOT = Path(__file__).parents[2]
 
 
 def test_it_errs_as_it_says():
-    """Frames of runs with the committee, which it was not fitted to, labelled by the network."""
+    """Frames of the liquid that it was not fitted to, labelled by the network."""
     frames = read(Path(__file__).with_name("water.extxyz"), ":")
     found = list(zip(load_potential("water").evaluate(frames, virial=True), frames, strict=True))
     off_eV = np.array([ours.energy_eV - atoms.get_potential_energy() for ours, atoms in found])
-    assert np.sqrt(np.mean((off_eV / [len(atoms) for atoms in frames]) ** 2)) < 1.2e-3
+    assert np.sqrt(np.mean((off_eV / [len(atoms) for atoms in frames]) ** 2)) < 0.6e-3
     assert 0.3 < np.sqrt(np.mean((off_eV / [ours.spread_eV for ours, _ in found]) ** 2)) < 2
-    assert np.std(np.vstack([ours.forces_eV_A - a.get_forces() for ours, a in found])) < 0.07
+    assert np.std(np.vstack([ours.forces_eV_A - a.get_forces() for ours, a in found])) < 0.045
 
 
 @pytest.mark.parametrize(
@@ -61,6 +64,20 @@ def test_it_is_sane_when_hot():
 
 
 @pytest.mark.slow
+def test_molecules_do_not_fall_into_each_other():
+    """Thermal motion at 1000 K tries as many collisions as beads do in a far longer run."""
+    atoms = read(ROOT / "inputs" / "ipi" / "water.xyz")
+    atoms.set_masses([4.0 if z == 1 else 10.0 for z in atoms.numbers])
+    atoms.calc = load_potential("water").calculator(outside="ignore")
+    options = {"friction": 0.02 / fs, "fixcm": False, "rng": np.random.default_rng(0)}
+    run = Langevin(atoms, fs, temperature_K=1000, **options)
+    for _ in range(50):
+        run.run(100)
+        assert atoms.calc.results["energy_uncertainty"] < 1.0
+        assert not len(neighbor_list("i", atoms, {("O", "O"): 2.0}))
+
+
+@pytest.mark.slow
 def test_the_example_goes_on_where_it_ended(tmp_path):
     """Deuterium has less kinetic energy than hydrogen's 150 meV, and more than 1/√2 of it."""
     pytest.importorskip("lammps")
@@ -70,9 +87,9 @@ def test_the_example_goes_on_where_it_ended(tmp_path):
         command = [sys.executable, *map(str, words)]
         subprocess.run(command, check=True, env=os.environ | {"OMP_NUM_THREADS": "1"})
     assert np.loadtxt(tmp_path / "run/heavy-ih/simulation.out")[:, 0].tolist() == [
-        *range(0, 801, 20)
+        *range(0, 401, 10)
     ]
     assert "100 steps" in (tmp_path / "run/ih/log.1").read_text()
     results = json.loads((tmp_path / "results.json").read_text())
     assert 106 < results["heavy-ih kinetic H"][0] < 120
-    assert results["heavy-ih density"][0] == pytest.approx(0.897 * 20.03 / 18.015, rel=0.03)
+    assert results["heavy-ih density"][0] == pytest.approx(0.891 * 20.03 / 18.015, rel=0.03)
