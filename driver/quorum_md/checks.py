@@ -44,9 +44,15 @@ def duration_s(name: str, text: str) -> float:
 
 
 def nearest(word: str, known: Iterable[str]) -> str:
-    """Advice for a misspelt word: 'did you mean "x"?', or the list of known words."""
+    """Advice for a misspelt word: 'did you mean "x"?', or the list of known words.
+
+    A second word is named too if it is nearly as like.
+    """
     names = {name.lower(): name for name in known}
-    close = difflib.get_close_matches(word.lower(), names, 1, 0.6)
+    close = difflib.get_close_matches(word.lower(), names, 2, 0.6)
+    likeness = [difflib.SequenceMatcher(None, x, word.lower()).ratio() for x in close]
+    if len(close) == 2 and likeness[1] > max(0.85, likeness[0] - 0.06):
+        return f'did you mean "{names[close[0]]}" or "{names[close[1]]}"?'
     if close:
         return f'did you mean "{names[close[0]]}"?'
     return f"expected one of {', '.join(names.values())}"

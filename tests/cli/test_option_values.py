@@ -4,6 +4,7 @@ import argparse
 
 import pytest
 
+from quorum_md.checks import nearest
 from quorum_md.cli import COMMANDS, main, parser_of
 from quorum_md.cli._types import KELVIN
 from quorum_md.cli.values import BadValue, take_clear_values
@@ -96,3 +97,24 @@ def test_the_help_of_an_option_does_not_decide_what_it_takes():
     assert parser.parse_args(["--hot", "300K"]).hot == 300
     with pytest.raises(BadValue, match="--members"):
         parser.parse_args(["--members", "32K"])
+
+
+@pytest.mark.parametrize(
+    ("words", "advice"),
+    [
+        ("verify log --no-tielines", '--no-tielines; did you mean "--no-tie-lines"?'),
+        ("reweight log --observabel=vol", '--observabel; did you mean "--observable"?'),
+        ("pin run pin.toml --onyl solid", '--onyl; did you mean "--only"?'),
+        ("reweight log --zzz 3", "--zzz 3"),
+    ],
+)
+def test_a_misspelt_option_gets_the_nearest(words, advice, capsys):
+    with pytest.raises(SystemExit, match="2"):
+        main(words.split())
+    assert capsys.readouterr().err.endswith(f"unrecognized arguments: {advice}\n")
+
+
+def test_a_word_between_two_known_ones_gets_both():
+    known = "molecule", "molecular", "melt"
+    assert nearest("moleculer", known) == 'did you mean "molecule" or "molecular"?'
+    assert nearest("molcule", known) == 'did you mean "molecule"?'

@@ -150,6 +150,29 @@ class _Parser(argparse.ArgumentParser):
                 setattr(found, action.dest, rest.pop(0))
         return found, rest
 
+    def parse_args(self, args: Any = None, namespace: Any = None) -> Any:
+        found, rest = self.parse_known_args(args, namespace)
+        for word in rest:
+            name = word.partition("=")[0]
+            advice = nearest(name, _options_of(self, found))
+            if name.startswith("--") and advice.endswith("?"):
+                self.error(f"unrecognized arguments: {name}; {advice}")
+        if rest:
+            self.error(f"unrecognized arguments: {' '.join(rest)}")
+        return found
+
+
+def _options_of(parser: argparse.ArgumentParser, found: argparse.Namespace) -> list[str]:
+    """Options of a command, with those of the subcommand that was chosen."""
+    names = []
+    for action in parser._actions:
+        if action.help != argparse.SUPPRESS:
+            names += action.option_strings
+        if isinstance(action, argparse._SubParsersAction):
+            chosen = action.choices.get(getattr(found, action.dest, ""))
+            names += _options_of(chosen, found) if chosen else []
+    return names
+
 
 def parser_of(command: str, all_options: bool = False) -> argparse.ArgumentParser:
     """The parser of a subcommand. Its help shows the option groups only with `all_options`."""
