@@ -11,6 +11,7 @@ from test_ipi_files import replicas
 from test_pool import COLVAR, DOF, folder_of, oscillators, write_colvar, write_extxyz
 
 from quorum_md.analysis._loading import load_runs
+from quorum_md.analysis._trajectories import _merged
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.runs.colvar import read_bias
@@ -264,6 +265,12 @@ def test_pooled_runs_have_a_trajectory_each(tmp_path, monkeypatch, capsys):
     assert quorum(*runs, *options, *short) == 2
     error = capsys.readouterr().err
     assert "expected the same in runs that are pooled" in error and len(error.splitlines()) == 1
+
+
+def test_notes_are_merged_between_runs_only():
+    cold, hot = ("shell 1: 3.0 Å", "shell 2: 3.9 Å", "bcc"), ("shell 1: 3.1 Å", "shell 2: 3.9 Å")
+    assert _merged([cold]) == [*cold]
+    assert _merged([cold, hot]) == [f"{cold[0]} (in the first run, similar in 1 more)", *cold[1:]]
 
 
 def test_what_files_of_positions_do_not_say(two_runs, tmp_path, capsys):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
@@ -136,15 +137,9 @@ class TrajectoryObservables:
             )
         ordered = [parts[k][1] for k in pooled_order(runs)]
         values = np.concatenate([series.values for series in ordered])
-        alike: dict[str, list[str]] = {}  # notes that differ only in their numbers
-        for note in dict.fromkeys(note for series in ordered for note in series.notes):
-            alike.setdefault(re.sub(r"[\d.]+", "", note), []).append(note)
+        notes = [f"{name}: {note}" for note in _merged([series.notes for series in ordered])]
         if runs[0].energies_eV.shape[1] == 1:  # there are no members to differ
-            alike = {key: own for key, own in alike.items() if own != [DYNAMICS]}
-        notes = [
-            f"{name}: {first}" + f" (in the first run, similar in {len(more)} more)" * bool(more)
-            for first, *more in alike.values()
-        ]
+            notes = [note for note in notes if note != f"{name}: {DYNAMICS}"]
         if len(values) < self._n_frames and recipe not in MOVING:
             notes.append(f"{name}: {len(values)} of {self._n_frames} frames have positions")
         unit = "" if ordered[0].unit == "1" else ordered[0].unit
@@ -290,3 +285,18 @@ def along_trajectories(
         raise QuorumError(f"--observable {names[0]}: needs positions, but there is no --trajectory")
     beads = [[opened(path, reading) for path in paths] for paths in files]
     return TrajectoryObservables(runs, names, beads, timestep_fs)
+
+
+def _merged(notes_of_runs: Sequence[Sequence[str]]) -> list[str]:
+    """Notes of several runs; of those that differ between runs only in their numbers, the first."""
+    alike: dict[tuple[str, int], dict[str, None]] = {}  # by their words, and place among their like
+    for notes in notes_of_runs:
+        seen: Counter[str] = Counter()
+        for note in dict.fromkeys(notes):
+            words = re.sub(r"[\d.]+", "", note)
+            alike.setdefault((words, seen[words]), {})[note] = None
+            seen[words] += 1
+    return [
+        f"{first} (in the first run, similar in {len(more)} more)" if more else first
+        for first, *more in alike.values()
+    ]
