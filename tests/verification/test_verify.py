@@ -167,6 +167,14 @@ def test_two_steps_on_the_command_line(here, capsys):
     assert combine("dft / 32", {"dft": "dft.json"}).mean == pytest.approx(entry["mean"] / 32)
 
 
+def test_few_single_points_do_not_blame_the_run(here):
+    """With 8 of them the error of the run is vague, so the advice is the usual number."""
+    frames = ase.io.read("done.extxyz", ":8")
+    found = verify("log.small", "vol", frames, error=0.01, **OF_SMALL)
+    assert not found.is_met and found.n_needed == 20
+    assert "that takes about 20 single points" in " ".join(found.notes)
+
+
 def test_a_larger_run_gets_the_shifts(here):
     names = "vol", "density", "free_energy"
     large = {"add_to": "log.large", "add_to_trajectories": "large.dump"}
