@@ -65,11 +65,14 @@ def _likeliest_square(z: Array, freedoms: Iterable[float]) -> float:
     """
     from scipy.stats import t
 
-    best = -np.inf, 0.0
+    best, squares = (-np.inf, 0.0), z**2
     for freedom in freedoms:
-        c = float(np.mean(z**2)) + 1e-300
+        c = float(np.mean(squares)) + 1e-300
         for _ in range(60):
-            c = float(np.mean((freedom + 1) * z**2 / (freedom + z**2 / c))) + 1e-300
+            before = c
+            c = (freedom + 1) * float(np.mean(squares / (freedom + squares / c))) + 1e-300
+            if abs(c - before) < 1e-12 * c:
+                break
         best = max(best, (float(t.logpdf(z / np.sqrt(c), freedom).mean() - np.log(c) / 2), c))
     return best[1]
 
