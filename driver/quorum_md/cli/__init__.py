@@ -11,11 +11,12 @@ import importlib
 import io
 import json
 import os
+import re
 import sys
 import warnings
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any
+from typing import Any, NoReturn
 
 from .. import _early_signal
 from .._version import __version__
@@ -150,28 +151,24 @@ class _Parser(argparse.ArgumentParser):
                 setattr(found, action.dest, rest.pop(0))
         return found, rest
 
-    def parse_args(self, args: Any = None, namespace: Any = None) -> Any:
-        found, rest = self.parse_known_args(args, namespace)
-        for word in rest:
-            name = word.partition("=")[0]
-            advice = nearest(name, _options_of(self, found))
-            if name.startswith("--") and advice.endswith("?"):
-                self.error(f"unrecognized arguments: {name}; {advice}")
-        if rest:
-            self.error(f"unrecognized arguments: {' '.join(rest)}")
-        return found
+    def error(self, message: str) -> NoReturn:
+        """Stop with a message; for a misspelt option it names the nearest one."""
+        start, _, words = message.partition(": ")
+        if start == "unrecognized arguments":
+            for name in re.findall(r"(?<!\S)--[\w-]+", words):
+                if (advice := nearest(name, _options_of(self))).endswith("?"):
+                    super().error(f"{start}: {name}; {advice}")
+        super().error(message)
 
 
-def _options_of(parser: argparse.ArgumentParser, found: argparse.Namespace) -> list[str]:
-    """Options of a command, with those of the subcommand that was chosen."""
-    names = []
+def _options_of(parser: argparse.ArgumentParser) -> Iterator[str]:
+    """Options of a command and of its subcommands."""
     for action in parser._actions:
         if action.help != argparse.SUPPRESS:
-            names += action.option_strings
+            yield from action.option_strings
         if isinstance(action, argparse._SubParsersAction):
-            chosen = action.choices.get(getattr(found, action.dest, ""))
-            names += _options_of(chosen, found) if chosen else []
-    return names
+            for step in action.choices.values():
+                yield from _options_of(step)
 
 
 def parser_of(command: str, all_options: bool = False) -> argparse.ArgumentParser:
