@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Store small data of every kind as the present version does: ``make.py NAME``, in five minutes.
 
-Do this for each released version that has a new format, with its commit as NAME, and commit the new
+Do this for each released version that has a new format, with its number as NAME, and commit the new
 folder; `test_stored.py` opens it from then on. Never change the folder of a released version. New
 kinds of data get their commands here, and a function there.
 """
@@ -24,7 +24,7 @@ from ase.calculators.singlepoint import SinglePointCalculator
 HERE = Path(__file__).parent
 sys.path += [str(HERE), str(HERE.parent)]
 
-from test_stored import FIT, KINDS, copy_of, read  # noqa: E402
+from test_stored import FIT, KINDS, VERIFY, copy_of, read  # noqa: E402
 
 from ipi_tools import run  # noqa: E402
 from quorum_md import files, native  # noqa: E402
@@ -35,6 +35,7 @@ SMALL = "--members 4 --epochs 3 --radial 4 --alchemical 2 --channels 6 --partner
 COMMANDS = f"""
 models: quorum fit data.extxyz -o fitted.pt --cutoff 4.0 {SMALL}
 models: quorum fit data.extxyz -o other.pt --cutoff 3.5 --seed 2 {SMALL}
+models: quorum fit data.extxyz -o charged.pt --cutoff 4.0 --charges Nb=0.2,Mo=-0.2 {SMALL}
 models: quorum calibrate fitted.pt data.extxyz -o calibrated.pt
 models: quorum import fitted.pt other.pt -o joined.pt
 models: quorum import other.pt --member 0 -o single.pt
@@ -47,6 +48,27 @@ score: quorum reweight scored.extxyz --temperature 3000 --discard 0 --record rec
 --json results.json
 restart: lmp -in in.first
 ipi: quorum i-pi input.xml
+phases: quorum phases phases.toml
+phases: quorum {VERIFY}
+"""
+PHASES = """[potential]
+script = "../pin/in.pin"
+[state]
+temperatures_K = [88, 104]
+pressure_GPa = 0.0915
+[phases]
+fcc = { structure = "fcc", formula = "Ar" }
+melt = { melt = "Ar" }
+[goal]
+error_K = 5
+[run]
+atoms = 108
+"""
+ARGON = """from ase.calculators.lj import LennardJones
+
+
+def calculator(atoms):
+    return LennardJones(sigma=3.405, epsilon=0.0106, rc=7.5)
 """
 # a fit that saves its state after every epoch, and is killed after the fifth
 KILLED_FIT = """import os, signal, sys
@@ -128,6 +150,8 @@ def store(folder, inputs):
         for path in inputs.glob(f"{kind}/*"):
             if path.name.startswith("in.") or path.suffix in (".toml", ".xml", ".xyz", ".py"):
                 shutil.copy(path, folder / kind)
+    (folder / "phases" / "phases.toml").write_text(PHASES)
+    (folder / "phases" / "dft.py").write_text(ARGON)
     frames = list(structures(60))
     ase.io.write(folder / "models" / "data.extxyz", frames)
     for kind in ("models", "ipi"):

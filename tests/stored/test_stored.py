@@ -32,6 +32,7 @@ EXPECTED = {
 EARLY = ("c219a29", "ba2aae3")
 SMALL = "--members 4 --radial 4 --alchemical 2 --channels 6 --partners 2 --hidden 8"
 FIT = f"fit data.extxyz -o mine.pt --cutoff 4.0 --epochs 12 --threads 1 {SMALL}"
+VERIFY = "verify phases.toml --dft dft.py:calculator -n 8"
 
 
 def near(values, atol):
@@ -217,9 +218,35 @@ def finished():
     }
 
 
+def phases():
+    """Free energies give their melting point, its verification needs no new DFT, and they go on."""
+
+    def melting_K(*options):
+        quorum("phases", "phases.toml", *options, "--json", "out.json")
+        (found,) = json.loads(Path("out.json").read_text())["transitions"]
+        return found["mean"], found["sampling_error"]
+
+    def results():
+        return {path: path.stat().st_mtime_ns for path in Path().glob("verify/**/output.extxyz")}
+
+    (value, error), known = melting_K("--analyse"), results()
+    quorum(*VERIFY.split(), "--json", "dft.json")
+    (verified,) = json.loads(Path("dft.json").read_text())["observables"]
+    n_again = sum(known.get(path) != time for path, time in results().items())
+    change(Path("phases.toml"), "error_K = 5", f"error_K = {0.9 * error}")
+    after, error_after = melting_K()
+    return {
+        "melting_point": near(value, 0.5 * error),
+        "verified": near(verified["mean"], 0.5 * verified["sampling_error"]),
+        "single_points": near([len(known), n_again], 0),
+        "after": near(after, 3 * error),
+        "goal_is_met": near(error_after <= 0.9 * error, 0),
+    }
+
+
 KINDS = {
     kind.__name__: kind
-    for kind in (models, remd, pin, swaps, score, restart, ipi, fit, half, finished)
+    for kind in (models, remd, pin, swaps, score, restart, ipi, fit, half, finished, phases)
 }
 # Kinds whose runs take long, with a command that only opens them, and words that it must print.
 # The data of the early versions are continued in every test run.
@@ -228,6 +255,7 @@ LONG = {
     "pin": ("pin analyse pin.toml", "97.0"),
     "ipi": ("i-pi RESTART --check", "16 atoms"),
     "half": ("learn learn.toml --status", "round 1"),
+    "phases": ("phases phases.toml --analyse", "fcc → melt"),
 }
 
 
@@ -264,8 +292,10 @@ def test_stored_data_open(version, name, tmp_path):
         np.testing.assert_allclose(found[key]["values"], one["values"], 1e-9, one["atol"], key)
 
 
-@pytest.mark.parametrize("name", LONG)
-@pytest.mark.parametrize("version", sorted({*EXPECTED} - {*EARLY}))
+@pytest.mark.parametrize(
+    ("version", "name"),
+    [(x, name) for x in EXPECTED if x not in EARLY for name in LONG if name in EXPECTED[x]],
+)
 def test_long_runs_open(version, name, tmp_path, monkeypatch, capsys):
     command, words = LONG[name]
     monkeypatch.chdir(copy_of(version, tmp_path) / name)
