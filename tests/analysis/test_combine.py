@@ -1,5 +1,6 @@
 """`quorum combine`, and the way from files to results in Python."""
 
+import gzip
 import json
 import subprocess
 import sys
@@ -76,6 +77,18 @@ def test_logs_json_and_python_agree(here, capsys):
     assert combine("d - b.pe", {"d": defect, "b": "bulk.json"}).mean == pytest.approx(exact.mean)
     text = quorum(capsys, "combine", "E_f = defect.pe - bulk.pe", "defect.json", "bulk.json")
     assert text.startswith(f"E_f = {exact}\n") and "not checked" in text
+
+
+def test_json_may_be_packed_or_from_powershell(here, capsys):
+    quorum(capsys, "reweight", "log.bulk", "--json", "plain.json")
+    text = Path("plain.json").read_text("utf-8")
+    Path("packed.json.gz").write_bytes(gzip.compress(text.encode()))
+    Path("wide.JSON").write_text(text, "utf-16")
+    files = "plain.json", "packed.json.gz", "wide.JSON"
+    assert len({value(capsys, "a.pe", f"a={file}")["mean"] for file in files}) == 1
+    assert value(capsys, "packed.pe", "packed.json.gz") == value(
+        capsys, "packed.pe", "packed=plain.json"
+    )
 
 
 def test_the_same_frames_are_known_in_any_file(here, capsys):

@@ -3,7 +3,6 @@
 import os
 import unicodedata
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -12,12 +11,11 @@ from ..averages import Result
 from ..averages._result import notes_of, renamed
 from ..checks import nearest
 from ..errors import QuorumError
-from ..files import read_json
 from ..tables import PathLike
 from ..units import thermal_energy_eV
 from ._formula import Formula, Reference
 from ._per import Per
-from ._reports import SOURCE, as_json, joined, report_of, result_in, sections_in
+from ._reports import as_json, is_report, joined, read_report, report_of, result_in, sections_in
 from ._sections import averages_of, name_among
 
 _FACTS = ("n_atoms", "n_molecules", "temperature_K", "kT_eV")  # plain numbers of a run
@@ -150,8 +148,8 @@ def _read(name: str, file: PathLike, observables: Sequence[str | None]) -> list[
     """The sections of a JSON file, or of a run that is averaged now."""
     if not isinstance(file, str | os.PathLike):
         raise QuorumError(f"{name}: got {type(file).__name__}, expected a result or a file")
-    if Path(file).suffix.lower() == ".json":
-        return sections_in(read_json(file, SOURCE), file)
+    if is_report(file):
+        return sections_in(read_report(file), file)
     if None in observables:
         raise QuorumError(f"{name}: which average of {file}? Write {name}.pe, or give --observable")
     return sections_in(report_of(averages_of(file, [x for x in observables if x])), file)

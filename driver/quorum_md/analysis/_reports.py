@@ -1,6 +1,7 @@
 """Results in JSON: write those of `averages_of`, and read those of any command."""
 
 import math
+import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -12,11 +13,13 @@ from ..averages._origin import Origin
 from ..averages._result import PlainResult
 from ..averages.reweighting import Reweighted
 from ..errors import QuorumError, warn
+from ..files import from_json
 from ..runs.lammps.selection import LeftOutRuns
 from ..runs.read import kind_of
 from ..runs.records import read_records
 from ..runs.run import Observable
 from ..tables import PathLike
+from ..text import read_text
 from ._sections import Section, averages_of, notes_on
 
 SOURCE = "give what `quorum reweight --json` wrote"
@@ -129,6 +132,21 @@ def report_of_every_state(file: str, observables: Sequence[str]) -> dict[str, An
         if isinstance(note, LeftOutRuns):
             warn(f"{file}: {note} (an option of `quorum reweight`; plot its --json file)")
     return report_of(sections, each="temperature")
+
+
+def is_report(path: PathLike) -> bool:
+    """True for the name of a JSON file, also of a packed one."""
+    return re.search(r"\.json(\.(gz|xz|bz2))?$", str(path), flags=re.I) is not None
+
+
+def read_report(path: PathLike) -> dict[str, Any]:
+    """The JSON of a command, from a file in any encoding or compression."""
+    try:
+        return from_json(read_text(path, "what `quorum reweight --json` wrote"))
+    except ValueError as error:
+        if isinstance(error, QuorumError):
+            raise
+        raise QuorumError(f"{path}: is damaged ({error}); {SOURCE}") from error
 
 
 def sections_in(content: dict[str, Any], path: PathLike) -> list[dict[str, Any]]:

@@ -12,7 +12,7 @@ from typing import Any
 from .._commas import split_numbers
 from .._limits import FIGURE_WIDTH_MM, at_most
 from ..analysis import Section, averages_of, load_runs, report_of
-from ..analysis._reports import report_of_every_state
+from ..analysis._reports import is_report, report_of_every_state
 from ..analysis._sections import misses, trajectory_of_each
 from ..averages.explain import explain
 from ..checks import expect
@@ -196,7 +196,7 @@ def run_plot(args: argparse.Namespace) -> None:
     reports = {
         file: report_of_every_state(file, args.observable or ())
         for file in args.files
-        if not file.endswith(".json")
+        if not is_report(file)
     }
     choices = args.observable or (), args.at or (), atoms, args.with_momenta, args.label
     averages = series.read_series(args.files, *choices, reports, args.part, args.per_molecule)

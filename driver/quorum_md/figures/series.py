@@ -14,12 +14,11 @@ from numpy.typing import NDArray
 
 from .._unit_symbols import split_per, symbol
 from ..analysis._per import Per
-from ..analysis._reports import SOURCE, sections_in
+from ..analysis._reports import read_report, sections_in
 from ..analysis._sections import name_among
 from ..arrays import Array
 from ..averages._result import error_or_bound, is_bound
 from ..errors import QuorumError
-from ..files import read_json
 from ..observables import Axis
 from ..runs.lammps.script import ALIASES
 from ..runs.run import check_atoms
@@ -192,7 +191,7 @@ def _read(
     reports: list[dict[str, Any]] = []
     owners: list[int] = []
     for number, path in enumerate(paths):
-        reports += sections_in(computed.get(path) or read_json(path, SOURCE), path)
+        reports += sections_in(computed.get(path) or read_report(path), path)
         owners += [number] * (len(reports) - len(owners))
     return reports, owners
 
