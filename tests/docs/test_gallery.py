@@ -1,6 +1,5 @@
 """The commands of the gallery draw its pictures, here from shorter runs."""
 
-import json
 import os
 import re
 import shutil
@@ -14,6 +13,7 @@ from test_readme import dft_like_frames
 
 from lammps_tools import environment
 from quorum_md.cli import main
+from quorum_md.text import read_text
 
 GALLERY = Path(__file__).parents[2] / "docs" / "gallery"
 EXAMPLE = GALLERY.parents[1] / "examples" / "10-curie-temperature"
@@ -26,6 +26,7 @@ SHORT_COMMANDS = {
     "quorum curie": "quorum curie --spins 64 --measurements 100",
     "quorum fit": "quorum fit --epochs 2",
     " -var steps 250000": "",
+    " -var steps 60000": "",
 }
 SHORTER = r"""
 s/^(variable +steps +index) [0-9]+/\1 1000/
@@ -40,6 +41,7 @@ s/^temperatures_K = .92.2, 95.8, 99.4./temperatures_K = [92.2, 99.4]/
 s/^production_steps = [0-9]+/production_steps = 8000/
 s/^bulk_steps = [0-9]+/bulk_steps = 3000/
 s/^melt_steps = [0-9]+/melt_steps = 600/
+s/^error_K = 5 /error_K = 40 /
 s/^error = 0.003/error = 0.02/
 s/^# (.committee.)/\1/
 s/^# members = 32/members = 16/
@@ -91,12 +93,19 @@ def test_the_commands_draw_the_pictures(title, folder):
         assert drawn.stat().st_size > 10_000
 
 
-def test_the_stored_results_are_ok_and_can_be_drawn(tmp_path):
-    paths = sorted(GALLERY.glob("results/averages.*.json"))
-    verdicts = [x["verdict"] for path in paths for x in json.loads(path.read_text())["observables"]]
-    assert verdicts == ["ok"] * 12
-    options = "--per-atom", "--with-momenta", "-o", str(tmp_path / "averages.png")
-    assert main(["plot", *map(str, paths), *options]) == 0
+def test_the_stored_results_are_ok_but_one():
+    verdicts = {
+        path.name: set(re.findall(r'"verdict": "(\w+)"', read_text(path, "JSON")))
+        for path in GALLERY.glob("results/*")
+    }
+    assert verdicts.pop("convergence.json") == {"doubtful"}
+    assert len(verdicts) == 12 and all(found == {"ok"} for found in verdicts.values())
+
+
+@pytest.mark.parametrize("name", ["averages", "order", "rdf", "conductivity"])
+def test_the_stored_results_can_be_drawn(name, tmp_path):
+    paths = sorted(map(str, GALLERY.glob(f"results/{name}.*")))
+    assert main(["plot", *paths, "-o", str(tmp_path / "figure.png")]) == 0
 
 
 def test_pictures_are_small():
