@@ -148,6 +148,7 @@ def test_bad_functions():
     assert nothing.mean == nothing.statistical_error == 0
 
 
+@pytest.mark.slow
 def test_function_of_one_average_with_both_committees():
     """f = log⟨a⟩ · (1, 2) with a = c_j e^{x}: exact under springs that pull to other places."""
     pulls, factors = 0.1 * np.array([-1.5, -0.5, 0.5, 1.5]), np.array([0.9, 1.0, 1.1])

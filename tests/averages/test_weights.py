@@ -83,6 +83,7 @@ def test_pooled_temperatures_and_the_noise_of_their_weights():
     assert np.std(ignorant) > 1.25
 
 
+@pytest.mark.slow
 def test_a_temperature_series_recombines_to_the_heat_capacity():
     """Harmonic oscillators have ½ d k_B at any temperature, sampled or not."""
     T = np.array([280.0, 350.0, 430.0])

@@ -82,6 +82,7 @@ def test_without_a_committee(alone):
     np.testing.assert_array_equal(read_exchange(folder / NAME)[1], rows)
 
 
+@pytest.mark.slow
 def test_sampling_errors_without_a_committee():
     """⟨U⟩ = f/2 kT and C_V = f/2 by MBAR over the states, at a temperature of none of them, from
     correlated frames: claimed errors are right, and the model error is not known."""
@@ -104,7 +105,7 @@ def test_sampling_errors_without_a_committee():
     assert_unit_normal(z)
 
 
-@pytest.mark.parametrize("tau", [3, 60, 400])
+@pytest.mark.parametrize("tau", [3, pytest.param(60, marks=pytest.mark.slow), 400])
 def test_memory_that_replicas_carry(tau):
     """⟨order⟩ = ½ in every state, in errors of the pool and of one state alone. States taken for
     independent runs give z-scores of width 3 to 8 for slow memory."""

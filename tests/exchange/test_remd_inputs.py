@@ -39,6 +39,7 @@ def folder(tmp_path):
     return tmp_path
 
 
+@pytest.mark.slow
 def test_a_chain_of_jobs(folder):
     """The first job has time for a part; the second does the rest; a third finds nothing to do."""
     scripts = environment() | {"SLURM_NTASKS": "2", "PATH": f"{BIN}:{os.environ['PATH']}"}

@@ -50,9 +50,8 @@ thermo 1000000
 """
 
 
-@pytest.mark.parametrize(
-    "name", [*(pytest.param(x, marks=pytest.mark.slow) for x in ("langevin", "csvr")), "gle"]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["langevin", "csvr", "gle"])
 def test_ideal_gas(name, tmp_path):
     """Energies are all alike, so every attempt exchanges: momenta are right only if they are
     scaled, whatever little the thermostat has done since. Coloured noise of fix gle stays with the
@@ -77,7 +76,11 @@ def test_ideal_gas(name, tmp_path):
 
 @pytest.mark.parametrize(
     ("attempts", "every", "unlike"),
-    [pytest.param(2500, 1000, {}, marks=pytest.mark.slow), (350, 2, {}), (350, 350, {"k": [1, 2]})],
+    [
+        pytest.param(2500, 1000, {}, marks=pytest.mark.slow),
+        (350, 2, {}),
+        pytest.param(350, 350, {"k": [1, 2]}, marks=pytest.mark.slow),
+    ],
 )
 def test_exchange_every_other_step(attempts, every, unlike, tmp_path):
     """fix langevin draws new noise when LAMMPS is set up, for an exchange or after a checkpoint:
@@ -140,6 +143,7 @@ def test_harmonic_crystal(name, tmp_path):
     assert 0.2 < accepted < 1.0
 
 
+@pytest.mark.slow
 def test_springs_that_differ(tmp_path):
     """Hamiltonian exchange: ⟨U⟩ is the same for springs of any stiffness, displacements are not,
     and free energies differ by 3/2 N kT ln of the ratio."""

@@ -76,6 +76,7 @@ def test_resumed_is_uninterrupted(thermostat, tmp_path):
     assert "continue it with --resume" in remd(parts, 2, code=2)
 
 
+@pytest.mark.slow
 def test_rank_counts_decide_alike(tmp_path):
     """One, two and four ranks with one rank for each state: the same run. Two ranks for each: other
     noise, but the same decisions for the energies that it had."""
@@ -186,6 +187,7 @@ def change_script(folder, old, new):
     path.write_text(path.read_text().replace(old, new))
 
 
+@pytest.mark.slow
 def test_one_run_in_a_folder(tmp_path):
     """A second start, or a second --resume, while the first one runs takes nothing from it."""
     folder = alloy(tmp_path, exchange={"attempts": 100000}, checkpoint={"every": 30})

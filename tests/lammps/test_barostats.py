@@ -74,6 +74,7 @@ def test_wrong_barostats_are_doubted(tmp_path, fixes):
     assert np.isfinite(run.reweight("pe").mean)
 
 
+@pytest.mark.slow
 def test_a_barostat_keeps_the_temperature_of_its_start(tmp_path):
     """Averages leave out the run in which it started."""
     equilibration = "thermo_style custom step temp pe vol press\nthermo 20\nrun 3000\n"

@@ -139,7 +139,8 @@ def z_score(series, exact):
     return (series.mean() - exact) / np.sqrt(variance_of_mean(series))
 
 
-@pytest.mark.parametrize("velocities", ["rescale", pytest.param("keep", marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("velocities", ["rescale", "keep"])
 def test_momenta_and_composition_of_moving_atoms(velocities, tmp_path):
     """Sites that do not feel each other: the share of either element and the kinetic energy of
     either mass are known. Atoms that keep their velocities fail."""
@@ -223,9 +224,8 @@ run 20
     assert table["f_mc[2]"][-1] > 50 and table["v_drift"][-1] < 1e-12
 
 
-@pytest.mark.parametrize(
-    "keywords", [pytest.param("", marks=pytest.mark.slow), "sgc -10.03 -12.93"]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("keywords", ["", "sgc -10.03 -12.93"])
 def test_temperature_of_atoms_about_their_centre(keywords, tmp_path):
     """A thermostat counts 3N - 3 degrees of freedom. If trials set the whole in motion, the atoms
     about it are too cold by 1/N, which is 12 % here."""

@@ -157,6 +157,7 @@ def wheel(tmp_path_factory):
     return next(folder.glob("*.whl"))
 
 
+@pytest.mark.slow
 def test_the_first_run_from_a_wheel_without_torch(wheel, tmp_path):
     """In an environment that has what without-torch.txt names, and nothing of the source tree."""
     listed = [x for x in (ROOT / "without-torch.txt").read_text().splitlines() if x[0] != "#"]

@@ -78,7 +78,9 @@ pair_coeff * * Ar Kr
 """
 
 
-@pytest.mark.parametrize("ranks", [1, 2, pytest.param(4, marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "ranks", [pytest.param(1, marks=pytest.mark.slow), 2, pytest.param(4, marks=pytest.mark.slow)]
+)
 def test_equals_python(members, ranks, tmp_path):
     cases = structures(SPECIES)
     script = ""
@@ -120,7 +122,8 @@ run 0
     assert "totals.py gives no energies per atom; leave out pe/atom" in run.errors[0]
 
 
-@pytest.mark.parametrize("ranks", [pytest.param(1, marks=pytest.mark.slow), 2])
+@pytest.mark.slow
+@pytest.mark.parametrize("ranks", [1, 2])
 def test_swaps_are_the_chain_of_full_energies(members, ranks, tmp_path):
     atoms = crystal((3, 3, 2), SPECIES, lattice_A=3.6)
     write_data(tmp_path / "box.data", atoms, SPECIES)

@@ -114,6 +114,7 @@ def test_results_are_kept_and_never_computed_twice(folder, executor):
     assert all({"forces", "stress"} <= {*atoms.calc.results} for atoms in again)
 
 
+@pytest.mark.slow
 def test_calculations_beyond_the_budget_are_left_out(folder):
     labels = labels_in(folder)
     assert len(labels.compute(structures(22))) == 20 and labels.n_left == 0

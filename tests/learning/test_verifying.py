@@ -72,6 +72,7 @@ def run(dft=None):
     return learn("learn.toml", executor=dft, tell=said.append), "\n".join(said)
 
 
+@pytest.mark.slow
 def test_the_value_of_dft_is_exact_after_a_kill_and_within_the_budget(capsys):
     allow(84)
     change("learn.toml", "error = 0.02", "error = 0.01")

@@ -47,6 +47,7 @@ def exact(tensor_eV, anisotropies_eV, kT):
     return float((np.exp(exponent - logsumexp(exponent)) * energy).sum())
 
 
+@pytest.mark.slow
 def test_energies_of_two_spins():
     """Exchange, Dzyaloshinskii-Moriya vector and anisotropies, which differ between atoms and
     members, at any temperature."""
@@ -88,9 +89,10 @@ def nearest(cell, kelvin=1000.0, between_layers=1.0):
 SIMPLE_CUBIC = Atoms("Fe", cell=[3, 3, 3], pbc=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("n_spins", "seeds", "largest_error"),
-    [(64, range(2), 0.03), pytest.param(512, range(8), 0.01, marks=pytest.mark.slow)],
+    [(64, range(2), 0.03), (512, range(8), 0.01)],
 )
 def test_exact_curie_temperatures(n_spins, seeds, largest_error):
     """Heisenberg's model: 1.4429, 2.054 and 3.176 J/k_B; the error bars hold the finite size."""

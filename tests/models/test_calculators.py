@@ -341,6 +341,7 @@ def test_other_zeros_of_energy_are_aligned(alloy, tmp_path):
     assert potential.evaluate([alloy])[0].spread_eV == pytest.approx(0, abs=1e-8)
 
 
+@pytest.mark.slow
 def test_several_names_in_one_text(lj_file, tmp_path, monkeypatch):
     """Patterns and blanks work where no shell is, as in the input of i-PI; so do odd paths."""
     monkeypatch.chdir(tmp_path)
@@ -361,10 +362,9 @@ def same_dtype():
     torch.set_default_dtype(before)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore")
-@pytest.mark.parametrize(
-    "heads", [["pbe", "scan"], pytest.param(["Default"], marks=pytest.mark.slow)]
-)
+@pytest.mark.parametrize("heads", [["pbe", "scan"], ["Default"]])
 def test_mace_file(heads, same_dtype, alloy, tmp_path, capsys, monkeypatch):
     """`quorum import` writes what MACE's own calculator computes, of the head that was chosen, and
     where the model does not scale its energies."""

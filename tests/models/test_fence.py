@@ -83,6 +83,7 @@ def test_a_fit_to_crystals_has_cohesion_and_no_holes(fenced, copper):
     assert sanity.verdict == "sane", sanity.conclusion()
 
 
+@pytest.mark.slow
 def test_without_the_fence_it_has_none_and_is_no_more_accurate(fenced, copper, tmp_path):
     bare = fitted(tmp_path / "bare.pt", copper, fence=False)
     assert heights_eV(bare, bulk("Cu", a=3.6))[0] < COHESION_EV / 2
@@ -126,6 +127,7 @@ def test_a_molecule_is_fitted_as_well_as_without(tmp_path):
     assert force_error(fenced, frames[100:]) < 1.1 * force_error(bare, frames[100:])
 
 
+@pytest.mark.slow
 def test_fine_tuning_keeps_the_cohesion_that_a_model_has(tmp_path):
     """A free atom of hea25 is far below the table; it may rise to that, but not sink."""
     crystal, model = bulk("Nb", a=3.32), load_potential("hea25")

@@ -227,6 +227,7 @@ def test_calibration_that_rests_on_little_says_so(frames: list[Atoms]) -> None:
     assert result.potential.deviation_weight.abs().max() > 0
 
 
+@pytest.mark.slow
 def test_large_atomic_energies_keep_their_digits(frames: list[Atoms], tmp_path: Path) -> None:
     """All-electron references of −45 000 eV per atom: single precision would lose 3 meV an atom."""
     files = []
@@ -258,6 +259,7 @@ def test_large_atomic_energies_keep_their_digits(frames: list[Atoms], tmp_path: 
         assert change[1] - change[0] == pytest.approx(-0.004 * force, abs=2e-5)
 
 
+@pytest.mark.slow
 def test_same_seed_same_result(frames: list[Atoms]) -> None:
     some = frames[:40]
     one, two, other = (
@@ -354,6 +356,7 @@ def test_fine_tuning_of_what_does_not_help_is_a_new_fit() -> None:
     assert options.training.learning_rate == pytest.approx(Training().learning_rate)
 
 
+@pytest.mark.slow
 def test_fine_tuning_judges_by_structures_that_are_new(frames: list[Atoms], tmp_path: Path) -> None:
     """What the first fit had is not kept apart by the second, whose errors there are too small."""
     first = fit_potential(frames, threads=1, training=Training(epochs=2, fence=False), **SMALL)

@@ -40,6 +40,7 @@ def test_weights_are_factors_on_the_terms_of_the_loss():
     assert loss_of(weighted, 1, 1) == pytest.approx(expected, rel=1e-9)
 
 
+@pytest.mark.slow
 def test_numbers_of_weight_zero_do_not_change_the_model():
     """The model is the same whatever fills the place of energy, forces or stress."""
     frames, results = copper(), []

@@ -21,8 +21,9 @@ from quorum_md.models.differences import finite_difference_forces, finite_differ
 from toy_models import of_centers
 
 pytest.importorskip("metatrain", reason="needs the extra [train]")
-# metatrain's and metatensor's own, about which we can do nothing
 pytestmark = [
+    pytest.mark.slow,
+    # metatrain's and metatensor's own, about which we can do nothing
     pytest.mark.filterwarnings("ignore:.*_mts_buffer_names"),
     pytest.mark.filterwarnings("ignore:.*declares an interaction range"),
 ]
@@ -191,7 +192,6 @@ def test_committee_of_different_architectures(models, alloy, tmp_path):
     np.testing.assert_allclose(got.forces_eV_A, mean, atol=1e-10)
 
 
-@pytest.mark.slow
 def test_i_pi_runs_them(models, alloy, tmp_path):
     """Real i-PI on PET and on a model with an extensions folder: members average to U."""
     from ipi.utils.units import unit_to_user

@@ -79,6 +79,7 @@ def test_species_are_those_of_the_branch_that_counts(tmp_path):
         compute_many(["msd:Li"], path)
 
 
+@pytest.mark.slow
 def test_memory_is_bounded(tmp_path, monkeypatch):
     monkeypatch.setattr(whole, "BLOCK_BYTES", 1 << 18)
     n_frames, n_atoms = 2000, 150

@@ -211,6 +211,7 @@ def test_error_of_small_melts_that_are_partly_frozen(
     assert result.verdict == verdict
 
 
+@pytest.mark.slow
 def test_a_eutectic_with_other_zeros_of_energy(use, tmp_path):
     models = {"fcc": regular(0.3), "melt": molten(0.13, 1350, 1230)}
     truths = changed({"fcc": regular(0.3), "melt": molten(0.11, 1310, 1270)})

@@ -57,6 +57,7 @@ def test_a_crossing_of_parallel_free_energies_is_doubtful(monkeypatch, tmp_path)
     assert len(found) > 1 and sum("parallel" in "".join(x.reasons) for x in found) > len(found) / 2
 
 
+@pytest.mark.slow
 def test_melting_point_has_true_errors(melting, tmp_path):
     scores = []
     for seed in range(24):

@@ -99,6 +99,7 @@ def test_fluid_of_lennard_jones_with_its_tail(tmp_path):
     assert found.verdict == "ok"
 
 
+@pytest.mark.slow
 def test_melt_of_two_alike_elements_has_the_entropy_of_mixing_and_their_masses(tmp_path):
     state, small = "temperatures_K = 100\npressure_GPa = 0.05", "[run]\natoms = 108"
     elements = 'elements = ["Ar", "Kr"]'

@@ -206,6 +206,7 @@ def score(diagram, masses_Da, order=0):
     return (found["added_eV"] - quantum_part_eV(masses_Da, 40)[order]) / found["sampling_error_eV"]
 
 
+@pytest.mark.slow
 def test_isotopes_of_a_harmonic_crystal_share_their_classical_runs(tmp_path):
     def path_of(nuclei, script="", potential=""):
         state, more = f"temperatures_K = 40{nuclei}", "[run]\natoms = 32"

@@ -30,7 +30,7 @@ def morse_series(seed, n, tau, depth, width):
     return np.interp(u, cumulative / cumulative[-1], r)
 
 
-@pytest.mark.parametrize("method", ["direct", "cumulant"])
+@pytest.mark.parametrize("method", [pytest.param("direct", marks=pytest.mark.slow), "cumulant"])
 def test_morse_oscillator(method):
     """Members of other depths and widths: bond length, energy and free energy of each."""
     depth, width = 0.5, 2.0
@@ -83,7 +83,7 @@ def ring_frames(n_series, n_frames, n_spins, coupling, seed=0):
     return frames
 
 
-@pytest.mark.parametrize("method", ["direct", "cumulant"])
+@pytest.mark.parametrize("method", ["direct", pytest.param("cumulant", marks=pytest.mark.slow)])
 def test_ising_ring(method):
     """Members of other couplings: energy and susceptibility of a ring of 8 by enumeration."""
     n_spins, coupling = 8, 0.6 * KT

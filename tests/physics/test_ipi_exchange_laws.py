@@ -83,7 +83,8 @@ def test_stock_i_pi_with_a_gle_thermostat(tmp_path):
     assert sum(too_hot) / np.sqrt(2) > 6, too_hot
 
 
-@pytest.mark.parametrize("krescale", [True, pytest.param(False, marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("krescale", [True, False])
 def test_harmonic_crystal(tmp_path, krescale):
     """Three states with a thermostat of their own kind each, not in the order of temperature."""
     k, kelvin = 0.02, (450, 300, 650)
@@ -204,7 +205,7 @@ def test_cells_of_an_ideal_gas_under_stress(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "how", [pytest.param("weights", marks=pytest.mark.slow), "biases", "forces"]
+    "how", [*(pytest.param(x, marks=pytest.mark.slow) for x in ("weights", "biases")), "forces"]
 )
 def test_two_springs(tmp_path, how):
     """One temperature: a bias with two weights, two biases, two force fields, evaluated anew."""

@@ -222,9 +222,8 @@ def test_langevin_dynamics(tmp_path):
     assert 0.2 < acceptance(tmp_path) < 0.95
 
 
-@pytest.mark.parametrize(
-    ("beads", "thermostat"), [pytest.param(1, "svr", marks=pytest.mark.slow), (4, "pile_g")]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize(("beads", "thermostat"), [(1, "svr"), (4, "pile_g")])
 def test_swaps_leave_the_centre_of_mass_at_rest(tmp_path, beads, thermostat):
     """Where it is held, 3NP - 3 degrees of freedom have ½PkT each, whatever masses are swapped.
 

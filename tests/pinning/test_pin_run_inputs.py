@@ -64,6 +64,7 @@ def test_as_it_is(folder):
     assert read_pin(str(folder / "pin.toml")).settings.pin.center == 380.0
 
 
+@pytest.mark.slow
 def test_job_scripts(folder):
     """An array job for a bulk run; then all jobs, stopped by the limit, and the rest."""
     change(folder / "pin.toml", *SHORT)

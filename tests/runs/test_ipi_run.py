@@ -157,6 +157,7 @@ def test_beads_and_restart(tmp_path):
         load_run(tmp_path / "simulation.out", beads[:1], temperature_K=300)
 
 
+@pytest.mark.slow
 def test_other_forces_weights_and_biases(tmp_path):
     """Half the committee, another spring, an offset and a bias on top: all are told apart."""
     prepare(tmp_path, 2500)

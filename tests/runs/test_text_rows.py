@@ -131,6 +131,7 @@ def test_all_readers_whatever_the_chunk(tmp_path, monkeypatch):
         np.testing.assert_array_equal(one, other)
 
 
+@pytest.mark.slow
 def test_memory_is_that_of_the_numbers(tmp_path, monkeypatch):
     monkeypatch.setattr(text_rows, "_CHUNK_CHARACTERS", 1 << 18)
     n, members = 2500, 64

@@ -35,7 +35,14 @@ def sample(n_samples, numbers=NUMBERS, spacing=20, **kwargs):
     return result
 
 
-@pytest.mark.parametrize("how", ["one by one", "ahead", "estimated", "cheaper potential"])
+@pytest.mark.parametrize(
+    "how",
+    [
+        "ahead",
+        "estimated",
+        *(pytest.param(x, marks=pytest.mark.slow) for x in ("one by one", "cheaper potential")),
+    ],
+)
 def test_states_of_a_ring_have_their_boltzmann_frequencies(how, monkeypatch):
     """Frequencies are right, also where far too large estimates decide many trials."""
     options = {"batch": 1} if how == "one by one" else {}
