@@ -142,13 +142,14 @@ print(native.open_library("a library", "three", ["three.cpp"], ["three*"], []).t
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("locks", "processes"),
     [
         ("locks", 6),
         ("no locks", 6),
-        pytest.param("locks", 100, marks=pytest.mark.slow),
-        pytest.param("no locks", 100, marks=pytest.mark.slow),
+        ("locks", 100),
+        ("no locks", 100),
     ],
 )
 def test_jobs_that_start_at_once(sources, locks, processes, monkeypatch):
@@ -170,3 +171,12 @@ def test_jobs_that_start_at_once(sources, locks, processes, monkeypatch):
     assert [job.communicate(timeout=500)[0] for job in several] == ["3\n"] * processes
     if locks == "locks":  # each build calls it twice: for its runtime, and to compile
         assert len(calls.read_text()) <= 4
+
+
+def test_objects_are_linked_after_all_are_compiled(tmp_path):
+    def commands(folder):
+        slow = ["/bin/sh", "-c", f"sleep 0.3; echo slow > {folder}/slow.o"]
+        return [["cp", f"{folder}/slow.o", f"{folder}/library"], slow]
+
+    native.compile_once("two steps", tmp_path / "cache" / "built", lambda: False, commands)
+    assert (tmp_path / "cache" / "built" / "library").read_bytes().startswith(b"slow")

@@ -169,13 +169,22 @@ def compile_once(
                 return
             prefix = f"{target.name}-building-"
             with tempfile.TemporaryDirectory(prefix=prefix, dir=cache) as scratch:
-                for command in commands(Path(scratch)):
-                    _compile(what, command, cache)
+                _compile_all(what, commands(Path(scratch)), cache)
                 make_folder(target)
                 for path in Path(scratch).iterdir():
                     seal(path)
                     path.chmod(0o755)
                     path.replace(target / path.name)  # atomic: readers get the old or the new file
+
+
+def _compile_all(what: str, commands: list[list[str]], cache: Path) -> None:
+    """Run the calls that compile sources side by side, then those that link object files."""
+    from concurrent.futures import ThreadPoolExecutor
+
+    links = [x for x in commands if any(word.endswith(".o") for word in x[:-1])]
+    with ThreadPoolExecutor(n_cores()) as pool:
+        for calls in ([x for x in commands if x not in links], links):
+            list(pool.map(lambda call: _compile(what, call, cache), calls))
 
 
 def _compile(what: str, command: list[str], cache: Path) -> None:

@@ -124,23 +124,11 @@ def run_one_by_one(commands, folder, env):
     assert done.returncode == 0, f"{done.stdout}\n{done.stderr}"
 
 
-def commands_of_the_manual():
+def test_commands(folder):
+    single_model(folder)
     text = "".join(blocks("console")).replace("\\\n", "")
     commands = [line[2:] for line in text.splitlines() if line]
     assert len(commands) >= 8 and all(c.startswith("quorum ") for c in commands)
-    return commands
-
-
-def test_commands(folder):
-    single_model(folder)
-    commands = [x for x in commands_of_the_manual() if not x.startswith("quorum check")]
-    run_one_by_one(commands, folder, environment())
-
-
-@pytest.mark.slow
-def test_commands_that_check_a_model(folder):
-    commands = [x for x in commands_of_the_manual() if x.startswith("quorum check")]
-    assert commands
     run_one_by_one(commands, folder, environment())
 
 

@@ -315,10 +315,10 @@ def commands(tools: Toolchain, folder: Path) -> list[list[str]]:
             *(f'-DQUORUM_LAMMPS_VERSION="{tools.lammps_date}"', *lammps),
             *(f'-DQUORUM_LAMMPS_UPDATE="{tools.lammps_update}"', "-o", str(folder / PLUGIN)),
         ],
+        ["/bin/sh", "-c", narrow_or_full],  # the longest first
         unit("order", *native.ORDER_OPTIONS),
         unit("pair", "-O2", *lammps),
         unit("density", "-O2", "-pthread"),
-        ["/bin/sh", "-c", narrow_or_full],
         [*library(PAIR_PART, "pair.o", "order.o"), "-ldl"],
         [
             *library(TORCH_PART, "torch.o", "density.o"),
