@@ -15,11 +15,14 @@ PIP = $(BIN)/pip install --quiet --disable-pip-version-check
 
 env: $(VENV)/.installed
 
-# pip would compile on one core, and the packages' own tests too; a few files are no valid Python
+# packages that quorum-md hardly uses; Python compiles their modules if it needs them
+UNUSED := /(tests|testing|sympy|pandas|networkx|torchmetrics|huggingface_hub|IPython|mypyc?|pygments|_inductor|_dynamo|distributed|onnx)/
+
+# pip would compile everything, on one core; a few files are no valid Python
 $(VENV)/.installed: pyproject.toml constraints.txt
 	$(PYTHON) -m venv $(VENV)
 	$(PIP) --no-compile -c constraints.txt -e '.[$(EXTRAS)]'
-	$(BIN)/python -W ignore -m compileall -qq -j 4 -x /tests/ $(VENV)/lib || true
+	$(BIN)/python -W ignore -m compileall -qq -j 4 -x '$(UNUSED)' $(VENV)/lib || true
 	touch $@
 
 # the demo needs no torch; an environment with everything serves as well
