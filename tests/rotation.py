@@ -26,7 +26,7 @@ LONGEST_PART_S = 4500  # on two cores: 38 minutes
 SPLIT_FILES = {"tests/contract/test_damaged_files.py"}  # too long for one part
 # these files of `make test` start first, so that no process is left alone with one at the end
 LONGEST_FILES = """
-    test_fence.py test_readme.py test_calculators.py test_fit.py
+    test_fence.py test_readme.py test_fit.py
     test_phases_lammps.py test_pin_run_jobs.py test_remd_laws.py test_remd_runs.py
     test_ipi_exchange_laws.py test_magnetism.py test_phases_estimates.py test_ipi_runs.py
     test_inputs.py test_python_members.py test_fix_swap_averages.py test_ipi_swap_laws.py

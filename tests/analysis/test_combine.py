@@ -218,6 +218,7 @@ run 4000
 """
 
 
+@pytest.mark.slow
 def test_a_cold_vacancy_costs_each_member_its_static_energy(tmp_path, monkeypatch):
     """Real runs. In a harmonic crystal the thermal energies cancel in the formation energy."""
     from lammps_tools import run_lammps

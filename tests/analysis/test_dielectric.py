@@ -43,6 +43,7 @@ def debye(rng, n, tau):
     return np.sqrt(18) * ar1(rng, tau, (n, 3)) + np.sqrt(2) * rng.normal(size=(n, 3))
 
 
+@pytest.mark.slow
 def test_value_and_error_with_a_slow_relaxation(run_of):
     rng = np.random.default_rng(0)
     results = [run_of(M=debye(rng, 2000, 10)).reweight(NAME, method="cumulant") for _ in range(120)]

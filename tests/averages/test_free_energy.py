@@ -48,6 +48,7 @@ def test_first_order_is_the_mean_difference():
     assert without.verdict == "invalid" and "omitted term of order 2" in without.reasons[0]
 
 
+@pytest.mark.slow
 def test_stiffness_at_another_temperature_and_with_a_bias():
     """F_i − F_ref = ½ d kT ln(k_i/k), from frames of another temperature and of a biased run."""
     dof, target, change = 10, 0.034, np.array([-0.06, 0.02, 0.05])

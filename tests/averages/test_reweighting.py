@@ -156,6 +156,7 @@ def test_claimed_sampling_errors(method):
     assert result.statistical_inefficiency == pytest.approx(10, rel=0.4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("method", "order"), [("cumulant", 1), ("cumulant", 2), ("direct", 1)])
 def test_claimed_sampling_errors_of_a_skewed_observable(method, order):
     """V_i = (1 + e) V of 4 modes: fluctuations of a and h multiply, so signs and factors count."""

@@ -41,6 +41,7 @@ def test_changes_of_several_runs_add():
     assert np.sqrt(np.divide(*drift(opposite))).item() < 2.5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size, time", [(1, 0.4), (3, 0.4), (3, 0.2), (10, 0.2)])
 def test_runs_that_still_relax(size, time):
     wrongly_ok, reasons = 0, set()

@@ -63,6 +63,7 @@ def temperature_series(seed, kTs, dof, n, tau):
     return 0.5 * (x**2).sum(axis=1)
 
 
+@pytest.mark.slow
 def test_pooled_temperatures_and_the_noise_of_their_weights():
     """Errors allow for MBAR weights from the same frames; without that they are too small."""
     kTs, dof, n, target = np.array([0.024, 0.03, 0.038]), 20, 1000, 0.028
@@ -228,6 +229,7 @@ def freed(rng, stiffness, centre, tau):
     return reweight(x, KT / 2 * x[:, None] ** 2, kT_eV=KT, weights=weights), 0.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("average", "near", "far"),
     [

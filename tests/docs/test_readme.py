@@ -124,6 +124,7 @@ def run_one_by_one(commands, folder, env):
     assert done.returncode == 0, f"{done.stdout}\n{done.stderr}"
 
 
+@pytest.mark.slow
 def test_commands(folder):
     single_model(folder)
     text = "".join(blocks("console")).replace("\\\n", "")
@@ -132,6 +133,7 @@ def test_commands(folder):
     run_one_by_one(commands, folder, environment())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code", blocks("python"))
 def test_python(folder, code):
     done = forked.run(

@@ -124,6 +124,7 @@ def test_fraction_that_was_last_at_the_top(long_run):
     np.testing.assert_allclose(found, exact, atol=0.03)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("n", [2, 6])
 def test_round_trips_take_as_long_as_they_should(n):
     temperatures = TEMPERATURES[:n]

@@ -45,7 +45,9 @@ def metropolis(log_weight, size, seed):
     return step
 
 
-@pytest.mark.parametrize("scheme", SCHEMES)
+@pytest.mark.parametrize(
+    "scheme", [pytest.param(x, marks=pytest.mark.slow) if x == "gibbs" else x for x in SCHEMES]
+)
 def test_populations_of_two_wells(scheme):
     """A barrier of 12 kT at the lowest temperature: populations are those of the exact integral."""
     kelvin = np.array([300.0, 500.0, 850.0, 1500.0])

@@ -74,12 +74,13 @@ def test_ideal_gas(name, tmp_path):
     assert (errors < 0.02 * KELVIN).all()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("attempts", "every", "unlike"),
     [
-        pytest.param(2500, 1000, {}, marks=pytest.mark.slow),
+        (2500, 1000, {}),
         (350, 2, {}),
-        pytest.param(350, 350, {"k": [1, 2]}, marks=pytest.mark.slow),
+        (350, 350, {"k": [1, 2]}),
     ],
 )
 def test_exchange_every_other_step(attempts, every, unlike, tmp_path):
@@ -295,6 +296,7 @@ thermo 1000000
 """
 
 
+@pytest.mark.slow
 def test_volumes_of_an_ideal_gas(tmp_path):
     """Constant pressure: ⟨V⟩ = (N + 1) kT/P, and P V in the acceptance."""
     lattice_A = (4 * BOLTZMANN_EV_K * 340 / (PRESSURE_GPA / EV_A3_GPA)) ** (1 / 3)

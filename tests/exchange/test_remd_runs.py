@@ -126,6 +126,7 @@ def test_a_ladder_with_gaps_is_said_at_once(tmp_path):
         assert (said in remd(folder, 2)) == gap
 
 
+@pytest.mark.slow
 def test_a_killed_rank_ends_the_job(tmp_path):
     """kill -9 of one rank: the job ends, and goes on from the checkpoint as if it had not."""
     folder = alloy(tmp_path / "killed", exchange={"attempts": 100000})

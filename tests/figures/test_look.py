@@ -118,6 +118,7 @@ def test_verdicts_are_in_the_figure():
     assert "600 K, invalid" in words(draw.figure({"rdf": rdf}))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("n", [1, 2, 3, 4, 5, 7])
 @pytest.mark.parametrize("width", [83 / 25.4, 170 / 25.4])
 def test_nothing_is_cut_or_covered(n, width):

@@ -183,6 +183,7 @@ def test_a_run_without_clients_ends(tmp_path):
     assert not os.path.exists(path)
 
 
+@pytest.mark.slow
 def test_a_few_kills(tmp_path):
     quiet, _ = run(tmp_path / "quiet", "inet, batches", 31500, steps=100, program=("i-pi",))
     events = [signal.SIGKILL] * 4 + [signal.SIGSTOP]

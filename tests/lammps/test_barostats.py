@@ -59,6 +59,7 @@ def test_the_template_does_not_ring(tmp_path):
     assert run.reweight("vol").verdict == run.reweight("pe").verdict == "ok"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fixes",
     [

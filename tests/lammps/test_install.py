@@ -196,6 +196,7 @@ def test_the_first_run_from_a_wheel_without_torch(wheel, tmp_path):
     assert code == 2 and "not installed; run `pip install quorum-md`" in said, said
 
 
+@pytest.mark.slow
 def test_wheel_has_the_sources_and_lammps_finds_it(wheel, tmp_path, monkeypatch, lj_file):
     """A wheel, installed beside everything else: the style is there with nothing set."""
     monkeypatch.setenv("CXX", quick_compiler(tmp_path))

@@ -140,10 +140,10 @@ def test_double_precision_to_rounding(kernel_files, model, ranks, tmp_path):
     compare_with_python(got, load_potential(path, dtype="float64"), cases, 1e-10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "model",
-    ["one", "wide", *(pytest.param(m, marks=pytest.mark.slow) for m in ("many", "scaled"))]
-    + ["scaled twice"],
+    ["one", "wide", "many", "scaled", "scaled twice"],
 )
 def test_other_sizes_and_scaled_committees(kernel_files, model, tmp_path):
     path, species = kernel_files[model]

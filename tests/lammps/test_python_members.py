@@ -133,6 +133,7 @@ def test_swaps_are_the_chain_of_full_energies(members, ranks, tmp_path):
     assert len(said) == 1
 
 
+@pytest.mark.slow
 def test_dynamics_pressure_restart_and_minimum(members, tmp_path):
     """Energy is conserved; two ranks go where one goes, through a barostat and a restart."""
     atoms = structures(SPECIES)["small"]

@@ -79,10 +79,11 @@ run 0
         assert total == pytest.approx(got[name][0], rel=1e-9, abs=1e-6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("model", "ranks"),
     [
-        pytest.param("two hops", 4, marks=pytest.mark.slow),
+        ("two hops", 4),
         ("two hops through positions", 2),
         ("weighted baseline", 2),
     ],

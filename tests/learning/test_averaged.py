@@ -100,7 +100,8 @@ def test_both_engines_swap_to_the_same_order(tmp_path):
     assert abs(lammps.mean - ipi.mean) < 3 * error < -1 / 15 - lammps.mean
 
 
-@pytest.mark.parametrize("angle", [pytest.param(90, marks=pytest.mark.slow), 88])
+@pytest.mark.slow
+@pytest.mark.parametrize("angle", [90, 88])
 def test_i_pi_lets_other_cells_change_their_shape(tmp_path, angle):
     """A cube that was stretched, or sheared as well, is a cube again."""
     crystal = CUBE.copy()

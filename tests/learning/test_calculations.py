@@ -121,6 +121,7 @@ def test_calculations_beyond_the_budget_are_left_out(folder):
     assert len(labels.compute(structures(2, seed=1), extra=1)) == 1
 
 
+@pytest.mark.slow
 def test_calculations_that_fail_are_counted_and_left_out(folder):
     labels = labels_in(folder, "sometimes ")
     n_results = len(labels.compute(structures(20)))

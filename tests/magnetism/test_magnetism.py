@@ -172,6 +172,7 @@ def test_pairs_given_from_one_end_and_atoms_without_spins(tmp_path):
     assert found[0].tensors_eV == pytest.approx(found[1].tensors_eV)
 
 
+@pytest.mark.slow
 def test_order_with_several_equivalent_patterns():
     """Antiparallel second neighbours on the fcc lattice, as in NiO, with the rounding of a file."""
     cell = bulk("Ni", "fcc", a=4.0, cubic=True)

@@ -320,6 +320,7 @@ def test_failing_calculator_is_named(alloy):
         load_potential([EMT(), EMT()]).evaluate([alloy])
 
 
+@pytest.mark.slow
 def test_other_zeros_of_energy_are_aligned(alloy, tmp_path):
     """A constant for each element, as between DFT codes, leaves no trace in any composition."""
     (tmp_path / "members.py").write_text(

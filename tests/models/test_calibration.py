@@ -25,7 +25,7 @@ def synthetic(n, k, alpha, seed):
     return centre + alpha * width * rng.normal(size=n), members
 
 
-@pytest.mark.parametrize("k", [4, 8, 16, 32])
+@pytest.mark.parametrize("k", [4, *(pytest.param(k, marks=pytest.mark.slow) for k in (8, 16)), 32])
 @pytest.mark.parametrize("with_differences", [False, True])
 @pytest.mark.parametrize("fitted", [False, True])
 def test_alpha_and_its_error(k: int, with_differences: bool, fitted: bool) -> None:

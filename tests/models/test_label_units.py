@@ -44,6 +44,7 @@ def labelled(kind, n=30, seed=0):
     return frames
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("n", [3, 6, 30])
 def test_units_that_agree_are_silent(kind, n):

@@ -57,6 +57,7 @@ def test_of_a_structure_of_its_atoms_and_of_an_ensemble(file):
         FileOutput(file, "charges")
 
 
+@pytest.mark.slow
 def test_both_errors_of_a_property(file, tmp_path, monkeypatch, capsys):
     """An atom on a spring, whose dipole has several scales: exact averages.
 

@@ -346,6 +346,7 @@ load_atomistic_model(sys.argv[1]).save("model.pt", collect_extensions="extension
 PLANTED = "open('ran', 'a').write(__name__)\nraise SystemExit('this ran as you')\n"
 
 
+@pytest.mark.slow
 def test_code_of_strangers_runs_where_it_is_asked_for(lj_file, argon, tmp_path):
     """Native code beside a file and Python modules in the working folder are left alone."""
     pytest.importorskip("sphericart")

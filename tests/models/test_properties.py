@@ -60,6 +60,7 @@ def frames():
     return found
 
 
+@pytest.mark.slow
 def test_density_of_states_and_what_it_adds_to_a_potential(frames, lj_atomic_units_file, tmp_path):
     """Errors have the size of the spread; forces are derivatives of the energy."""
     fit = fit_property("nbmotaw", frames[:500], "dos", axis="grid")

@@ -24,7 +24,7 @@ def z_scores(values, expected):
 
 
 @pytest.mark.parametrize("pair", [None, "A-A", "A-B", "B-B", "all"])
-@pytest.mark.parametrize("shuffle", [False, True])
+@pytest.mark.parametrize("shuffle", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_ideal_gas_is_one(pair, shuffle):
     """Independent atoms in a skewed cell, few of them, beyond half the cell: g = 1 in every bin.
 

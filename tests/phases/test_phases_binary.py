@@ -62,6 +62,7 @@ def eutectic(crystal, melt):
     return fsolve(gaps, [1000, 0.04, 0.6, 0.96])
 
 
+@pytest.mark.slow
 def test_eutectic_for_every_member(monkeypatch, tmp_path):
     changes_eV = np.linspace(-0.02, 0.02, 5)
     crystal = replace(

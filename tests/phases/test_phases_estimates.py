@@ -73,6 +73,7 @@ def test_melting_point_has_true_errors(melting, tmp_path):
     assert found.timestep_error == pytest.approx(0.0013 * 2**0.5 * 1300 / found.entropy_k, rel=0.02)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("run_table", "keys"),
     [
@@ -89,6 +90,7 @@ def test_advice_on_box_and_time_step_reaches_the_goal(melting, tmp_path, run_tab
     assert not shortfalls(diagram_of(tmp_path / "second", TWO, RANGE, more))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lead_eV", [0.0015, -0.0003])
 def test_third_phase_within_the_first_errors_is_not_missed(melting, tmp_path, lead_eV):
     """At the melting point, bcc lies 1.6 first errors below fcc, or hardly above it."""

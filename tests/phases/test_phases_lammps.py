@@ -275,6 +275,7 @@ def test_swaps_of_any_pair_style_give_the_ideal_solution(tmp_path):
     assert abs(np.mean(gaps_kT)) < 3 * error_kT < 0.15
 
 
+@pytest.mark.slow
 def test_signal_stops_two_ranks_and_one_goes_on(tmp_path):
     more = "[goal]\nerror_meV = 0.1\n[run]\natoms = 108"
     path = write(tmp_path, ARGON, "temperatures_K = [40, 50]", FCC, more, "ranks_per_job = 1")

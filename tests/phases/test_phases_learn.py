@@ -152,6 +152,7 @@ def test_two_crystals_are_found_and_moved_to_dft(phases):
     assert abs(own.shift + 0.002 / 0.4 / K) < 3 * error_K < 58 and own.verdict == "ok"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("timestep_kT", "advice"),
     [(0.0, r"give atoms = 1\d00 in \[structure\]"), (0.0013, "; allow an error of 14 K")],

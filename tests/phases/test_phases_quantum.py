@@ -125,6 +125,7 @@ def test_estimate_of_the_higher_orders_is_right(drawn, tmp_path, kelvin):
     assert (found.verdict == "invalid") == (kelvin == 80)
 
 
+@pytest.mark.slow
 def test_one_folder_serves_all_three_kinds_of_nuclei(drawn, tmp_path, capsys):
     state, more = "temperatures_K = [80, 110]", "[goal]\nerror_K = 0.3"
     classical = diagram_of(tmp_path, TWO, state, more)

@@ -55,6 +55,7 @@ def draw(monkeypatch, lag_eV=0.0, relaxation_eV=0.5, shift_eV=0.0, **replaced):
     monkeypatch.setattr("quorum_md.phases._workflow.start_of", lambda *_: None)
 
 
+@pytest.mark.slow
 def test_vacancy_meets_its_goal_with_true_errors(monkeypatch, tmp_path):
     draw(monkeypatch)
     kelvins, scores = np.array([940.0, 1100.0, 1180.0]), []

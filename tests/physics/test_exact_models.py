@@ -107,6 +107,7 @@ def test_ising_ring(method):
     assert_unit_normal(z_m)
 
 
+@pytest.mark.slow
 def test_path_integral():
     """For a path integral, h is the mean over the beads, not their sum.
 

@@ -74,9 +74,10 @@ def run_rings(folder, program, names, k, kelvin, steps):
     return table, [table[f"kinetic_cv({name})"][steps // 40 :] / n for name in names]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("names", "k", "kelvin", "steps", "known"),
-    [pytest.param(*RINGS[0], marks=pytest.mark.slow), RINGS[1]],
+    RINGS,
 )
 def test_springs_of_ring_polymers(tmp_path, names, k, kelvin, steps, known):
     """Atoms of unequal masses in one trap: kinetic energies, acceptance, conserved energy."""

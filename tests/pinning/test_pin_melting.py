@@ -291,6 +291,7 @@ def test_a_control(tmp_path):
     assert "n_atoms is 500 in pinned-1000.0K-1 and 1000 in solid" in sentence
 
 
+@pytest.mark.slow
 def test_a_control_has_the_bulk_runs_in_common():
     """Far from melting Q_s − Q_l of short bulk runs is what is uncertain, but not in the
     difference of two κ."""

@@ -129,6 +129,7 @@ def test_two_ranks_for_each_job(whole, tmp_path):
     assert "does not divide the 1 ranks" in pin(folder, "run", "run.toml", code=2)
 
 
+@pytest.mark.slow
 def test_a_melt_of_other_composition(tmp_path):
     """For phase diagrams: its own liquid, and a box whose upper half alone has changed."""
     names = ("solid-0100.0K", "liquid-0100.0K-x0.800", "pinned-0100.0K-x0.800-0")
@@ -199,6 +200,7 @@ def test_killed_is_uninterrupted(whole, tmp_path):
     assert before == after
 
 
+@pytest.mark.slow
 def test_a_killed_rank_ends_all(tmp_path):
     """One of two ranks dies: so does the job, and it goes on from where it was."""
     from remd_ranks import ranks_of

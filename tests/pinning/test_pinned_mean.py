@@ -93,6 +93,7 @@ def test_seeds_that_disagree_are_doubtful():
     assert found.error_eV > 3 * min(run.mean.error_eV for run in found.runs)
 
 
+@pytest.mark.slow
 def test_members_from_bulk_runs_and_pinned_ones():
     """δμ to second order from the bulk runs; the covariance agrees to first order."""
     model, T = Model(members=MEMBERS, noise=(0.3, 0.6)), 1010.0

@@ -96,6 +96,7 @@ def test_positions_of_a_replica(two_runs, tmp_path, capsys):
     assert report["observables"][0]["mean"] == pytest.approx(2, abs=0.01)
 
 
+@pytest.mark.slow
 def test_plots_and_explanations(two_runs, tmp_path, capsys):
     run = folder_of(tmp_path / "t", 300, n=300, seed=4)
     write_positions(tmp_path / "pos.xyz", run)

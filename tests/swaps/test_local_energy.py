@@ -133,7 +133,9 @@ def test_committees_of_files_and_weighted_baselines(files):
     assert energies.local and len(energies.totals_eV) == 4
 
 
-@pytest.mark.parametrize("name", ["one hop", "weighted baseline"])
+@pytest.mark.parametrize(
+    "name", ["one hop", pytest.param("weighted baseline", marks=pytest.mark.slow)]
+)
 def test_chain_does_not_depend_on_how_it_is_evaluated(files, name):
     atoms = crystal([18, 36], (3, 3, 3), "fcc", 5.0)
     potential = load_potential(files["one hop"])

@@ -159,6 +159,7 @@ def test_differences_are_kept_until_a_shared_centre_changes():
     assert mc.energies.frozen.calls < 100
 
 
+@pytest.mark.slow
 def test_listed_and_weighted_pairs():
     move = CanonicalSwap({("W", "Nb"): 3.0, ("Mo", "W"): 1.0})
     arrangements = states(NUMBERS)
@@ -220,6 +221,7 @@ def test_isotherm_without_interactions():
         assert abs(occupation - p) < 4 * np.sqrt(p * (1 - p) / 500)
 
 
+@pytest.mark.slow
 def test_variance_of_the_constrained_ensemble():
     """Ideal lattice of two species: the binomial weight times exp(−2 κ N (c − c0)²/kT)."""
     n, kappa = 30, 0.5

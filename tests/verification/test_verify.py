@@ -213,6 +213,7 @@ def test_more_single_points_until_an_error_is_met(here):
     assert not few.is_met and few.n_single_points == 21 < few.n_needed
 
 
+@pytest.mark.slow
 def test_a_code_in_processes_keeps_its_results(here, capsys):
     words = *RUN, "--observable", "vol", "--dft", "dft.py:calculator", "-n", 3, "--at-once", 2
     first = quorum(capsys, *words)
@@ -225,6 +226,7 @@ def test_a_code_in_processes_keeps_its_results(here, capsys):
     assert "--folder" in quorum(capsys, *words, "--k-points", 2, 2, 2, code=2)
 
 
+@pytest.mark.slow
 def test_verdicts(here):
     def judged(dft, name="vol"):
         verification = verify("log.small", name, dft, **OF_SMALL)
@@ -241,6 +243,7 @@ def test_verdicts(here):
     assert verdict == "doubtful" and f"step {done[7].info['step']} " in text
 
 
+@pytest.mark.slow
 def test_extremes_serve_their_own_observable_only(here):
     Path("my.py").write_text(
         "def distance(atoms):\n    return atoms.get_distance(0, 1, mic=True)\n"
