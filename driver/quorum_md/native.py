@@ -181,7 +181,7 @@ def _compile_all(what: str, commands: list[list[str]], cache: Path) -> None:
     """Run the calls that compile sources side by side, then those that link object files."""
     from concurrent.futures import ThreadPoolExecutor
 
-    links = [x for x in commands if any(word.endswith(".o") for word in x[:-1])]
+    links = [x for x in commands if any(str(word).endswith(".o") for word in x[:-1])]
     with ThreadPoolExecutor(n_cores()) as pool:
         for calls in ([x for x in commands if x not in links], links):
             list(pool.map(lambda call: _compile(what, call, cache), calls))
