@@ -187,6 +187,7 @@ pair_coeff * *
 fix b {group} quorum/bias {words}
 run 1
 """
+REGION = "region some block 1 9 1 9 1 9 units box"
 CASES = {
     "no file": ({"words": ""}, "no input; expected fix ID all quorum/bias file plumed.dat"),
     "missing": ({"words": "file no.dat"}, "no.dat: cannot be read; expected a PLUMED input file"),
@@ -200,6 +201,14 @@ CASES = {
         "group: got some; expected all",
     ),
     "ids": ({"after": "group one id 1\ndelete_atoms group one compress no"}, "IDs of 63 atoms"),
+    "added atom": (
+        {"after": f"{REGION}\nfix more all deposit 1 1 1 12 region some near 0.7"},
+        "64 atoms have become 65",
+    ),
+    "removed atom": (
+        {"after": f"{REGION}\nfix less all evaporate 1 1 some 12"},
+        "63 of 64 atoms are left",
+    ),
     "respa": ({"after": "run_style respa 2 2 pair 1"}, "run_style respa leaves no place for its"),
     "no kernel": (
         {"words": "file plumed.dat backend kernel kernel /nowhere/lib.so"},

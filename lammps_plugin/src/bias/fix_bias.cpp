@@ -288,6 +288,9 @@ void FixBias::on_all_ranks(const std::function<void()> &work)
 // Gathers all positions on all ranks, by ID, so that sums do not depend on which rank owns an atom.
 void FixBias::gather()
 {
+  if (atom->natoms > bigint(n_atoms_))
+    error->all(FLERR, "fix quorum/bias: {} atoms have become {}; expected a number that does not "
+               "change during a run", n_atoms_, atom->natoms);
   positions_.assign(3 * n_atoms_ + 1, 0.0);
   for (int i = 0; i < atom->nlocal; i++) {
     const tagint tag = atom->tag[i];
