@@ -274,7 +274,7 @@ def first_obstacle(settings: LearnInput, crystals: Mapping[str, Atoms]) -> str:
     if not _has_fix_gjf():
         return "free energies need fix gjf, which LAMMPS has since 22 Jul 2025"
     if len(crystals) == 1 and any(map(_has_molecules, crystals.values())):
-        return "a melt of molecules has no reference for its free energy"
+        return "the free energies of this loop are for melts of atoms, not of molecules"
     with tempfile.TemporaryDirectory() as name:
         state = Conditions(settings.average.temperatures_K[0], settings.average.pressure_GPa, 1, 1)
         run = PhasesRun(Path(name), Path("model.pt"), crystals, state, settings)
