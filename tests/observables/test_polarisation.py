@@ -95,6 +95,15 @@ def test_molecules_functions_and_members(tmp_path, monkeypatch):
     assert plain.committee == "independent" and steps == [0, 1, 2]
 
 
+def test_a_sum_over_atoms_that_were_wrapped_before_the_run_is_refused(tmp_path):
+    """Ions stay just beyond a face of the cell, so that no frame has a jump."""
+    atoms = CUBIC * 2
+    atoms.positions[::5, 0] -= 0.1
+    path = written(tmp_path / "run.extxyz", [atoms.copy() for _ in range(3)])
+    with pytest.raises(QuorumError, match="changes when an atom is wrapped"):
+        compute("polarisation", path, of=lambda x: x.get_initial_charges() @ x.positions)
+
+
 def test_a_zero_that_is_not_known_is_refused(tmp_path, cubic):
     rng = np.random.default_rng(0)
     atoms, _ = polar(rng, [0, 0, 0.1])

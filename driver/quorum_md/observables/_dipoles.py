@@ -177,6 +177,22 @@ def _once(function: Callable[[Frames], _T]) -> Callable[[Frames], _T]:
     return remembered
 
 
+def depends_on_images(dipole: PerFrame, frames: Frames) -> bool:
+    """True if atoms may have been wrapped, and the dipole changes with the choice of their images.
+
+    An atom that was wrapped before the first frame causes no jump, but it shifts every value.
+    """
+    if frames.continuous:
+        return False
+    first = frames.part(slice(1))
+    cell = first.cells[0] * first.pbc[:, None]
+    images = np.random.default_rng(0).integers(-1, 2, first.positions.shape)
+    images[0, :, 0] = np.arange(images.shape[1]) == 0  # one atom alone, whose charge cannot cancel
+    moved = replace(first, positions=first.positions + images @ cell)
+    change = np.abs(dipole.evaluate(first) - dipole.evaluate(moved)).max()
+    return bool(change > _SAME * np.linalg.norm(cell, axis=1).max())
+
+
 def _refuse_jumps(evaluate: Callable[[Frames], Array], frames: Frames, name: str) -> None:
     """Raise `QuorumError` if an atom is wrapped in these frames, and this changes the dipole."""
     if frames.continuous or not frames.tracked or not frames.pbc.any():

@@ -13,7 +13,7 @@ from ..errors import QuorumError
 from ..structures._molecules import whole_molecules
 from ..structures.frames import Frames, check_periodic
 from ._crystal import Crystal, UnitCells, crystal_named
-from ._dipoles import WithCharges, check_neutral
+from ._dipoles import WithCharges, check_neutral, depends_on_images
 from .frames import Axis, PerFrame
 
 UNIT = "C/m²"
@@ -35,6 +35,11 @@ def polarisation(dipole: PerFrame, first: Frames, name: str | None, by_size: boo
         cells_of = UnitCells(_with_inversion(crystal_named(name)))
         undefined = (
             f"not all atoms are near the sites of {name}; give the unit cell of this crystal"
+        )
+    elif not isinstance(dipole, WithCharges) and depends_on_images(dipole, first):
+        raise QuorumError(
+            "polarisation: the dipole changes when an atom is wrapped into the cell; dump "
+            "unwrapped positions (xu yu zu), or count each atom from its site or molecule"
         )
 
     def dipoles_of(frames: Frames) -> Array:
