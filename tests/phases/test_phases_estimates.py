@@ -363,6 +363,11 @@ def test_a_small_melt_that_seems_to_freeze_needs_more_atoms(melting, tmp_path, n
     assert advice in shortfalls(diagram_of(tmp_path, phases, RANGE))[0]
 
 
+def test_a_gas_is_told_to_take_a_volume(melting, tmp_path):
+    melting["melt"] = replace(MELT, change=lambda *_: "it boils")
+    assert "a gas needs [state] volume_A3" in shortfalls(diagram_of(tmp_path, TWO, RANGE))[0]
+
+
 def test_phase_that_holds_nowhere_is_named(melting, tmp_path):
     melting["bcc"] = replace(BCC, change=lambda *_: "its cell changes shape")
     diagram = diagram_of(tmp_path, THREE, RANGE)

@@ -338,6 +338,7 @@ def run_ipi(
     # as in i-PI's own program: threads of libraries may crash an interpreter that ends normally
     softexit.hard_exit = True
     threading.excepthook = end_with_thread
+    softexit.register_function(_say_how_to_go_on, path)
     try:
         simulation.run()
     except (QuorumError, OSError) as error:
@@ -357,6 +358,14 @@ def run_ipi(
         words = f"\n{path}: the run is complete"
         softexit.register_function(print, words, flush=True)
     softexit.trigger(status=simulation.exit_status, message=simulation.exit_message)
+
+
+def _say_how_to_go_on(path: str) -> None:
+    """Print the command that continues a run, if a signal or the file EXIT has stopped it."""
+    first = "remove EXIT, and " if os.path.exists("EXIT") else ""
+    if first or getattr(softexit, "_killed", False):
+        words = f"\n{path}: stopped; {first}go on with `quorum i-pi RESTART`"
+        softexit.register_function(print, words, flush=True)  # last, after RESTART is written
 
 
 class HeatCheck:

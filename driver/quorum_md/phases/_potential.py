@@ -98,9 +98,9 @@ class Potential:
         law = scripts.law_of(lines), sorted(self.files.values()), table.units, table.elements
         return {
             "atoms": phase.n_atoms,
+            "volume_A3": settings.state.volume_A3,  # before the structure, which changes with it
             "structure": phase.identity(),
             "potential": hashlib.sha256(repr(law).encode()).hexdigest()[:16],
-            "volume_A3": settings.state.volume_A3,
             "seed": settings.run.seed,
             "timestep_factor": settings.run.timestep_factor,
         }

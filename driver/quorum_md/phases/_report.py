@@ -185,6 +185,8 @@ def _why_none(survey: Survey) -> str:
     advice = "give a range in which it does"
     if reason not in ("it melts", BOILS, BREAKS, "it does not flow"):
         advice += f", or {survey.phase.how_to_keep}"
+    if reason == BOILS and survey.phase.is_melt:
+        advice += "; a gas needs [state] volume_A3 in place of a pressure"
     if reason == FREEZES and survey.phase.n_atoms < (least := LEAST_MELT * survey.phase.size) / 2:
         advice = f"so small a melt can look frozen when it is not; give it atoms = {least}"
     where = state.words(survey.phase, survey.system)
