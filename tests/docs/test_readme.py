@@ -16,6 +16,7 @@ from ase.calculators.lj import LennardJones as AseLennardJones
 from ase.calculators.singlepoint import SinglePointCalculator
 
 import forked
+from quorum_md.cli import parser_of
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text()
@@ -150,6 +151,15 @@ def test_what_is_named_exists():
     links += re.findall(r"`((?:driver|inputs|examples|tests)/[^`]*)`", README)
     for link in links:
         assert (ROOT / link.split("#")[0]).exists(), link
+
+
+@pytest.mark.parametrize(
+    "command", re.findall(r"`(?:mpiexec -n \d )?quorum ([\w-]+ [^`]+)`", README)
+)
+def test_commands_in_the_text_are_complete(command):
+    name, *arguments = shlex.split(command)
+    if "--help" not in arguments:
+        assert parser_of(name).parse_args(arguments).debug is False
 
 
 def test_the_demo_in_small(tmp_path):

@@ -29,8 +29,8 @@ MOST_OF_ALL = 0.7  # largest part of a sum of squares that one frame may contrib
 AT_THE_START = 0.1  # part of a run in which a frame that contributes more is one of its start
 _VERDICTS = ("ok", "doubtful", "invalid")
 _REMEDIES = (
-    "calibrate the committee if it is not, take a smaller system or sample with the weighted "
-    "baseline"
+    "calibrate the committee (`quorum calibrate`), take a smaller system, or sample with a "
+    "baseline (`quorum baseline`)"
 )
 
 Reason = tuple[str, str]  # "doubtful" or "invalid", and a sentence that says why
@@ -205,7 +205,7 @@ def _expansion(e: Evidence) -> Reason | None:
             return (
                 "doubtful",
                 f"cumulant expansion: the run does not show how large the {order.name} order is, "
-                f"{spread}; run longer, or {_REMEDIES}",
+                f"{spread}; run longer, {_REMEDIES}",
             )
     return None
 
@@ -230,7 +230,7 @@ def _direct(e: Evidence, *, always: bool = False) -> Reason | None:
         f"direct reweighting: only {least:.1f} independent effective samples are left for one "
         f"member (limit {EFFECTIVE_DOUBTFUL:.0f}), members disagree by up to "
         f"{e.sigma_h.max():.2g} kT; run longer, take a smaller system, or calibrate the committee "
-        "if it is not",
+        "(`quorum calibrate`)",
     )
 
 
