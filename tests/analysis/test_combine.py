@@ -91,6 +91,18 @@ def test_json_may_be_packed_or_from_powershell(here, capsys):
     )
 
 
+@pytest.mark.parametrize(
+    ("key", "edited", "said"), [("name", None, 'has no "name"'), ("mean", "1.5", "is the text")]
+)
+def test_edited_json_is_refused_in_a_sentence(here, capsys, key, edited, said):
+    quorum(capsys, "reweight", "log.bulk", "--json", "a.json")
+    content = json.loads(Path("a.json").read_text("utf-8"))
+    content["observables"][0][key] = edited
+    Path("a.json").write_text(json.dumps(content))
+    assert main(["combine", "2 * a.pe", "a.json"]) == 2
+    assert said in capsys.readouterr().err
+
+
 def test_the_same_frames_are_known_in_any_file(here, capsys):
     quorum(capsys, "reweight", "log.bulk", "--observable", "vol", "--json", "a.json")
     quorum(

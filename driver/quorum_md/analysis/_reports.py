@@ -158,6 +158,11 @@ def sections_in(content: dict[str, Any], path: PathLike) -> list[dict[str, Any]]
     is_list = isinstance(sections, list) and all(isinstance(x, dict) for x in sections)
     if not is_list or not all({"inputs", "observables"} <= x.keys() for x in sections):
         raise QuorumError(f"{path}: holds no averages; {SOURCE}")
+    for number, entry in (pair for x in sections for pair in enumerate(x["observables"], 1)):
+        if not isinstance(entry, dict) or not isinstance(entry.get("name"), str):
+            raise QuorumError(f'{path}: average {number} has no "name"; {SOURCE}')
+        if isinstance(mean := entry.get("mean"), str):
+            raise QuorumError(f'{path}: "mean" is the text "{mean}", expected a number; {SOURCE}')
     return list(sections)
 
 
