@@ -3,6 +3,8 @@
 import json
 import subprocess
 from dataclasses import replace
+from importlib.util import find_spec
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -62,7 +64,9 @@ def test_long_runs_are_ok_and_short_ones_are_not():
                 z.append((value - KAPPA * power) / error)
             elif time == 50:
                 assert "relaxation times, fewer than 50" in measured.doubts[0]
-    assert verdicts[3] == ["ok"] * 12 and "ok" not in verdicts[50] + verdicts[300]
+            elif time == 3:  # by chance, in one of 200 such runs
+                assert seed == 6 and error > value / 3 and len(measured.doubts) == 1
+    assert verdicts[3].count("ok") == 11 and "ok" not in verdicts[50] + verdicts[300]
     assert verdicts[50].count("doubtful") >= 9 and verdicts[300].count("invalid") >= 9
     assert 0.6 < np.sqrt(np.mean(np.square(z))) < 1.5
 
@@ -399,3 +403,37 @@ def test_liquid_argon(tmp_path):
     assert abs(value - 0.105) < 3 * np.hypot(error, 0.016)
     assert by_formula.values[0][0] == pytest.approx(value, rel=1e-4) and not by_formula.notes
     assert wrong.verdict == "invalid" and wrong.values[0][0] > 1.15 * value
+
+
+SILICON = f"""units metal
+lattice diamond 5.44
+region box block 0 2 0 2 0 2
+create_box 1 box
+create_atoms 1 box
+mass 1 28.0855
+pair_style tersoff
+pair_coeff * * {{potential}} Si
+timestep 0.002
+velocity all create 1000 {{seed}} mom yes
+fix 1 all nvt temp 500 500 0.2
+run 2000
+unfix 1
+fix 1 all nve
+{COMPUTES}
+thermo_style custom step temp pe etotal vol c_flux[*]
+thermo 2
+run 2500
+"""
+
+
+def test_five_ps_of_a_crystal_are_not_ok(tmp_path):
+    """Runs of 200 ps give 4 W/(m K). Short ones give down to a tenth, with as small an error."""
+    potential = Path(find_spec("lammps").origin).parent / "share/lammps/potentials/Si.tersoff"
+    measured = []
+    for seed in range(1, 7):
+        (tmp_path / "in.si").write_text(SILICON.format(potential=potential, seed=seed))
+        command = [BIN / "lmp", "-in", "in.si", "-screen", "none"]
+        subprocess.run(command, cwd=tmp_path, check=True, timeout=120)
+        measured.append(conductivity(*runs_at_constant_energy([tmp_path / "log.lammps"])))
+    assert sum(x.verdict == "ok" for x in measured) <= 1
+    assert any("more than a third" in doubt for x in measured for doubt in x.doubts)

@@ -10,6 +10,9 @@ from ..averages.verdict import Reason
 from ._currents import Sample
 
 _TIMES_DOUBTFUL, _TIMES_INVALID = 50, 10  # fewest relaxation times
+# Relative error. An error is in proportion to its value: a value that is far too small has a small
+# one too, and the count of relaxation times, which follows from the value, is too large.
+_MOST_ERROR = 1 / 3
 _MOST_ALIASED = 0.2  # power at the highest frequencies over S(0); one relaxation is then 8 % off
 _MOST_OFFSET = 6.0  # mean of a current, in standard errors
 _MOST_DRIFT = 0.05  # of the temperature, from the start of a run to its end
@@ -64,13 +67,13 @@ def _exchange(sample: Sample) -> Reason | None:
 
 
 def faults_of_currents(
-    currents: Sequence[Array], level: float, times: float, step_fs: float, heat: bool
+    currents: Sequence[Array], level: float, error: float, times: float, step_fs: float, heat: bool
 ) -> Iterator[Reason]:
     """Reasons against S(0) of some runs.
 
     Args:
         currents: (n, 3) for each run.
-        level, times: S(0), and the number of relaxation times; see `zero_frequency`.
+        level, error, times: S(0), its error, and the relaxation times held; see `zero_frequency`.
         step_fs: time between rows.
         heat: the currents are heat fluxes, not shear stresses.
     """
@@ -81,8 +84,14 @@ def faults_of_currents(
     elif times < _TIMES_DOUBTFUL:
         yield (
             "invalid" if times < _TIMES_INVALID else "doubtful",
-            f"the runs hold {times:.0f} relaxation times, fewer than {_TIMES_DOUBTFUL}, so that it "
-            "may be too small by more than its error; run longer",
+            f"the runs hold {int(times)} relaxation times, fewer than {_TIMES_DOUBTFUL}, so that "
+            "it may be too small by more than its error; run longer",
+        )
+    elif error > _MOST_ERROR * level:
+        yield (
+            "doubtful",
+            "its error is more than a third of it, so that it may be too small by many errors; "
+            "run longer",
         )
     # aliasing: rare rows add about as much to S(0) as there is at the highest frequencies
     ends = [np.abs(np.fft.rfft(x, axis=0)[-1 - len(x) // 20 :]) ** 2 / len(x) for x in currents]

@@ -234,7 +234,7 @@ def measure(
     else:
         level, error, times = zero_frequency(currents)
         levels = [(level, level * error)]
-    found = faults_of_currents(currents, levels[0][0], times, first.step_fs, heat)
+    found = faults_of_currents(currents, *levels[0], times, first.step_fs, heat)
     faults += [(verdict, f"{name}: {text}") for verdict, text in found]
     kT_eV = BOLTZMANN_EV_K * float(np.mean([x.temperature_K.mean() for x in samples]))
     # 1 eV/(fs Å K) = 1.602e6 W/(m K); 1 eV fs/Å³ = 1.602e-4 Pa s
