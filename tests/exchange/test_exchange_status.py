@@ -3,6 +3,7 @@
 import json
 import os
 import re
+from dataclasses import replace
 from itertools import pairwise
 
 import numpy as np
@@ -107,6 +108,8 @@ def test_status_ends_with_sentences(run, tmp_path):
     assert ", the last one 60 min ago; go on" in status(tmp_path, 5000).splitlines()[-1]
     assert said(header, rows, 2000)[1] == "All 2000 attempts are done."
     assert "it is too early to say" in said(header, rows[:20])[0]
+    write_journal(tmp_path, header, rows[:3])
+    assert "±" not in status(tmp_path, 5000)  # too few rows for an error
     assert "have tried an exchange yet" in said(header, rows[:0])[1]
     # a gap, and replicas that two halves of the ladder keep
     _, far, _ = harmonic_rows(gap_eV=1.0)
@@ -116,6 +119,10 @@ def test_status_ends_with_sentences(run, tmp_path):
     counted[1].from_top[:], counted[1].from_bottom[:] = [0, 1, 9, 10], [10, 9, 1, 0]
     held = conclusion(tmp_path, header, *counted)
     assert "made 0 round trips where" in held and "between states 1 and 2." in held
+    # with another scheme it is not known how many were possible
+    all_pairs = replace(header, scheme="all_pairs")
+    assert "They made 0 round trips; run until" in conclusion(tmp_path, all_pairs, *counted)
+    assert "ladder works" in conclusion(tmp_path, all_pairs, *count_exchanges(header, rows))
 
 
 def test_a_ladder_from_its_statistics(run, tmp_path, capsys):

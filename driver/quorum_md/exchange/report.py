@@ -92,7 +92,7 @@ def status(folder: Path, attempts: int) -> str:
         zip(header.temperatures_K, means, strict=True)
     ):
         share = f"{100 * shares[s]:.0f} %" if s < len(shares) and np.isfinite(shares[s]) else "–"
-        energy_eV = f"{energy[0]:.3f} ± {energy[1]:.3f}"
+        energy_eV = f"{energy[0]:.3f}" + (f" ± {energy[1]:.3f}" if energy[1] else "")
         lines.append(f"{s:5d} {kelvin:9.1f} {kinetic[0]:13.1f} {energy_eV:>21} {share:>25}")
     lines += [
         f"\nMeans are over the second half of the run. {folder / NAMES[0]} has more numbers.",
@@ -154,11 +154,12 @@ def conclusion(folder: Path, header: JournalHeader, exchange: Exchange, mixing: 
             f"states {k} and {k + 1} are accepted. Take more states: quorum remd --plan "
             f"{folder / NAMES[0]}"
         )
+    too_early = f"{least} or more are accepted; it is too early to say whether replicas mix."
     if header.scheme == "neighbors":  # the possible number of round trips is known
         per_trip = ladders.round_trip_attempts(shares)
         expected = exchange.number * exchange.n * header.per_attempt / per_trip
         if expected < 2 * exchange.n and trips < 2 * exchange.n:
-            return f"{least} or more are accepted; it is too early to say whether replicas mix."
+            return too_early
         if trips < _SLOW * expected:
             gap = int(np.abs(np.diff(mixing.fraction_from_top)).argmax())
             return (
@@ -166,6 +167,8 @@ def conclusion(folder: Path, header: JournalHeader, exchange: Exchange, mixing: 
                 f"such as a phase transition, holds them back between states {gap} and {gap + 1}. "
                 "Take more states there, or run longer."
             )
+    elif trips < 2 * exchange.n:
+        return f"{too_early} They made {trips} round trips; run until they have {2 * exchange.n}."
     return f"The ladder works: {least} or more are accepted; replicas made {trips} round trips."
 
 
