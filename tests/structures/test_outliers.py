@@ -117,6 +117,38 @@ def test_another_order_is_refused_and_can_be_stated(tmp_path, order, names):
         assert_same_labels(frames, copper())
 
 
+@pytest.mark.parametrize(
+    ("order", "factor", "keys"),
+    [
+        (OF_VASP, -10 * EV_A3_GPA, "stress_unit=-kbar stress_order=xx,yy,zz,xy,yz,xz"),
+        (OF_VASP, -1, "stress_unit=-eV/Å^3 stress_order=xx,yy,zz,xy,yz,xz"),
+        ([0, 1, 2, 5, 4, 3], -1e4 * EV_A3_GPA, "stress_unit=-bar stress_order=xx,yy,zz,xy,xz,yz"),
+    ],
+    ids=["as VASP prints it", "sign", "as LAMMPS prints it"],
+)
+def test_another_order_with_another_unit(order, factor, keys):
+    def printed(stress):
+        return factor * stress[order]
+
+    frames = changed(copper(), stress=printed)
+    with pytest.raises(QuorumError, match=f"^a: .*{re.escape(keys)}$"):
+        outliers(frames, ["a"] * 48)
+    frames = changed(frames, dict(key.split("=") for key in keys.split()))
+    take_results(frames, "a")
+    assert_same_labels(frames, copper())
+    with pytest.raises(QuorumError, match=f"^new: .*{re.escape(keys)}$"):
+        outliers(with_new(stress=printed), OLD_AND_NEW)
+
+
+def test_a_huge_stress_that_follows_no_forces():
+    rng = np.random.default_rng(0)
+    frames = changed(copper(), stress=lambda _: rng.normal(0, 20, 6))
+    with pytest.raises(QuorumError, match=r"^a: the stress is \d+ times .* stress_unit=-kbar"):
+        outliers(frames, ["a"] * 48)
+    (finding,) = outliers(changed(frames, {"stress_unit": "eV/Å^3"}), ["a"] * 48)
+    assert "times as large" in finding  # a statement is believed
+
+
 def test_another_order_in_one_kind():
     frames = with_new({"config_type": "elastic"}, stress=lambda stress: stress[OF_VASP])
     with pytest.raises(QuorumError, match="^a, config_type elastic: .* stress_order"):

@@ -43,7 +43,7 @@ def outliers(frames: Sequence[Atoms], files: Sequence[str], stress: bool = True)
         One sentence for each part of the data that disagrees; none if the data cannot tell.
 
     Raises:
-        QuorumError: the stress is clearly in another order than ASE's, and no order is stated.
+        QuorumError: the stress is clearly in another order or unit than ASE's, which is not stated.
     """
     by_file: dict[str, list[Atoms]] = {}
     for atoms, file in zip(frames, files, strict=True):

@@ -19,6 +19,7 @@ from ._statements import states_order
 from ._training_sets import COMPONENTS
 from ._zeros import DOUBT, Mask, Part, Residuals, smallest_first
 from .consistency import Comparison
+from .label_units import STATEMENT
 
 _STRESS_DOUBT = 0.1  # like `DOUBT`, for the stress without its pressure
 _LEAST_PRESSURE_GPA, _LEAST_STRESS_GPA, _LEAST_NOISE_GPA = 0.5, 0.15, 0.02
@@ -28,6 +29,7 @@ _MISMATCH, _N_ERRORS = 0.45, 3.0
 _LIKELY, _CERTAIN = 3e-4, 1e-5
 _FEWEST, _MANY = 4, 12  # structures that show another order or factor, and any other mistake
 _SHEAR_FACTOR, _ANY_FACTOR = 1.7, 4.0  # the fit itself may be off by smaller factors
+_NO_MISFIT = 100.0  # a larger factor is a unit, also if the numbers are not correlated
 _IS_SHEAR = np.arange(6) >= 3
 # places of ASE's components in other orders: of VASP, of LAMMPS, then by the number of changes
 _ORDERS = np.array(
@@ -69,11 +71,12 @@ class Stresses:
             shares: (n, S) share of each element in the structures
 
         Raises:
-            QuorumError: another order is certain, and the structures state none.
+            QuorumError: another order or unit is certain, and the structures state none.
         """
         findings = []
         is_named = np.zeros(len(self.given), dtype=bool)
-        for check in (self._other_order, self._two_orders, self._other_components):
+        checks = self._other_order_and_unit, self._other_order, self._two_orders
+        for check in (*checks, self._other_components):
             for name, rows, _ in self.parts:
                 is_new = rows.sum() >= _FEWEST and not is_named[rows].any()
                 if is_new and (finding := check(name, rows)):
@@ -115,6 +118,36 @@ class Stresses:
         n_atoms, volume_A3 = sizes.T[:, :, None]
         return Comparison("stress", "forces", *both, n_atoms, volume_A3, kinds, 0.8, chance, 1.6)
 
+    def _keys(self, rows: Mask) -> set[str]:
+        return {str(key) for k in np.flatnonzero(rows).tolist() for key in self.frames[k].info}
+
+    def _states_order(self, rows: Mask) -> bool:
+        return any(states_order(self.frames[k]) for k in np.flatnonzero(rows).tolist())
+
+    def _other_order_and_unit(self, name: str, rows: Mask) -> str:
+        """Message for a part with the order of VASP or LAMMPS and another unit or sign; or ""."""
+        given, implied, _ = self._compared(rows)
+
+        def factor(order: Integers, chance: float) -> float:
+            shear = given[:, order][:, _IS_SHEAR], implied[:, _IS_SHEAR]
+            return self._comparison(rows, *shear, chance).ratio()
+
+        def is_far_smaller(part: Mask) -> bool:
+            return bool(_rms(self.given[part]) * _ANY_FACTOR < _rms(self.given[rows]))
+
+        if factor(np.arange(6), _LIKELY) or any(map(is_far_smaller, self._parts_within(rows))):
+            return ""  # the order is ASE's, or a smaller part will be named
+        for order in _ORDERS[:2]:
+            if not (found := factor(order, _LIKELY)) or 1 / _ANY_FACTOR < found < _ANY_FACTOR:
+                continue
+            reordered = _without_pressure(given[:, order])
+            if mistake := self._comparison(rows, reordered, implied, _LIKELY).mistake():
+                finding = f"{name}: in another order, {mistake} stress_order={_spelled(order)}"
+                if factor(order, _CERTAIN) and not self._states_order(rows):
+                    raise QuorumError(finding)
+                return finding
+        return ""
+
     def _other_order(self, name: str, rows: Mask) -> str:
         """Message for a part whose stress agrees far better in another order; or ""."""
         given, implied, _ = self._compared(rows)
@@ -143,8 +176,7 @@ class Stresses:
             f"{_spelled(order)} (to {found_GPa:.2g} GPa), not in ASE's ({given_GPa:.2g} GPa); "
             f"state stress_order={_spelled(order)} for these structures, or give --no-stress"
         )
-        is_stated = any(states_order(self.frames[k]) for k in np.flatnonzero(rows).tolist())
-        if before > 1.5 * error and agrees(_CERTAIN) and not is_stated:
+        if before > 1.5 * error and agrees(_CERTAIN) and not self._states_order(rows):
             raise QuorumError(finding)
         return finding
 
@@ -199,10 +231,20 @@ class Stresses:
         factor = self._comparison(rows, given[:, is_wrong], implied[:, is_wrong], _LIKELY).ratio()
         is_shear = not is_wrong[~_IS_SHEAR].any()
         limit = _SHEAR_FACTOR if is_shear else _ANY_FACTOR
+        times = float(_rms(given)) / max(float(_rms(implied)), _LEAST_STRESS_GPA)
         if factor and not 1 / limit < factor < limit:
             if mistake := self._comparison(rows, given, implied, _LIKELY).mistake():
                 return f"{name}: {mistake}"
             how = f"{factor:.2g} times"
+        elif times > _NO_MISFIT:
+            order = _spelled(_ORDERS[0])
+            finding = (
+                f"{name}: the stress is {times:.0f} times as large as the forces imply; state its "
+                f"unit in the file, for that of VASP stress_unit=-kbar stress_order={order}"
+            )
+            if not any(STATEMENT.search(key) for key in self._keys(rows)):
+                raise QuorumError(finding)
+            return finding
         elif rows.sum() >= _MANY and (is_wrong & _IS_SHEAR & (shares > 0.8)).sum() > 1:
             how = f"{self._misfit_GPa(rows, np.arange(6), is_wrong):.2g} GPa from"
         else:
