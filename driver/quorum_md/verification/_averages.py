@@ -124,8 +124,8 @@ def verify(
     Args:
         runs, trajectories, reading, per_atom, per_molecule: as in `averages_of`. Several runs must
             be of one state.
-        observables: columns and functions of the positions, as in `averages_of`; energies and
-            enthalpies; or "free_energy", which gives that of DFT less that of the model.
+        observables: columns and functions of the positions, as in `averages_of`; the potential
+            energy; or "free_energy", which gives that of DFT less that of the model.
         dft: results for the frames of `frames_to_verify`, as files or structures. Or the code that
             computes them: a `Dft` or its text, an ASE calculator, or a function of the atoms that
             returns one.
@@ -391,7 +391,10 @@ def _of_driving(part: Run, observable: Observable) -> tuple[Result, Array, float
     if column is not None and _is_one_of(
         column.name, part.roles.momenta + part.roles.no_observable
     ):
-        raise QuorumError(f"{name}: does not depend on the potential; choose another observable")
+        raise QuorumError(
+            f"{name}: is no function of the positions; choose another observable, "
+            "such as the potential energy"
+        )
     alone = _alone(part)
     if observable.committee is not None:
         if column is None or column.committee:
