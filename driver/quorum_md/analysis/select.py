@@ -15,7 +15,7 @@ from ..observables import Trajectory
 from ..runs.extxyz import MEMBERS
 from ..runs.pool import pooled
 from ..runs.run import Run
-from ..structures.read import read_frames
+from ..structures.read import _read_without_options
 from ..tables import PathLike
 from ._sections import as_runs, files_by_run, observables_of
 from ._trajectories import TrajectoryFiles, along_trajectories, opened
@@ -108,7 +108,7 @@ def _correlated(energies_eV: Array) -> NDArray[np.intp]:
 
 def _of_file(path: PathLike, n_members: int) -> _Candidates:
     """Candidates from a file that `quorum score` has written."""
-    frames = read_frames(path)
+    frames = _read_without_options(path)
     energies_eV = [np.ravel(atoms.info.get(MEMBERS, ())) for atoms in frames]
     if wrong := [len(energies) for energies in energies_eV if len(energies) != n_members]:
         raise QuorumError(

@@ -42,6 +42,7 @@ from ..outputs import TrainingFile
 from ..structures.labels import is_free_atom, take_results
 from ..structures.read import read_frames
 from . import write_report
+from .structures import unsaid
 
 _SANITY_S = 1.5  # most time for the dimers after a fit, and again for the hot run
 
@@ -56,7 +57,7 @@ def run_fit(args: argparse.Namespace) -> None:
     say = partial(print, file=sys.stderr if args.json == "-" else sys.stdout)
 
     def read(path: str, needs_energy: bool = False) -> list[Atoms]:
-        frames = read_frames(path, elements=args.elements, units=args.units)
+        frames = read_frames(path, **unsaid(args))
         keys = args.energy_key, args.forces_key
         names = take_results(frames, path, *keys, stress=args.stress, needs_energy=needs_energy)
         say(f"{path}: {len(frames)} structures with {', '.join(names)}")
@@ -137,7 +138,7 @@ def _fit_property(args: argparse.Namespace, out: Path) -> None:
             if args.kind is not None:
                 raise QuorumError(problem)
             warn(problem)  # released versions took it
-    stated = {"elements": args.elements, "units": args.units}
+    stated = unsaid(args)
     frames = [atoms for path in (*args.data, *args.add) for atoms in read_frames(path, **stated)]
     options = {"n_members": args.n_members, "seed": args.seed}
     if args.kind is None:
@@ -216,7 +217,7 @@ def _compare_zeros(parts: list[MetatomicPotential], species: tuple[str, ...]) ->
 def run_calibrate(args: argparse.Namespace) -> None:
     """Scale the spread to the errors on held-out structures; write the committee, and draw."""
     options = {name: getattr(args, name) for name in ("energy_key", "device", "extensions")}
-    calibration = calibrate(args.model, args.heldout, args.output, **options)
+    calibration = calibrate(args.model, args.heldout, args.output, **options, **unsaid(args))
     n_structures, n_members = calibration.members_eV.shape
     print(*calibration.notes, calibration.table, sep="\n")
     print(f"{args.output}: {n_members} members, calibrated on {n_structures} structures")
@@ -241,7 +242,7 @@ def run_baseline(args: argparse.Namespace) -> None:
         raise QuorumError(f"{paths[0]} has 1 member; expected a committee")
     offsets = parse_offsets(args.offsets or "")
     if args.align:
-        frames = read_frames(args.align)
+        frames = read_frames(args.align, **unsaid(args))
         # a committee knows little of free atoms
         frames = [atoms for atoms in frames if not is_free_atom(atoms)] or frames
         committee.check(frames)

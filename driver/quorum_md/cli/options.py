@@ -160,6 +160,15 @@ def add_unsaid(parser: Parser, elements: bool = True) -> None:
     add_shared(add, "--cell")
 
 
+def _add_unsaid_of_data(parser: Parser) -> None:
+    """The options of `add_unsaid`, explained for training data."""
+    add = parser.add_argument_group("if the file does not say it").add_argument
+    types = "element of each type, for a .cfg of MTP or DeePMD data without type_map.raw"
+    add("--elements", action=Elements, nargs="+", metavar="X", help=types)
+    add("--units", metavar="U", help="units of an input.data of n2p2: metal (eV, Å) or atomic")
+    add_shared(add, "--cell")
+
+
 def add_check(parser: Parser, add: Add) -> None:
     """Tests dimers, the energy out to free atoms, and a hot run. With STRUCTURE, it also compares
     forces with finite differences, and with the energies and forces in the file if it has some.
@@ -238,9 +247,6 @@ def add_fit(parser: Parser, add: Add) -> None:
     add = parser.add_argument_group("details of the fit").add_argument
     add_shared(add, "--energy-key")
     add("--forces-key", metavar="KEY", help="name of the forces")
-    types = "element of each type, for a .cfg of MTP or DeePMD data without type_map.raw"
-    add("--elements", action=Elements, nargs="+", metavar="X", help=types)
-    add("--units", metavar="U", help="units of an input.data of n2p2: metal (eV, Å) or atomic")
     add("--learning-rate", type=float, default=0.01, help="[0.01]; a tenth with --fine-tune")
     weight = (
         "weight of squared energy errors per atom, (eV/atom)⁻², against squared force "
@@ -262,6 +268,7 @@ def add_fit(parser: Parser, add: Add) -> None:
         ("--hidden", "n_hidden", 64, "hidden units"),
     ):
         add(option, dest=name, type=int, default=default, metavar="N", help=f"{text} [{default}]")
+    _add_unsaid_of_data(parser)
     add = parser.add_argument_group("a property other than the energy").add_argument
     name = "fit this instead: numbers of a structure (a density of states) or of atoms (charges)"
     add("--property", metavar="NAME", help=name)
@@ -305,6 +312,7 @@ def add_calibrate(parser: Parser, add: Add) -> None:
     add_shared(add, "--energy-key", "--device", "--extensions")
     trust = "draw how far the spread can be trusted: .png, .pdf or .svg"
     add_figure(add, trust)
+    _add_unsaid_of_data(parser)
 
 
 def add_baseline(parser: Parser, add: Add) -> None:
@@ -322,6 +330,7 @@ def add_baseline(parser: Parser, add: Add) -> None:
     add("--offsets", type=BY_ELEMENT, metavar="Nb=E,…", help="eV per atom added to the baseline")
     add("--align", metavar="FILE", help="structures that set the offsets by least squares")
     add_shared(add, "--extensions")
+    _add_unsaid_of_data(parser)
 
 
 def add_electrons(parser: Parser, add: Add) -> None:

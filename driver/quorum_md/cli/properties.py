@@ -22,7 +22,7 @@ from ..figures.series import Averages, as_text
 from ..magnetism import curie_temperature, read_couplings
 from ..outputs import TableFile
 from ..pinning.report import both_errors
-from ..structures.read import read_frames
+from ..structures.read import _read_without_options
 from . import write_report
 from ._former_options import with_current_names
 
@@ -127,7 +127,7 @@ def run_curie(args: argparse.Namespace) -> None:
         if not length > 0:
             raise QuorumError("--easy-axis: its direction is 0 0 0; expected K X Y Z")
         axis = 1e-3 * size * np.outer(direction, direction) / length**2
-    atoms = None if args.structure is None else read_frames(args.structure, "-1")[0]
+    atoms = None if args.structure is None else _read_without_options(args.structure, "-1")[0]
     couplings = read_couplings(args.couplings, atoms, args.magnetic)
     magnet = curie_temperature(
         couplings,

@@ -14,7 +14,7 @@ from ase.build import make_supercell
 from .._dft.inputs import K_POINTS, MOMENTS, STATED, bare, stated
 from .._dft.match import SAME_A, nearest_atoms
 from ..neighbours import NeighborList
-from ..structures.read import read_frames
+from ..structures.read import _read_without_options
 from .cells import k_points, scaled
 from .input import LearnFile
 
@@ -27,7 +27,7 @@ _REACH, _SYMMETRIC = 2.0, 1e-3  # of pairs, in spacings of the atoms; largest re
 def read_cell(file: LearnFile, table: str = "structure") -> Atoms:
     """The cell that a table names, with its magnetic moments and charges; raises `QuorumError`."""
     name = getattr(file.settings, table).file
-    atoms = read_frames(file.place(name))[0]
+    atoms = _read_without_options(file.place(name))[0]
     if file.settings.structure.formula:  # it says who occupies the sites
         atoms.info.pop("occupancy", None)
     if problem := _problem(atoms, file.settings.committee.cutoff_A):

@@ -147,9 +147,9 @@ def _model(path: str, atoms: Atoms | None) -> Couplings:
 
 def _frame(path: str) -> Couplings:
     """Couplings in the last structure of an extended XYZ file."""
-    from ..structures.read import read_frames
+    from ..structures.read import _read_without_options
 
-    (atoms,) = read_frames(path, "-1")
+    (atoms,) = _read_without_options(path, "-1")
     try:
         pairs = np.array(atoms.info["exchange_pairs"], dtype=np.int64).reshape(-1, 5)
         values = np.array(atoms.info["exchange"], dtype=float).reshape(1, len(pairs))

@@ -2,6 +2,7 @@
 
 import json
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -74,6 +75,9 @@ def calibrate(
     energy_key: str | None = None,
     device: str = "cpu",
     extensions: str | None = None,
+    elements: Sequence[str] | None = None,
+    units: str | None = None,
+    cell: Sequence[float] | None = None,
 ) -> Calibration:
     """Write a committee whose spread is as large as its errors on held-out structures.
 
@@ -85,6 +89,7 @@ def calibrate(
             members that names the files of `model`, and its name must end in .py.
         energy_key: name of the energies, if it cannot be guessed.
         device, extensions: as in `load_potential`.
+        elements, units, cell: facts that `heldout` lacks, as in `iter_frames`.
 
     Raises:
         QuorumError: too few members, a weighted baseline, or energies of another unit or method.
@@ -109,7 +114,7 @@ def calibrate(
     if potential.weighting is not None:
         raise QuorumError(f"{path} has a weighted baseline already; calibrate the committee first")
     data, notes = str(heldout), list[str]()
-    frames = read_frames(data)
+    frames = read_frames(data, elements=elements, units=units, cell=cell)
     take_results(frames, data, energy_key, forces_key="")
     if 0 < (n_free := sum(map(is_free_atom, frames))) < len(frames):
         warn(f"{data}: {n_free} isolated atoms are left out")

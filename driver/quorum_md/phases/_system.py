@@ -238,9 +238,9 @@ def _disordered_ice(file: PhasesFile, name: str, table: PhaseTable) -> Phase:
 
 
 def _unit_of_file(file: PhasesFile, table: PhaseTable) -> Atoms:
-    from ..structures.read import read_frames
+    from ..structures.read import _read_without_options
 
-    atoms = read_frames(file.place(table.file), "-1")[0]
+    atoms = _read_without_options(file.place(table.file), "-1")[0]
     where = f"file: {table.file}"
     if atoms.cell.rank < 3:
         raise QuorumError(f"{where}: has no cell of three vectors; give a format that has one")
@@ -322,7 +322,7 @@ def _melt(file: PhasesFile, name: str, table: PhaseTable, crystals: list[Phase])
 
 def _molecular_melt(file: PhasesFile, melt: Phase, n_atoms: int) -> Phase:
     """A melt that begins as molecules on a lattice."""
-    from ..structures.read import read_frames
+    from ..structures.read import _read_without_options
 
     path = melt.table.molecule
     try:
@@ -331,7 +331,11 @@ def _molecular_melt(file: PhasesFile, melt: Phase, n_atoms: int) -> Phase:
             raise QuorumError(f"melt: {text}; for larger ones take `quorum pin`")
         if n_atoms < (least := _LEAST_MOLECULES * sum(melt.counts.values())):
             raise QuorumError(f"atoms: got {n_atoms}, expected at least {least}; 600 is usual")
-        one = read_frames(file.place(path), "-1")[0] if path else known_molecule(melt.counts)
+        one = (
+            _read_without_options(file.place(path), "-1")[0]
+            if path
+            else known_molecule(melt.counts)
+        )
         if _counts_of(found := one.get_chemical_formula()) != melt.counts:
             raise QuorumError(f"molecule: {path}: got {found}, expected one {melt.table.melt}")
         molecule = sorted_into_molecules(one)[0]

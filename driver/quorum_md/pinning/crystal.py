@@ -145,9 +145,9 @@ def _unit(file: PinFile) -> tuple[Atoms, Array]:
     """The smallest cell, and the vectors to which Miller indices refer."""
     crystal = file.settings.crystal
     if crystal.file:
-        from ..structures.read import read_frames
+        from ..structures.read import _read_without_options
 
-        atoms = read_frames(file.place(crystal.file), "-1")[0]
+        atoms = _read_without_options(file.place(crystal.file), "-1")[0]
         if atoms.cell.rank < 3:
             raise file.error("crystal", f"file: {crystal.file}: has no cell of three vectors")
         return Atoms(atoms.symbols, atoms.positions, cell=atoms.cell, pbc=True), atoms.cell.array

@@ -1,5 +1,6 @@
 """Readers for structures from the files of any program, as `ase.Atoms` with all their data."""
 
+import re
 from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import islice
@@ -21,6 +22,7 @@ from .trajectory import FrameReader, Trajectory
 
 _OF_ATOMS = ("forces", "stresses", "energies", "charges", "magmoms")  # ASE's results for atoms
 _OF_HEADER = ("lattice", "pbc", "properties", "ipi_comment")  # keys that do not go into ``info``
+_ADVICE_OF_OPTIONS = re.compile(r"; [^;]*--(?:elements|units|cell)\b.*")
 
 
 def read_frames(path: PathLike, index: str = ":", **stated: Any) -> list[Atoms]:
@@ -46,6 +48,17 @@ def read_frames(path: PathLike, index: str = ":", **stated: Any) -> list[Atoms]:
     for note in trajectory.notes:
         warn(note)
     return structures
+
+
+def _read_without_options(path: PathLike, index: str = ":", **stated: Any) -> list[Atoms]:
+    """Like `read_frames`, where the user has no options for elements, units or cell."""
+    try:
+        return read_frames(path, index, **stated)
+    except QuorumError as error:
+        advice = '; write it as extended XYZ, with elements and Lattice="…"'
+        if (message := _ADVICE_OF_OPTIONS.sub(advice, str(error))) == str(error):
+            raise
+        raise QuorumError(message) from error
 
 
 def iter_frames(

@@ -22,7 +22,7 @@ from ..checks import at_least, expect
 from ..errors import QuorumError, progress, warn
 from ..files import CONTINUE, lock, writing
 from ..structures.labels import take_results
-from ..structures.read import read_frames
+from ..structures.read import _read_without_options
 from ..tables import PathLike
 from ._results import FEWEST_POINTS, USUAL_POINTS, Verification
 from ._sample import Sample
@@ -248,7 +248,7 @@ def _take(samples: Sequence[Sample], results: Any) -> str:
     files = _files_among(parts)
     by_name = {"dft": [part for part in parts if isinstance(part, Atoms)]}
     for file in files:
-        by_name[file] = read_frames(file)
+        by_name[file] = _read_without_options(file)
         take_results(by_name[file], file)
     for name, frames in by_name.items():
         for k, atoms in enumerate(frames):
