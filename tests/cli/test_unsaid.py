@@ -7,10 +7,12 @@ import numpy as np
 import pytest
 from ase.calculators.emt import EMT
 
-from label_tools import copper
+from label_tools import changed, copper
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.structures.labels import take_results
 from quorum_md.structures.read import _read_without_options
+from quorum_md.units import BOHR_A
 
 COMMANDS = {
     "fit": "fit {} -o out.pt --members 4 --epochs 1 --no-fence",
@@ -77,3 +79,41 @@ def test_a_run_file_gets_no_advice_of_options(tmp_path, monkeypatch, capsys):
     assert main(["learn", "learn.toml", "--check"]) == 2
     message = capsys.readouterr().err
     assert "types 0, 1, …; write it as extended XYZ" in message and "--elements" not in message
+
+
+@pytest.mark.parametrize(
+    ("name", "lattice", "options"),
+    [
+        ("cu-pos-1.xyz", "", "--cell 3.6 3.6 3.6"),
+        ("cu-pos-1.xyz", "", "--cell 3.6 3.6 3.6 --energy-key E"),
+        ("renamed.xyz", 'Lattice="3.6 0 0 0 3.6 0 0 0 3.6"', "--energy-key E"),
+    ],
+)
+def test_hartree_of_cp2k_is_not_taken_for_ev(name, lattice, options, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    comment = f"{lattice} i =  0, time =  0.000, E =  -192.1"
+    ase.io.write(name, copper(12), format="xyz", comment=comment)
+    assert main(f"{COMMANDS['fit'].format(name)} {options}".split()) == 2
+    assert "E in hartree and no forces; give the folder" in capsys.readouterr().err
+
+
+def test_lengths_of_the_structures_that_align_a_baseline(tmp_path, monkeypatch, capfd):
+    monkeypatch.chdir(tmp_path)
+    assert main(["import", "hea25", "--member", "0", "-o", "member.pt"]) == 0
+    frames, printed = copper(12)[:3], []
+    for factor, info in ((1, {}), (1 / BOHR_A, {}), (1, {"length_unit": "bohr"})):
+        for atoms in frames:
+            atoms.set_cell(factor * atoms.cell, scale_atoms=True)
+            atoms.calc, atoms.info = None, info
+        ase.io.write("a.extxyz", frames)
+        capfd.readouterr()
+        assert main(COMMANDS["baseline"].format("a.extxyz").split()) == 0
+        printed.append(capfd.readouterr())
+    assert ["state length_unit=bohr" in x.err for x in printed] == [False, True, False]
+    assert printed[0].out == printed[2].out != printed[1].out
+    assert "description" not in printed[0].err
+
+
+def test_a_misspelt_unit_names_its_file():
+    with pytest.raises(QuorumError, match="^a.extxyz: unit of stress: got '-kbarr'"):
+        take_results(changed(copper(12), {"stress_unit": "-kbarr"}), "a.extxyz")

@@ -39,6 +39,8 @@ from ..models.load import find_model
 from ..models.metatomic import MetatomicPotential
 from ..models.potential import WeightedBaseline, composition_offsets, parse_offsets
 from ..outputs import TrainingFile
+from ..structures._lengths import length_mistake, usual_distance
+from ..structures._statements import convert_lengths
 from ..structures.labels import is_free_atom, take_results
 from ..structures.read import read_frames
 from . import write_report
@@ -243,6 +245,10 @@ def run_baseline(args: argparse.Namespace) -> None:
     offsets = parse_offsets(args.offsets or "")
     if args.align:
         frames = read_frames(args.align, **unsaid(args))
+        for atoms in frames:
+            convert_lengths(atoms, args.align)
+        if mistake := length_mistake(usual_distance(frames)):
+            warn(f"{args.align}: {mistake}")
         # a committee knows little of free atoms
         frames = [atoms for atoms in frames if not is_free_atom(atoms)] or frames
         committee.check(frames)

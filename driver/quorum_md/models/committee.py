@@ -230,7 +230,8 @@ def assemble(
     kind = "atom" if per_atom else "system"
     devices = [p.supported_devices for p in declared]
     capabilities = mta.ModelCapabilities(
-        outputs={n: mta.ModelOutput(unit="eV", sample_kind=kind) for n in names},
+        # metatomic warns of variants of the energy that have no description
+        outputs={n: mta.ModelOutput(unit="eV", sample_kind=kind, description=n) for n in names},
         atomic_types=[atomic_numbers[s] for s in joined.species],
         interaction_range=joined.interaction_range_A / mta.unit_conversion_factor(unit, "angstrom"),
         length_unit=unit,

@@ -59,8 +59,16 @@ def take_results(
     indices = _remove_unusable(frames, path, needs_energy)
     for atoms in frames:
         convert_lengths(atoms, str(path))
-    numbers = [_numbers(atoms, given, units) for atoms in frames]
+    try:
+        numbers = [_numbers(atoms, given, units) for atoms in frames]
+    except QuorumError as error:
+        raise QuorumError(f"{path}: {error}") from error
     names = {key: name for labels in numbers for key in labels if (name := _parse(key))}
+    if not names and not units and energy_key in (None, "E") and _is_of_cp2k(frames, path):
+        raise QuorumError(
+            f"{path}: has CP2K's positions, with E in hartree and no forces; give the folder with "
+            "this file, the forces and the log"
+        )
     keys = {"energy": [energy_key] if energy_key else _energies(names, numbers, path)}
     if forces_key != "":
         source = name.source if (name := _parse(keys["energy"][0])) else ""
@@ -102,6 +110,11 @@ def take_results(
     found = [f"{key} in {units[key]}" if key in units else key for key in called.values()]
     weighted = (key for a in frames for key in a.info if weighted_label(str(key)) is not None)
     return (*found, *dict.fromkeys(weighted))
+
+
+def _is_of_cp2k(frames: Sequence[Atoms], path: str | Path) -> bool:
+    """Return whether a file has the name or the comments of CP2K's file of positions."""
+    return Path(path).match("*-pos-*.xyz*") or any({"i", "E"} <= {*a.info} for a in frames)
 
 
 def _remove_unusable(frames: Sequence[Atoms], path: str | Path, needs_energy: bool) -> list[int]:

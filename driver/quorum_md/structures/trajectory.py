@@ -281,6 +281,8 @@ class FrameReader:
             raise Unusable(
                 f"has {', '.join(sorted(new))} in a later frame, or not as stated; state all "
                 f"elements (--elements), not only {', '.join(self.elements)}"
+                + ", or leave the option out"
+                * bool(self.trajectory.elements)
             )
         species = np.zeros(names.shape, dtype=np.int16)
         for name, element in known.items():
