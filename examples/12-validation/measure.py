@@ -90,6 +90,17 @@ def average(entry: dict[str, Any], *index: int) -> Result:
     return Result(value, sampling, model, entry["verdict"])
 
 
+def coefficient(entry: dict[str, Any]) -> Result:
+    """A coefficient of the JSON of `quorum transport`."""
+    return Result(entry["value"], entry["sampling_error"], entry["model_error"], entry["verdict"])
+
+
+def curie(report: dict[str, Any]) -> Result:
+    """The temperature in K of the JSON of `quorum curie`."""
+    keys = "curie_temperature_K", "sampling_error_K", "model_error_K", "verdict"
+    return Result(*(report[key] for key in keys))
+
+
 def pinned(work: Path, run_file: Path, ranks: int) -> Any:
     """Run interface pinning, and return what its analysis says of the melting point."""
     call(work, *launcher(ranks), *QUORUM, "pin", "run", run_file)
@@ -165,8 +176,8 @@ def argon(work: Path, _: int) -> Results:
     report = transport(work, "transport/in.argon")
     heat, shear = report["thermal conductivity"], report["viscosity (of a liquid)"]
     return {
-        "conductivity": Result(heat["value"], heat["sampling_error"]).over(CONDUCTIVITY_W_M_K),
-        "viscosity": Result(shear["value"], shear["sampling_error"]).over(VISCOSITY_MPA_S),
+        "conductivity": coefficient(heat).over(CONDUCTIVITY_W_M_K),
+        "viscosity": coefficient(shear).over(VISCOSITY_MPA_S),
     }
 
 
@@ -174,21 +185,20 @@ def heisenberg(work: Path, _: int) -> Results:
     """Curie temperature of the simple cubic lattice, in units of J/k."""
     files = HERE / "magnets" / "sc.dat", "--structure", HERE / "magnets" / "sc.xyz"
     report = numbers(work, "curie", *files, "--spins", 1728, "--measurements", 2000)
-    curie_K = Result(report["curie_temperature_K"], report["sampling_error_K"])
-    return {"T_C": curie_K.over(HEISENBERG_COUPLING_K)}
+    return {"T_C": curie(report).over(HEISENBERG_COUPLING_K)}
 
 
 def iron(work: Path, _: int) -> Results:
     """Curie temperature of bcc iron in K."""
     call(work, sys.executable, HERE / "magnets" / "iron.py")
     report = numbers(work, "curie", "iron.extxyz", "--spins", 3456)
-    return {"T_C": Result(report["curie_temperature_K"], report["sampling_error_K"])}
+    return {"T_C": curie(report)}
 
 
 def germanium(work: Path, _: int) -> Results:
     """Thermal conductivity of the crystal in W/(m K)."""
     heat = transport(work, "transport/in.germanium")["thermal conductivity"]
-    return {"conductivity": Result(heat["value"], heat["sampling_error"])}
+    return {"conductivity": coefficient(heat)}
 
 
 def surface(work: Path, _: int) -> Results:

@@ -12,7 +12,20 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from measure import HERE, QUORUM, Result, Results, average, call, lammps, numbers, pinned, resume
+from measure import (
+    HERE,
+    QUORUM,
+    Result,
+    Results,
+    average,
+    call,
+    coefficient,
+    curie,
+    lammps,
+    numbers,
+    pinned,
+    resume,
+)
 
 INPUTS = HERE / "committees"
 N_COMMITTEES = 12
@@ -113,10 +126,7 @@ def liquid(work: Path) -> Results:
         members += ["--member", log]
     report = numbers(work, "transport", "log.liquid", *members)
     heat, shear = report["thermal conductivity"], report["viscosity (of a liquid)"]
-    return {
-        name: Result(entry["value"], entry["sampling_error"], entry["model_error"])
-        for name, entry in (("conductivity", heat), ("viscosity", shear))
-    }
+    return {"conductivity": coefficient(heat), "viscosity": coefficient(shear)}
 
 
 def magnet(work: Path) -> Results:
@@ -136,7 +146,7 @@ def magnet(work: Path) -> Results:
     report = numbers(work, "curie", *couplings)
     # both have the same finite lattice
     sampling_K = math.sqrt(report["sampling_error_K"] ** 2 - report["size_error_K"] ** 2)
-    return {"curie": Result(report["curie_temperature_K"], sampling_K, report["model_error_K"])}
+    return {"curie": curie(report)._replace(sampling=sampling_K)}
 
 
 def fit(work: Path) -> None:

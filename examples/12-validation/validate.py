@@ -61,6 +61,14 @@ def rms(values: ArrayLike) -> float:
     return float(np.sqrt(np.mean(np.square(values))))
 
 
+def counted(verdicts: Sequence[str]) -> str:
+    """The number of results, and how many of them are not ok."""
+    others = [f"{verdicts.count(x)} *{x}*" for x in ("doubtful", "invalid") if x in verdicts]
+    if others and len(verdicts) == 1:
+        return f"1, *{verdicts[0]}*"
+    return f"{len(verdicts)}, of which {' and '.join(others)}" if others else f"{len(verdicts)}"
+
+
 @dataclass(frozen=True)
 class Row:
     """A published value of published.toml, and ours."""
@@ -142,8 +150,7 @@ class Coverage:
             f"{x:.{digits}f}" for x in (self.truth.value, *map(rms, (misses, sampling, model)))
         ]
         counts = [sum(np.abs(misses) <= model), sum(z <= 1), sum(z <= 2)]
-        n_invalid = sum(ours.verdict == "invalid" for ours in self.fitted)
-        total = f"{len(z)}" + f", of which {n_invalid} *invalid*" * bool(n_invalid)
+        total = counted([ours.verdict for ours in self.fitted])
         total += f"; {self.n_failed} more failed" * bool(self.n_failed)
         return line_of(self.quantity, total, *sizes, *counts, f"{rms(z):.1f}")
 
@@ -181,11 +188,7 @@ class Correction:
         misses = before - self.truth.value, after - self.truth.value
         sizes = map(rms, (*misses, of_points, np.hypot(of_run, self.truth.sampling)))
         cells = [f"{x:.{digits_of(rms(misses[1]))}f}" for x in (self.truth.value, *sizes)]
-        others = [f"{verdicts.count(x)} *{x}*" for x in ("doubtful", "invalid") if x in verdicts]
-        total = f"{len(verdicts)}, of which {' and '.join(others)}" if others else len(verdicts)
-        if others and len(verdicts) == 1:
-            total = f"1, *{verdicts[0]}*"
-        z = np.abs(self.z)
+        total, z = counted(verdicts), np.abs(self.z)
         return line_of(self.quantity, total, *cells, sum(z <= 1), sum(z <= 2), f"{rms(z):.1f}")
 
 
