@@ -272,7 +272,7 @@ def test_frames_of_the_training_data_are_refused(here, monkeypatch):
     "words, message",
     [
         ("--observable press", "from forces"),
-        ("--observable temp", "does not depend"),
+        ("--observable temp", "is no function of the positions"),
         ("--observable heat_capacity", "fluctuations cannot"),
         ("--observable diffusion:Ar", "dynamics cannot"),
         ("", "--observable"),
