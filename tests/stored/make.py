@@ -130,7 +130,7 @@ def forget_places(folder):
                 files.seal(path)
 
 
-def pack(folder, target):
+def pack(folder, target, kinds=KINDS):
     """Write the folders of all kinds to an archive, without owners and times."""
 
     def plain(entry):
@@ -139,7 +139,7 @@ def pack(folder, target):
         return entry.replace(uid=0, gid=0, uname="", gname="", mtime=0, deep=False)
 
     with tarfile.open(target, "w:xz", format=tarfile.USTAR_FORMAT) as archive:
-        for kind in KINDS:
+        for kind in kinds:
             archive.add(folder / kind, kind, filter=plain)
 
 

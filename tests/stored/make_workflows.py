@@ -1,0 +1,224 @@
+#!/usr/bin/env python3
+"""Store small folders of `learn`, `phases` and `verify`: ``make_workflows.py NAME [KIND …]``.
+
+It takes 20 minutes, and adds an archive and its expected numbers for each kind to NAME/workflows.
+`test_stored_workflows.py` opens them from then on. An archive that exists is never replaced.
+"""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import ase.io
+import numpy as np
+from ase import Atoms
+from ase.build import bulk
+from make import ARGON, HERE, PHASES, copy_of, forget_places, pack
+from test_stored_workflows import COMMANDS, continued, opened, unpacked
+
+import argon_tools
+from water_like import bonds_of, water
+
+QUORUM = [sys.executable, "-m", "quorum_md.cli"]
+EMT = "from ase.calculators.emt import EMT\n\n\ndef calculator(atoms):\n    return EMT()\n"
+LEARN = """[structure]
+file = "cell.xyz"
+{structure}
+[dft]
+calculator = "dft.py:calculator"
+reuse_process = true
+{dft}
+[average]
+{average}
+[committee]
+members = 16
+cutoff_A = 4.2
+epochs = 40
+[run]
+steps = 2000
+timestep_fs = 5
+{more}
+"""
+LENNARD_JONES = "pair_style lj/cut 6.0\npair_coeff * * 0.0103 3.405\npair_modify shift yes\n"
+MOLECULES = """pair_style hybrid lj/cut 5.5 morse 1.2
+pair_coeff 1 1 lj/cut 0.0103408 3.405
+pair_coeff 1 2 morse 1.5 2.0 0.5
+pair_coeff 2 2 morse 0.8 1.5 0.8
+pair_modify shift yes
+"""
+
+
+def quorum(words, until=None):
+    """Run a command to its end, or kill it as soon as `until` returns true."""
+    process = subprocess.Popen([*QUORUM, *words.split()], start_new_session=True)
+    while until and not until():
+        assert process.poll() is None, "it has ended before the kill"
+        time.sleep(0.02)
+    if until:
+        os.killpg(process.pid, signal.SIGKILL)
+        time.sleep(5)  # for the programs that it has started
+    assert process.wait() in ((-signal.SIGKILL,) if until else (0, 1, 3))
+
+
+def exist(n, pattern):
+    return lambda: len([*Path().glob(pattern)]) >= n
+
+
+def learn(structure, dft, average, more="", until=None):
+    bulk("Cu", a=3.6).write("cell.xyz", format="extxyz")
+    Path("dft.py").write_text(EMT)
+    text = LEARN.format(structure=structure, dft=dft, average=average, more=more)
+    Path("learn.toml").write_text(text)
+    quorum("learn learn.toml", until)
+    for path in Path().glob("learn/round-*/*/positions.dump"):  # it is written at every reading
+        path.unlink()
+
+
+def learn_melting(method="phases", n_atoms=108):
+    average = 'observable = "melting_point"\ntemperatures_K = [1200]\nerror = 40'
+    more = f'[transition]\nmethod = "{method}"'
+    learn(f"atoms = {n_atoms}", "atoms = 16\ncalculations = 73", average, more)
+
+
+def learn_pinning():
+    learn_melting("pinning", 400)
+
+
+def learn_transition():
+    bulk("Cu", "hcp", a=2.55).write("hcp.xyz", format="extxyz")
+    average = 'observable = "transition_temperature"\ntemperatures_K = [600]\nerror = 100'
+    more = '[transition]\nfile = "hcp.xyz"\nnames = ["fcc", "hcp"]'
+    learn("atoms = 64", "atoms = 8\ncalculations = 69", average, more)
+
+
+def learn_alloy():
+    """It is killed in the single points of its verification."""
+
+    def is_verifying():
+        path = Path("learn/rounds.json")
+        rounds = json.loads(path.read_text())["rounds"] if path.exists() else []
+        record = rounds and rounds[-1].get("verification")
+        return record and exist(record["n_before"] + 5, "learn/dft/*/output.extxyz")()
+
+    average = 'observable = "lattice_parameter:fcc"\ntemperatures_K = [700]\nerror = 0.03'
+    learn('atoms = 32\nformula = "CuNi"', "atoms = 8", average, until=is_verifying)
+
+
+def phases(potential, state, lines, script="", n_atoms=32, until=None):
+    if script:
+        Path("in.potential").write_text(script)
+        potential += '\nscript = "in.potential"'
+    tables = {"potential": potential, "state": state, "phases": lines, "run": f"atoms = {n_atoms}"}
+    Path("phases.toml").write_text("".join(f"[{key}]\n{x}\n" for key, x in tables.items()))
+    quorum("phases phases.toml", until)
+
+
+def phases_committee():
+    """The melt leaves the data of the model, and freezes at its lower temperatures."""
+    lines = 'bcc = { structure = "bcc", formula = "W" }\nmelt = { melt = "W" }\n'
+    lines += "[goal]\nerror_K = 300"
+    phases('model = "nbmotaw2"', "temperatures_K = [2600, 4400]", lines, n_atoms=54)
+
+
+def phases_solution():
+    line = 'bcc = { structure = "bcc", formula = "NbMo", fractions = [0, 0.2] }'
+    line += "\n[goal]\nmost_steps = 1000"
+    phases('model = "nbmotaw2"', "temperatures_K = [1500, 1600]", line, n_atoms=54)
+
+
+def phases_molecules():
+    Atoms("ArH2", [[0, 0, 0], [0.5, 0, 0], [-0.14, 0.48, 0]]).write("one.xyz")
+    line = 'melt = { melt = "ArH2", molecular = true, molecule = "one.xyz" }'
+    state = "temperatures_K = 200\npressure_GPa = 0.1"
+    phases('elements = ["Ar", "H"]', state, line, MOLECULES, 150)
+
+
+def phases_vacancy():
+    line = 'fcc = { structure = "fcc", formula = "Ar", vacancy = true }'
+    phases("", "temperatures_K = 40", line, LENNARD_JONES)
+
+
+def phases_path_integrals():
+    line = 'fcc = { structure = "fcc", formula = "Ar" }'
+    state = 'temperatures_K = 40\nnuclei = "path-integrals"'
+    phases("masses_Da = [36.0]", state, line, LENNARD_JONES)
+
+
+def phases_killed():
+    """The sites of hcp have three digits, so that its symmetry depends on a tolerance."""
+    cell = bulk("Ar", "hcp", a=3.8)
+    cell.set_scaled_positions([[0.333, 0.667, 0.25], [0.667, 0.333, 0.75]])
+    cell.write("hcp.xyz", format="extxyz")
+    lines = 'hcp = { file = "hcp.xyz" }\nfcc = { structure = "fcc", formula = "Ar" }\n'
+    lines += "[goal]\nmost_steps = 1000"
+    phases("", "temperatures_K = [30, 34]", lines, LENNARD_JONES, 48, exist(4, "phases/*/*/*.npz"))
+
+
+def verify_phases():
+    """It is killed in the runs of its small cells."""
+    shutil.copy(copy_of("ba2aae3", Path("..")) / "pin" / "in.pin", ".")
+    Path("phases.toml").write_text(PHASES.replace("../pin/", ""))
+    Path("dft.py").write_text(ARGON)
+    quorum("phases phases.toml")
+    quorum(COMMANDS["verify_phases"][1], exist(2, "verify/**/*.log"))
+
+
+def verify_pinning():
+    """It is killed in the runs of its small cells."""
+    for name in ("in.pin", "pin.toml"):
+        shutil.copy(HERE / "ba2aae3" / "pin" / name, ".")
+    Path("dft.py").write_text(ARGON)
+    quorum("pin run pin.toml")
+    quorum(COMMANDS["verify_pinning"][1], exist(1, "verify/**/*.log"))
+
+
+def verify_average():
+    """It is killed in its single points."""
+    argon_tools.run_argon(Path.cwd(), "argon", steps=6000)
+    argon_tools.write_python(Path("model.py"))
+    argon_tools.write_python(Path("dft.py"), 1.003, 1.02)
+    quorum(COMMANDS["verify_average"][1], exist(4, "verify/**/output.extxyz"))
+
+
+def tensors():
+    """Models of a dipole and of a polarisability."""
+    frames = [water(np.random.default_rng(k)) for k in range(24)]
+    for atoms in frames:
+        bonds = bonds_of(atoms).reshape(-1, 3)
+        atoms.info |= {"mu": 0.4 * bonds.sum(axis=0), "alpha": (bonds.T @ bonds).ravel()}
+    ase.io.write("../data.extxyz", frames)
+    for step, atoms in enumerate(frames):
+        atoms.info = {"step": step}
+    ase.io.write("frames.extxyz", frames[:3])
+    fit = "fit ../data.extxyz --cutoff 3.0 --members 4 --property"
+    quorum(f"{fit} mu --as dipole --formal-charges O=-2,H=1 -o dipole.pt")
+    quorum(f"{fit} alpha --as polarisability -o polarisability.pt")
+
+
+def store(kind, archive):
+    """Make the folder of a kind, pack it, and write down what this version finds in it."""
+    with tempfile.TemporaryDirectory() as scratch:
+        if not archive.exists():
+            (folder := Path(scratch, "made", kind)).mkdir(parents=True)
+            os.chdir(folder)
+            globals()[kind]()
+            forget_places(folder)
+            pack(folder.parent, archive, [kind])
+        if not (path := archive.with_name(f"{kind}.json")).exists():
+            os.chdir(unpacked(archive, Path(scratch)))
+            expected = {"opened": opened(kind), "continued": continued(kind)}
+            path.write_text(json.dumps(expected, indent=1) + "\n")
+        os.chdir(HERE)
+
+
+if __name__ == "__main__":
+    name, *kinds = sys.argv[1:]
+    (target := HERE.resolve() / name / "workflows").mkdir(parents=True, exist_ok=True)
+    for kind in kinds or COMMANDS:
+        store(kind, target / f"{kind}.tar.xz")
