@@ -157,6 +157,49 @@ def wheel(tmp_path_factory):
     return next(folder.glob("*.whl"))
 
 
+LOAD = """import sys
+from ase import Atoms
+import quorum_md
+from quorum_md.models.load import output_named
+
+site, *names = sys.argv[1:]
+assert quorum_md.__file__.startswith(site)
+for name in names:
+    symbols, bond_A = ("OH2", 0.97) if name.startswith("water") else ("Mo3", 2.7)
+    atoms = Atoms(symbols, [(0, 0, 0), (bond_A, 0, 0), (0, bond_A, 0)], cell=[9] * 3, pbc=True)
+    if "-" in name:
+        print(name, output_named(name)(atoms).sum())
+    else:
+        print(name, quorum_md.load_potential(name).evaluate([atoms])[0].member_energies_eV[1])
+"""
+NO_TORCH = """from importlib.machinery import PathFinder
+find = PathFinder.find_spec
+PathFinder.find_spec = staticmethod(lambda name, *x: None if name == "torch" else find(name, *x))
+"""
+
+
+@pytest.mark.slow
+def test_every_shipped_model_loads_from_a_wheel_and_every_potential_without_torch(wheel, tmp_path):
+    site = tmp_path / "site"
+    subprocess.run([*PIP, "install", "--no-deps", "--target", site, wheel], check=True)
+    data = ROOT / "driver" / "quorum_md" / "data"
+
+    def values(script, paths):
+        command = [sys.executable, "-c", script, site, *(path.stem for path in paths)]
+        given = os.environ | {"PYTHONPATH": str(site)}
+        done = subprocess.run(command, cwd=tmp_path, env=given, capture_output=True, text=True)
+        assert done.returncode == 0, done.stderr
+        return {name: float(x) for name, x in map(str.split, done.stdout.splitlines())}
+
+    every = values(f"import torch\n{LOAD}", data.rglob("*.pt"))
+    potentials = values(NO_TORCH + LOAD, data.glob("*.pt"))
+    assert "water-dipole" in every and "water" in potentials
+    assert potentials == pytest.approx({name: every[name] for name in potentials}, abs=1e-4)
+    (notice,) = site.glob("*.dist-info/licenses/NOTICE")
+    headings = re.findall(r"(?m)^([a-z].*)\n  \w", notice.read_text("utf-8"))
+    assert {name for line in headings for name in line.split(", ")} == every.keys()
+
+
 @pytest.mark.slow
 def test_the_first_run_from_a_wheel_without_torch(wheel, tmp_path):
     """In an environment that has what without-torch.txt names, and nothing of the source tree."""

@@ -31,6 +31,10 @@ class StoredObject:
         # classes of metatomic store themselves as JSON
         self.__dict__.update(state if isinstance(state, dict) else json.loads(state))
 
+    def children(self) -> list[StoredObject]:
+        """The modules in a `ModuleList`, whose attributes are numbered."""
+        return [value for name, value in vars(self).items() if name.isdecimal()]
+
 
 def read_torchscript(path: Path) -> Any:
     """Read the outermost module of a file as a `StoredObject`."""
