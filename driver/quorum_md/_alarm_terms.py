@@ -1,9 +1,16 @@
 """Timing and words of the alarm (`models._alarm`), which readers of runs need without ASE."""
 
+from ._reasons import Kind, Reason
+
 EVERY, LOOKS = 100, 10  # steps between two looks; looks over which shares of atoms are averaged
 ADVICE = "fit the model to such structures too, or run nearer to its data"
 
 
-def left_at(number: int, finding: str, clock: str = "step") -> str:
+def left_at(number: int, finding: str, clock: str = "step") -> Reason:
     """The sentence that says when and how a run left the data, and what to do."""
-    return f"the run left the data of the model at {clock} {number}: {finding}; {ADVICE}"
+    return Reason(
+        Kind.OUTSIDE_DATA,
+        f"the run left the data of the model at {clock} {number}: {finding}",
+        ADVICE,
+        level="invalid",
+    )

@@ -24,7 +24,7 @@ class Format(NamedTuple):
         name, version = content.pop("format", self.name), content.pop("version", 0)
         if name != self.name:
             raise QuorumError(f'{path}: has the format "{name}", expected "{self.name}"; {advice}')
-        if version > self.version:
+        if not isinstance(version, int) or version > self.version:
             raise QuorumError(
                 f"{path}: has version {version}, expected {self.version} at most; update quorum-md"
             )

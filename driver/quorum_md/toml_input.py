@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from ._commas import check_commas
+from ._reasons import problem_in
 from .checks import nearest
 from .errors import QuorumError
 from .text import read_text
@@ -26,6 +27,10 @@ _PARTS = re.compile(
     | \[(?P<numbers>(?:[-+.,_eE0-9\s]|\#.*\n)*+)\]""",
     re.VERBOSE,
 )
+
+
+class _TableError(QuorumError):
+    """An error that names its run file and table already, as the subject of its message."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -47,7 +52,10 @@ class InputFile(typing.Generic[T]):
 
     def error(self, table: str, text: str) -> QuorumError:
         """An error about a table of this file."""
-        return QuorumError(f"{self.path}: [{table}]: {text}")
+        problem, where = problem_in(text), f"{self.path}: [{table}]"
+        return _TableError(
+            problem.about(f"{where}: {problem.subject}" if problem.subject else where)
+        )
 
 
 def _parsed(text: str) -> dict[str, Any]:

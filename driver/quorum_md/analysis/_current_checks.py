@@ -4,9 +4,9 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
+from .._reasons import Kind, Reason
 from ..arrays import Array
 from ..averages.currents import zero_frequency
-from ..averages.verdict import Reason
 from ._currents import Sample
 
 _TIMES_DOUBTFUL, _TIMES_INVALID = 50, 10  # fewest relaxation times
@@ -31,7 +31,7 @@ def faults_of_runs(samples: Sequence[Sample]) -> list[Reason]:
 def _departure(sample: Sample) -> Reason | None:
     """A fault if a run has left the data of its model."""
     departures = sample.table.departures
-    return ("invalid", f"{sample.table.path}: {departures[0].sentence}") if departures else None
+    return departures[0].sentence.about(sample.table.path) if departures else None
 
 
 def _drift(sample: Sample) -> Reason | None:
@@ -40,10 +40,10 @@ def _drift(sample: Sample) -> Reason | None:
     limit_K = max(_MOST_DRIFT * trend_K.mean(), 2 * np.std(sample.temperature_K - trend_K))
     if not abs(trend_K[-1] - trend_K[0]) > limit_K:
         return None
-    return (
-        "doubtful",
-        f"{sample.table.path}: its temperature drifts from {trend_K[0]:.4g} to {trend_K[-1]:.4g} "
-        "K; shorten the time step, or equilibrate longer",
+    return Reason(
+        Kind.DRIFT,
+        f"{sample.table.path}: its temperature drifts from {trend_K[0]:.4g} to {trend_K[-1]:.4g} K",
+        "shorten the time step, or equilibrate longer",
     )
 
 
@@ -59,10 +59,11 @@ def _exchange(sample: Sample) -> Reason | None:
     changes = [np.std(x[lag:] - x[:-lag]) for x in (total, total - table.column(potential))]
     if not changes[0] > _MOST_EXCHANGE * changes[1] > 0:
         return None
-    return (
-        "doubtful",
+    return Reason(
+        Kind.WRONG_ENSEMBLE,
         f"{table.path}: TotEng fluctuates {changes[0] / changes[1]:.2g} times as much as the "
-        "kinetic energy; remove fixes that heat or push atoms, or shorten the time step",
+        "kinetic energy",
+        "remove fixes that heat or push atoms, or shorten the time step",
     )
 
 
@@ -80,26 +81,34 @@ def faults_of_currents(
     if (offset := _offset(currents)) > _MOST_OFFSET:  # it also looks like a slow relaxation
         remedy = "stop any drift of all atoms by `velocity all zero linear`, or run longer"
         remedy = remedy if heat else f"see that the system is a liquid, {remedy}"
-        yield "invalid", f"the mean of its current is {offset:.0f} errors from 0; {remedy}"
+        yield Reason(
+            Kind.WRONG_CURRENT,
+            f"the mean of its current is {offset:.0f} errors from 0",
+            remedy,
+            level="invalid",
+        )
     elif times < _TIMES_DOUBTFUL:
-        yield (
-            "invalid" if times < _TIMES_INVALID else "doubtful",
+        yield Reason(
+            Kind.SHORT_RUN,
             f"the runs hold {int(times)} relaxation times, fewer than {_TIMES_DOUBTFUL}, so that "
-            "it may be too small by more than its error; run longer",
+            "it may be too small by more than its error",
+            "run longer",
+            level="invalid" if times < _TIMES_INVALID else "doubtful",
         )
     elif error > _MOST_ERROR * level:
-        yield (
-            "doubtful",
-            "its error is more than a third of it, so that it may be too small by many errors; "
+        yield Reason(
+            Kind.SHORT_RUN,
+            "its error is more than a third of it, so that it may be too small by many errors",
             "run longer",
         )
     # aliasing: rare rows add about as much to S(0) as there is at the highest frequencies
     ends = [np.abs(np.fft.rfft(x, axis=0)[-1 - len(x) // 20 :]) ** 2 / len(x) for x in currents]
     if np.concatenate(ends).mean() > _MOST_ALIASED * level:
-        yield (
-            "doubtful",
+        yield Reason(
+            Kind.RARE_FRAMES,
             "comes out too large, as the current changes faster than rows are printed (every "
-            f"{step_fs:g} fs); print them more often",
+            f"{step_fs:g} fs)",
+            "print them more often",
         )
 
 

@@ -8,8 +8,8 @@ from pathlib import PurePath
 
 import numpy as np
 
+from .._reasons import Reason
 from ..arrays import Array
-from ..averages.verdict import Reason
 from ..errors import QuorumError, warn
 from ..runs.lammps._damping import damps
 from ..runs.lammps.log import ThermoTable, read_log, with_scripts

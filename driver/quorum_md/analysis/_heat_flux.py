@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ..averages.verdict import Reason
+from .._reasons import Kind, Reason
 from ..errors import QuorumError
 from ..runs.lammps.log import ThermoTable
 from ..runs.lammps.script import Script, Words
@@ -51,11 +51,13 @@ def heat_flux(table: ThermoTable, wanted: str | None, volume_A3: float) -> HeatF
     usual = [f"{wanted or 'v_J'}{axis}" for axis in "xyz"]
     has_usual = {*usual} <= {*table.names}
     if has_usual and not any(formula_of(name, table.script) for name in usual):
-        assumption = (
+        assumption = Reason(
+            Kind.WRONG_CURRENT,
             f"{table.path}: has no formula of {usual[0]}, which is taken for a heat flux over the "
-            f"volume; if it is, give --flux {usual[0][:-1]}"
+            "volume",
+            f"if it is, give --flux {usual[0][:-1]}",
         )
-        faults = () if wanted else (("doubtful", assumption),)
+        faults = () if wanted else (assumption,)
         return HeatFlux(tuple(usual), (volume_A3,) * 3, faults)
     if has_usual and wanted:
         return _of_variables(table, usual, _computes_in(usual[0], table.script), volume_A3)
@@ -175,12 +177,12 @@ def _faults(table: ThermoTable, vector: str) -> tuple[Reason, ...]:
     ]
     groups = {words[1]: words[2] for words in table.commands if words[0] == "compute" and words[2:]}
     if partial := [key for key in (name, *parts) if groups.get(key, "all") != "all"]:
-        text = (
+        fact = (
             f"compute {partial[0]} is of the group {groups[partial[0]]}, but volume and "
-            "temperature are those of all atoms; define it for the group all"
+            "temperature are those of all atoms"
         )
-        faults.append(("doubtful", text))
-    return tuple((level, f"heat flux: {text}") for level, text in faults)
+        faults.append(Reason(Kind.WRONG_CURRENT, fact, "define it for the group all"))
+    return tuple(fault.about("heat flux") for fault in faults)
 
 
 def _of_stress(name: str, script: Script, terms: list[str]) -> list[Reason]:
@@ -194,18 +196,18 @@ def _of_stress(name: str, script: Script, terms: list[str]) -> list[Reason]:
     faults: list[Reason] = []
     if not keywords or "ke" in keywords:
         text = f"compute {name} includes the kinetic stress, so that moving atoms count twice"
-        faults.append(("invalid", f"{text}; {remedy}"))
+        faults.append(Reason(Kind.WRONG_CURRENT, text, remedy, level="invalid"))
     styles = [fix.style.partition("/")[0] for fix in script.fixes.values()]
     if "virial" not in keywords:
         needed = [*terms, "fix"] if {*styles} & {*_CONSTRAINTS} else terms
         faults += _of_terms(name, keywords, needed, remedy)
     if "external" in styles and script.pair_style[:1] in (("zero",), ("none",)):
         text = "fix external gives no virial per atom unless its program sets one"
-        faults.append(("doubtful", f"{text}; use a pair style, such as quorum"))
+        faults.append(Reason(Kind.WRONG_CURRENT, text, "use a pair style, such as quorum"))
     many_body = [term for term in terms if term in _BONDED[1:]]
     if many_body and style == "stress/atom":
         text = f"compute {name} (stress/atom) gives a wrong flux for {many_body[0]}s"
-        faults.append(("doubtful", f"{text}; write centroid/stress/atom NULL virial"))
+        faults.append(Reason(Kind.WRONG_CURRENT, text, "write centroid/stress/atom NULL virial"))
     return faults
 
 
@@ -214,4 +216,11 @@ def _of_terms(name: str, keywords: Words, terms: list[str], remedy: str) -> list
     missing = [term for term in terms if keywords and term not in keywords]
     if not missing:
         return []
-    return [("invalid", f"compute {name} leaves out {', '.join(missing)}; {remedy}")]
+    return [
+        Reason(
+            Kind.WRONG_CURRENT,
+            f"compute {name} leaves out {', '.join(missing)}",
+            remedy,
+            level="invalid",
+        )
+    ]

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from .._reasons import Kind, Reason, overruled
 from ..averages.ensemble import reference_energies
 from ..averages.reweighting import Reweighted
 from ..errors import QuorumError
@@ -36,8 +37,13 @@ class PotentialSource(NamedTuple):
         column = run.table.get(observable.name)
         if self.is_own or not column or not run.is_of_driving(column):
             return result
-        reason = "it is computed from forces of what drove the run; run this potential by itself"
-        return replace(result, verdict="invalid", reasons=[reason])
+        reason = Reason(
+            Kind.OTHER_POTENTIAL,
+            "it is computed from forces of what drove the run",
+            "run this potential by itself",
+            level="invalid",
+        )
+        return overruled(result, reason)
 
     def observable(self, run: Run, observable: Observable) -> tuple[Run, Observable]:
         """The frames and the values of an observable, for this potential only."""

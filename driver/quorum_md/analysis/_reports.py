@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 
+from .._stored_reasons import with_reasons
 from .._unit_symbols import split_per, symbol
 from ..averages._origin import Origin
 from ..averages._result import PlainResult
@@ -210,5 +211,5 @@ def result_in(section: Mapping[str, Any], entry: Mapping[str, Any], name: str) -
     )
     keys = "sampling_error", "model_error", "model_error_noise"
     sampling, model, noise = (np.array(entry[key], dtype=float)[()] for key in keys)
-    verdict, reasons = entry.get("verdict", "ok"), entry.get("reasons", [])
+    verdict, reasons = entry.get("verdict", "ok"), with_reasons(entry)["reasons"]
     return PlainResult(mean[()], sampling, model, noise, members, verdict, reasons, origin)

@@ -4,6 +4,7 @@ Friction on each atom, with the damping time τ, slows diffusion and widens the 
 is harmless only if τ is long compared with the time over which the observable remembers velocities.
 """
 
+from .._reasons import Kind, Reason
 from ..observables import Series
 from ..runs.run import Run
 from ..units import _EV_DA
@@ -21,16 +22,22 @@ def slowed(run: Run, series: Series, timestep_fs: float | None) -> str:
         return ""
     remedy = "use a global one (temp/csvr or nvt in LAMMPS, svr in i-PI)"
     if run.damping_time_fs is None:
-        return (
+        return Reason(
+            Kind.DISTURBED_DYNAMICS,
             "the thermostat damps every atom, which changes their motion, and no single damping "
-            f"time is known; {remedy}"
+            "time is known",
+            remedy,
+            level="invalid",
         )
     needed_fs = max(_LEAST_FS, _needed_fs(series, run.kT_eV, timestep_fs))
     if run.damping_time_fs >= needed_fs * (1 - 1e-6):
         return ""
-    return (
+    return Reason(
+        Kind.DISTURBED_DYNAMICS,
         f"the thermostat damps every atom within {run.damping_time_fs / _PS_FS:.3g} ps (limit here "
-        f"{needed_fs / _PS_FS:.3g} ps), which changes their motion; {remedy}"
+        f"{needed_fs / _PS_FS:.3g} ps), which changes their motion",
+        remedy,
+        level="invalid",
     )
 
 

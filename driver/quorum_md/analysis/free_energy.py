@@ -5,8 +5,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from .._reasons import doubted
 from ..averages import FreeEnergies, MeltingPoint, free_energies, melting_point
-from ..averages.verdict import worst
 from ..errors import QuorumError, warn
 from ..runs.pool import check_models, pooled
 from ..runs.run import check_atoms
@@ -68,12 +68,7 @@ def free_energies_of(
             weights=frames.frame_weights,
             order=order,
         )
-        if frames.doubts:
-            verdict, reasons = (
-                worst(energies.verdict, "doubtful"),
-                [*frames.doubts, *energies.reasons],
-            )
-            energies = replace(energies, verdict=verdict, reasons=reasons)
+        energies = doubted(energies, *frames.doubts)
         origin = frames._origin("free energy", "eV/atom" if n_atoms else "eV")
         parts.append(replace(energies, origin=origin).per(n))
     return parts[0] if not minus else parts[0].minus(parts[1])

@@ -9,12 +9,13 @@ from typing import Any
 
 import numpy as np
 
+from .._reasons import Kind, Reason, verdict_of
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import PlainResult, from_members
 from ..averages.currents import zero_frequency
 from ..averages.timeseries import block_means
-from ..averages.verdict import Reason, worst
+from ..averages.verdict import worst
 from ..checks import at_least
 from ..errors import QuorumError, warn
 from ..runs.lammps.log import ThermoTable
@@ -123,15 +124,23 @@ def _between_members(mean: Coefficient, members: Sequence[Coefficient]) -> Itera
         ours, theirs = first._samples[-1].table, second._samples[-1].table
         if ours.script.models and ours.script.models.keys() == theirs.script.models.keys():
             yield (
-                f"--member {theirs.path}: has the model file of {ours.path}, so that the model "
-                "error is too small; write a file for each by `quorum import --member`"
+                Reason(
+                    Kind.MEMBER_RUNS,
+                    f"--member {theirs.path}: has the model file of {ours.path}, so that the model "
+                    "error is too small",
+                    "write a file for each by `quorum import --member`",
+                )
             )
     measured = [x for x in (mean, *members) if x.values]
     kelvins = np.array([x.temperature_K for x in measured])
     if not _currents.of_one_temperature(kelvins, measured[0]._samples[0].table.n_atoms):
         yield (
-            f"--member: the runs are at {kelvins.min():.4g} to {kelvins.max():.4g} K, which adds "
-            "to the model error; run all at one temperature"
+            Reason(
+                Kind.MEMBER_RUNS,
+                f"--member: the runs are at {kelvins.min():.4g} to {kelvins.max():.4g} K, which "
+                "adds to the model error",
+                "run all at one temperature",
+            )
         )
 
 
@@ -166,7 +175,7 @@ def _with_members(
     measured = [x for x in (mean, *members) if x.values]
     reasons = list(dict.fromkeys([*(doubt for x in measured for doubt in x.doubts), *doubts]))
     noise = np.sqrt((errors**2).mean()) if len(errors) else np.nan  # the runs are independent
-    verdict = worst("doubtful" if doubts else "ok", *(x.verdict for x in measured))
+    verdict = worst(verdict_of(doubts), *(x.verdict for x in measured))
     result = from_members(
         value, error, values, noise, verdict=verdict, reasons=reasons, origin=origin
     )
@@ -235,14 +244,14 @@ def measure(
         level, error, times = zero_frequency(currents)
         levels = [(level, level * error)]
     found = faults_of_currents(currents, *levels[0], times, first.step_fs, heat)
-    faults += [(verdict, f"{name}: {text}") for verdict, text in found]
+    faults += [fault.about(name) for fault in found]
     kT_eV = BOLTZMANN_EV_K * float(np.mean([x.temperature_K.mean() for x in samples]))
     # 1 eV/(fs Å K) = 1.602e6 W/(m K); 1 eV fs/Å³ = 1.602e-4 Pa s
     unit = BOLTZMANN_EV_K / kT_eV**2 * 1e4 if heat else 1e-3 / kT_eV
     factor = unit * EV_A3_GPA * first.step_fs / 2
     values = [(factor * level, factor * error) for level, error in levels]
-    doubts, verdict = [text for _, text in faults], worst("ok", *(level for level, _ in faults))
-    return Coefficient(values, notes + doubts, kT_eV / BOLTZMANN_EV_K, doubts, verdict, samples)
+    kelvin = kT_eV / BOLTZMANN_EV_K
+    return Coefficient(values, [*notes, *faults], kelvin, faults, verdict_of(faults), samples)
 
 
 def _samples_of(
@@ -283,10 +292,11 @@ def _of_mixture(species: Species) -> Reason:
         unknown, remedy = "the runs do not show if they diffuse", "--species 1 for a solid"
     else:
         unknown, remedy = "the log does not say if all have atoms", "--species 1 for a pure liquid"
-    return (
-        "doubtful",
+    return Reason(
+        Kind.WRONG_CURRENT,
         f"{CONDUCTIVITY}: there are {species.most} kinds of atoms, whose diffusion would carry "
-        f"heat too, and {unknown}; print the velocity of all kinds but one, or give {remedy}",
+        f"heat too, and {unknown}",
+        f"print the velocity of all kinds but one, or give {remedy}",
     )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from .._reasons import Kind, Reason
 from ..errors import QuorumError
 
 
@@ -73,9 +74,10 @@ def other_potentials(first: Origin, second: Origin) -> str:
     if first.potentials == second.potentials and _digests(first) == _digests(second):
         return ""
     names = [", ".join(x.potentials or x.models.values()) or "unnamed" for x in (first, second)]
-    return (
+    return Reason(
+        Kind.OTHER_POTENTIAL,
         f"the terms are of different potentials ({names[0]}; {names[1]}), whose zeros of energy "
-        "differ too: that is right only for a comparison of the two"
+        "differ too: that is right only for a comparison of the two",
     )
 
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
+from .._reasons import Kind, Reason, as_reason, reasons_for_json, verdict_of
 from .._unit_symbols import same_unit, unit_product
 from ..arrays import Array
 from ..checks import nearest
@@ -20,7 +21,11 @@ from .expansion import spread, upper_bound
 from .verdict import worst
 
 _MOST_BEND = 0.3  # second over first order of a formula, within one sampling error
-_BENDS = "the formula is far from linear within the sampling errors; run longer"
+_BENDS = Reason(
+    Kind.NONLINEAR_FORMULA,
+    "the formula is far from linear within the sampling errors",
+    "run longer",
+)
 _SHARED = "some terms are from the same frames: their sampling errors are added as a bound"
 
 
@@ -58,7 +63,7 @@ class Result:
             that noise hides it, and NaN without a committee.
         members: (K, …) value for each member; fewer than two without a committee.
         verdict: "ok", "doubtful" or "invalid".
-        reasons: a sentence on each doubt.
+        reasons: a sentence on each doubt, with the attributes `kind`, `level`, `fact`, `advice`.
     """
 
     __array_ufunc__ = None  # numpy leaves `array * result` to this class
@@ -126,7 +131,7 @@ class Result:
             "sampling_error": self.sampling_error,
             **(of_members if self._n_members else dict.fromkeys(of_members)),
             "verdict": self.verdict,
-            "reasons": self.reasons,
+            **reasons_for_json(self.reasons),
             "origin": self.origin.sources(),
         }
 
@@ -276,7 +281,7 @@ def _as_combined(result: Result) -> _Combined:
     in_steps = np.stack([error, noise], axis=-1) / np.where(step > 0, step, 1.0)[..., None]
     key = hashlib.sha256(b"".join(x.tobytes() for x in (mean, error, members))).digest()
     term = _Term(mean + step, mean - step, in_steps, frozenset([key, *origin.runs]))
-    reasons = [f"{origin.name}: {x}" if origin.name else x for x in result.reasons]
+    reasons: list[str] = [as_reason(x, result.verdict).about(origin.name) for x in result.reasons]
     errors = error, result.model_error, result.model_error_noise
     return _Combined(mean, *errors, members, result.verdict, reasons, origin, [], {key: term})
 
@@ -403,7 +408,8 @@ def _combined(
     sampling = np.sqrt(sampling2)
     bend = sum(np.abs(term.up + term.down - 2 * mean) / 2 for term in terms.values())
     rounding = 1e-9 * max(np.abs(x.mean).max() for x in operands) + 1e-12 * np.abs(mean)
-    doubts = [_BENDS] if np.any(bend > _MOST_BEND * np.sqrt(sampling2 + noise2) + rounding) else []
+    is_bent = np.any(bend > _MOST_BEND * np.sqrt(sampling2 + noise2) + rounding)
+    doubts: list[str] = [_BENDS] if is_bent else []
     if not len(members) and (doubt := other_potentials(operands[0].origin, operands[-1].origin)):
         doubts.append(doubt)
     result = from_members(
@@ -411,7 +417,7 @@ def _combined(
         sampling[()],
         members,
         np.sqrt(noise2),
-        verdict=worst(*(x.verdict for x in operands), "doubtful" if doubts else "ok"),
+        verdict=worst(*(x.verdict for x in operands), verdict_of(doubts)),
         reasons=list(dict.fromkeys([*(reason for x in operands for reason in x.reasons), *doubts])),
         origin=origin,
     )

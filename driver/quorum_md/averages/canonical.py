@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import numpy as np
 
+from .._reasons import Kind, Reason
 from ..arrays import Array
 from .timeseries import variance_of_mean
 from .verdict import INDEPENDENT_DOUBTFUL
@@ -29,9 +30,11 @@ def barostat_doubt(ratio: float, error: float) -> str:
     """Warning about a barostat for which −cov(V, P) is `ratio` kT; "" if the ratio is near 1."""
     if not _is_off(ratio, error):
         return ""
-    return (
-        f"the barostat samples another ensemble: −cov(V, P) is {ratio:.2g} kT, expected 1; take "
-        "fix npt, or fix nph with ptemp (LAMMPS), or give the <barostat> a <thermostat> (i-PI)"
+    return Reason(
+        Kind.WRONG_ENSEMBLE,
+        f"the barostat samples another ensemble: −cov(V, P) is {ratio:.2g} kT, expected 1",
+        "take fix npt, or fix nph with ptemp (LAMMPS), or give the <barostat> a <thermostat> "
+        "(i-PI)",
     )
 
 
@@ -42,9 +45,10 @@ def thermostat_doubt(ratio: float, error: float) -> str:
     """
     if ratio > 1 or not _is_off(ratio, error):
         return ""
-    return (
-        f"the thermostat samples another ensemble: cov(K, K + U) is {ratio:.2g} ⟨K⟩kT, expected 1; "
-        "take fix nvt, langevin or temp/csvr (LAMMPS), or <thermostat mode='svr'> (i-PI)"
+    return Reason(
+        Kind.WRONG_ENSEMBLE,
+        f"the thermostat samples another ensemble: cov(K, K + U) is {ratio:.2g} ⟨K⟩kT, expected 1",
+        "take fix nvt, langevin or temp/csvr (LAMMPS), or <thermostat mode='svr'> (i-PI)",
     )
 
 
@@ -52,9 +56,10 @@ def fluctuation_doubt(growth: float, error: float) -> str:
     """Warning about energies whose `growth_ratio` is not near 1; "" if it is."""
     if not _is_off(growth, error):
         return ""
-    return (
-        f"energies grow {growth:.2g} times as much with temperature as they fluctuate, expected 1; "
-        "take a canonical thermostat, and discard more of the start"
+    return Reason(
+        Kind.WRONG_ENSEMBLE,
+        f"energies grow {growth:.2g} times as much with temperature as they fluctuate, expected 1",
+        "take a canonical thermostat, and discard more of the start",
     )
 
 

@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from .. import former
+from .._reasons import Kind, Reason, verdict_of
 from ..arrays import Array
 from ..checks import expect
 from ..errors import QuorumError
@@ -392,11 +393,14 @@ def shifted_melting_point(
     # noise that all members share moves the melting point; the other noise is in their spread
     common = shift.sampling_error**2
     by_enthalpy = moved * enthalpy_error_eV / enthalpy_of_fusion_eV
-    largest, doubts = float(np.abs(members - temperature_K).max()), []
+    largest, doubts = float(np.abs(members - temperature_K).max()), list[str]()
     if largest > SHIFT_DOUBTFUL * temperature_K:
         doubts.append(
-            f"a member melts {largest:.0f} K away, too far for a constant enthalpy of fusion; take "
-            "runs at several temperatures"
+            Reason(
+                Kind.MEMBERS_OUT_OF_RANGE,
+                f"a member melts {largest:.0f} K away, too far for a constant enthalpy of fusion",
+                "take runs at several temperatures",
+            )
         )
     return MeltingPoint(
         temperature_K=temperature_K - moved,
@@ -408,7 +412,7 @@ def shifted_melting_point(
         model_error_uncorrected_K=shift.model_error_uncorrected_eV / slope,
         slope_eV_K=slope,
         slope_error_eV_K=math.hypot(enthalpy_error_eV, slope * temperature_error_K) / temperature_K,
-        verdict=worst(shift.verdict, "doubtful" if doubts else "ok"),
+        verdict=worst(shift.verdict, verdict_of(doubts)),
         reasons=shift.reasons + doubts,
         noise_K=shift.noise_eV / slope,
         origin=joined_origin([shift.origin], *_MELTING_POINT),
@@ -492,7 +496,7 @@ def melting_point(
     scatter = excess_scatter(curve.chi2, curve.freedom)
     reasons = list(dict.fromkeys(reason for shift in shifts for reason in shift.reasons))
     doubts = _doubts(T, curve, scatter, root, members, roots.count(None))
-    verdict = worst(*(shift.verdict for shift in shifts), "doubtful" if doubts else "ok")
+    verdict = worst(*(shift.verdict for shift in shifts), verdict_of(doubts))
     model = uncorrected = noise = 0.0
     if shifts:
         centred = np.array([shift.centred_errors_eV for shift in shifts])  # (n_T, K)
@@ -518,23 +522,33 @@ def melting_point(
 def _doubts(
     T: Array, curve: Curve, scatter: float, root: float, members: Array, n_without: int
 ) -> list[str]:
-    doubts, where = [], f"{T.min():g} … {T.max():g} K"
+    doubts, where = list[str](), f"{T.min():g} … {T.max():g} K"
     if n_without:
         doubts.append(
-            f"{n_without} of {len(members)} members have no melting point near {where}; theirs are "
-            f"estimated as T_m − δμ/Δs at {root:.0f} K: add runs, or longer ones"
+            Reason(
+                Kind.MEMBERS_OUT_OF_RANGE,
+                f"{n_without} of {len(members)} members have no melting point near {where}",
+                f"theirs are estimated as T_m − δμ/Δs at {root:.0f} K: add runs, or longer ones",
+            )
         )
     if scatter > 1:
         doubts.append(
-            f"Δμ(T) does not fit a polynomial of degree {len(curve.coefficients) - 1} within its "
-            f"errors (χ² = {curve.chi2:.1f} for {curve.freedom} degrees of freedom): its sampling "
-            f"error is multiplied by {scatter:.1f}; run longer, or over a narrower range"
+            Reason(
+                Kind.UNEVEN_STATES,
+                f"Δμ(T) does not fit a polynomial of degree {len(curve.coefficients) - 1} within "
+                f"its errors (χ² = {curve.chi2:.1f} for {curve.freedom} degrees of freedom): its "
+                f"sampling error is multiplied by {scatter:.1f}",
+                "run longer, or over a narrower range",
+            )
         )
     low, high = curve.range_K
     farthest = max((root, *members), key=lambda x: max(low - x, x - high))
     if not low <= farthest <= high:
         doubts.append(
-            f"a melting point of {farthest:.0f} K lies outside the temperatures {where}; add runs "
-            "there"
+            Reason(
+                Kind.EXTRAPOLATED,
+                f"a melting point of {farthest:.0f} K lies outside the temperatures {where}",
+                "add runs there",
+            )
         )
     return doubts

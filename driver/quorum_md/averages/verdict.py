@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
+from .._reasons import VERDICTS, Kind, Reason, verdict_of
 from ..arrays import Array
 
 # second over first order of the cumulant expansion
@@ -27,13 +28,10 @@ DISAGREEMENT_CHANCE = 1e-2
 DRIFT = 2.75  # largest change of an average from the start of a run to its end, in standard errors
 MOST_OF_ALL = 0.7  # largest part of a sum of squares that one frame may contribute
 AT_THE_START = 0.1  # part of a run in which a frame that contributes more is one of its start
-_VERDICTS = ("ok", "doubtful", "invalid")
 _REMEDIES = (
     "calibrate the committee (`quorum calibrate`), take a smaller system, or sample with a "
     "baseline (`quorum baseline`)"
 )
-
-Reason = tuple[str, str]  # "doubtful" or "invalid", and a sentence that says why
 
 
 @dataclass(frozen=True)
@@ -85,7 +83,7 @@ def judge(e: Evidence) -> tuple[str, list[str]]:
     length, weights = _run_length(e), _weights(e)
     one_frame = None if length or weights else _one_frame(e)
     if one_frame:  # it may cause all other doubts
-        return worst(one_frame[0], reweighting[0] if reweighting else "ok"), [one_frame[1]]
+        return _verdict(one_frame.but(level=reweighting.level) if reweighting else one_frame)
     return _verdict(_disagreement(e) or length or _drift(e), weights, reweighting)
 
 
@@ -102,7 +100,7 @@ def judge_free_energy(e: Evidence, order: int) -> tuple[str, list[str]]:
 
 def severity(verdict: str) -> int:
     """Rank of a verdict: 0 for "ok", 1 for "doubtful", 2 for "invalid"."""
-    return _VERDICTS.index(verdict)
+    return VERDICTS.index(verdict)
 
 
 def worst(*verdicts: str) -> str:
@@ -111,8 +109,8 @@ def worst(*verdicts: str) -> str:
 
 
 def _verdict(*doubts: Reason | None) -> tuple[str, list[str]]:
-    reasons = [doubt for doubt in doubts if doubt is not None]
-    return worst("ok", *(level for level, _ in reasons)), [sentence for _, sentence in reasons]
+    reasons: list[str] = [doubt for doubt in doubts if doubt is not None]
+    return verdict_of(reasons), reasons
 
 
 def _run_length(e: Evidence) -> Reason | None:
@@ -123,19 +121,22 @@ def _run_length(e: Evidence) -> Reason | None:
     text = f"the {e.n_frames} frames hold only {independent:.1f} independent ones for this quantity"
     if independent >= INDEPENDENT_DOUBTFUL:
         text = f"the sampling error rests on only {fewest:.1f} slow relaxations"
-    return (
-        "invalid" if fewest < INDEPENDENT_INVALID else "doubtful",
-        f"{text} (limit {INDEPENDENT_DOUBTFUL:.0f}); run longer",
+    return Reason(
+        Kind.SHORT_RUN,
+        f"{text} (limit {INDEPENDENT_DOUBTFUL:.0f})",
+        "run longer",
+        level="invalid" if fewest < INDEPENDENT_INVALID else "doubtful",
     )
 
 
 def _drift(e: Evidence) -> Reason | None:
     if e.drift <= DRIFT:
         return None
-    return (
-        "doubtful",
+    return Reason(
+        Kind.DRIFT,
         f"it still drifts: from start to end it changes by {e.drift:.1f} times the error of this "
-        "change; discard more of the start, or run longer",
+        "change",
+        "discard more of the start, or run longer",
     )
 
 
@@ -143,13 +144,14 @@ def _one_frame(e: Evidence) -> Reason | None:
     sums = (e.average, "the sampling error"), (e.members, "what members differ by")
     for frame, quantity in sums:
         if frame.share > MOST_OF_ALL:
-            advice = "discard more of the start"
+            kind, advice = Kind.BAD_START, "discard more of the start"
             if frame.place > AT_THE_START:
-                advice = "see if its structure is right, or run longer"
-            return (
-                "doubtful",
+                kind, advice = Kind.ONE_FRAME, "see if its structure is right, or run longer"
+            return Reason(
+                kind,
                 f"one frame, after {100 * frame.place:.0f} % of the run, makes "
-                f"{100 * frame.share:.0f} % of {quantity}; {advice}",
+                f"{100 * frame.share:.0f} % of {quantity}",
+                advice,
             )
     return None
 
@@ -160,10 +162,11 @@ def _disagreement(e: Evidence) -> Reason | None:
     freedom = e.n_runs - 1
     if not freedom or chdtrc(freedom, freedom * e.disagreement) > DISAGREEMENT_CHANCE:
         return None
-    return (
-        "doubtful",
+    return Reason(
+        Kind.RUNS_DISAGREE,
         f"the {e.n_runs} runs disagree: their averages scatter by {np.sqrt(e.disagreement):.1f} "
-        "times their sampling errors; discard more of the start, or run longer",
+        "times their sampling errors",
+        "discard more of the start, or run longer",
     )
 
 
@@ -173,11 +176,12 @@ def _weights(e: Evidence) -> Reason | None:
     # if the weights leave most frames, the length of the run is judged, not the weights
     if independent >= WEIGHTED_DOUBTFUL or e.weighted_frames > MOST_FRAMES * e.n_frames:
         return None
-    return (
-        "invalid" if independent < EFFECTIVE_INVALID else "doubtful",
+    return Reason(
+        Kind.FEW_WEIGHTED_FRAMES,
         f"the weights of the frames leave {independent:.1f} independent ones (limit "
-        f"{WEIGHTED_DOUBTFUL:.0f}); choose a closer temperature or a weaker bias, or pool runs in "
-        "between",
+        f"{WEIGHTED_DOUBTFUL:.0f})",
+        "choose a closer temperature or a weaker bias, or pool runs in between",
+        level="invalid" if independent < EFFECTIVE_INVALID else "doubtful",
     )
 
 
@@ -193,19 +197,21 @@ def _expansion(e: Evidence) -> Reason | None:
     ]
     largest = max(significant, key=lambda order: order.size, default=None)
     if largest and e.ratio(largest) > SECOND_TO_FIRST_DOUBTFUL:
-        return (
-            "invalid" if e.ratio(largest) > SECOND_TO_FIRST_INVALID else "doubtful",
+        return Reason(
+            Kind.HIGHER_ORDERS,
             f"cumulant expansion: the {largest.name} order is {100 * e.ratio(largest):.0f} % of "
-            f"the first (limit {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} %), {spread}; {_REMEDIES}; "
-            f"direct reweighting has {least / e.inefficiency:.0f} independent effective samples "
-            f"(and needs {EFFECTIVE_DOUBTFUL:.0f})",
+            f"the first (limit {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} %), {spread}",
+            f"{_REMEDIES}; direct reweighting has {least / e.inefficiency:.0f} independent "
+            f"effective samples (and needs {EFFECTIVE_DOUBTFUL:.0f})",
+            level="invalid" if e.ratio(largest) > SECOND_TO_FIRST_INVALID else "doubtful",
         )
     for order in e.higher[:2]:  # the last, third order of all of h, is always noisy
         if order.noise > max(0.5 * e.first, e.sampling) and least < EFFECTIVE_DOUBTFUL:
-            return (
-                "doubtful",
+            return Reason(
+                Kind.UNRESOLVED_ORDER,
                 f"cumulant expansion: the run does not show how large the {order.name} order is, "
-                f"{spread}; run longer, {_REMEDIES}",
+                f"{spread}",
+                f"run longer, {_REMEDIES}",
             )
     return None
 
@@ -219,18 +225,21 @@ def _direct(e: Evidence, *, always: bool = False) -> Reason | None:
         return None
     level = "invalid" if least < EFFECTIVE_INVALID else "doubtful"
     if len(e.sigma_h) == 1:  # a single potential, which did not drive the run
-        return (
-            level,
+        return Reason(
+            Kind.OTHER_POTENTIAL,
             f"this potential differs by {e.sigma_h[0]:.2g} kT from the one that drove the run, "
             f"which leaves {least:.1f} independent effective samples (limit "
-            f"{EFFECTIVE_DOUBTFUL:.0f}); run it by itself",
+            f"{EFFECTIVE_DOUBTFUL:.0f})",
+            "run it by itself",
+            level=level,
         )
-    return (
-        level,
+    return Reason(
+        Kind.FEW_EFFECTIVE_SAMPLES,
         f"direct reweighting: only {least:.1f} independent effective samples are left for one "
-        f"member (limit {EFFECTIVE_DOUBTFUL:.0f}), members disagree by up to "
-        f"{e.sigma_h.max():.2g} kT; run longer, take a smaller system, or calibrate the committee "
-        "(`quorum calibrate`)",
+        f"member (limit {EFFECTIVE_DOUBTFUL:.0f}), members disagree by up to {e.sigma_h.max():.2g} "
+        "kT",
+        "run longer, take a smaller system, or calibrate the committee (`quorum calibrate`)",
+        level=level,
     )
 
 
@@ -240,10 +249,11 @@ def _left_out(e: Evidence, order: int) -> Reason | None:
     if ratio <= SECOND_TO_FIRST_DOUBTFUL or omitted.size <= max(e.sampling, 2 * omitted.noise):
         return None
     second = "use order=2, " if order == 1 else ""
-    return (
-        "invalid" if ratio > SECOND_TO_FIRST_INVALID else "doubtful",
+    return Reason(
+        Kind.HIGHER_ORDERS,
         f"free energies: the omitted term of order {omitted.name} is {100 * ratio:.0f} % of the "
-        f"spread over the members (limit {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} %), members "
-        f"disagree by up to {e.sigma_h.max():.2g} kT; {second}try direct "
-        "reweighting, calibrate the committee or take a smaller system",
+        f"spread over the members (limit {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} %), members disagree "
+        f"by up to {e.sigma_h.max():.2g} kT",
+        f"{second}try direct reweighting, calibrate the committee or take a smaller system",
+        level="invalid" if ratio > SECOND_TO_FIRST_INVALID else "doubtful",
     )

@@ -19,6 +19,7 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import Any, NoReturn
 
 from .. import _early_signal
+from .._remedies import worded
 from .._version import __version__
 from ..checks import nearest
 from ..errors import QuorumError, QuorumWarning, as_sentence
@@ -26,6 +27,7 @@ from ..figures import check_figure_path, style
 from ..outputs import ReportFile, check_outputs
 from ..text import PLAIN
 from . import analysis_options, options
+from ._advice import remedies_of
 from ._report_option import take_report
 from .values import BadValue, take_clear_values
 
@@ -198,7 +200,7 @@ def run(command: str, args: argparse.Namespace) -> int:
     name = command.replace("-", "_")
     shared = (module for module, commands in _MODULES.items() if command in commands)
     module = importlib.import_module(f".{next(shared, name)}", __name__)
-    with look:
+    with look, worded(remedies_of(args)):
         return getattr(module, f"run_{name}")(args) or 0
 
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import numpy as np
 
+from .._text_table import aligned
 from .._unit_symbols import split_per
 from ..analysis import load_runs
 from ..averages._result import is_bound
@@ -147,20 +148,15 @@ def _write(args: argparse.Namespace, frames: list[Any]) -> None:
 
 def _table(verification: Verification) -> list[str]:
     rows = [["observable", "model", "± model", "DFT", "± single points", "± run", "verdict"]]
-    reasons: list[list[str]] = [[]]
+    reasons: list[list[str]] = []
     for name, result in (*verification.results.items(), *_ends_of_tie_lines(verification)):
         unit = " per ".join(filter(None, split_per(result.unit)))
         lines = _rows(f"{name}/{unit}" if unit else name, result)
-        new = [reason for reason in result.reasons if not any(reason in x for x in reasons)]
         rows += lines
-        reasons += [new + ["as above"] * (len(new) < len(result.reasons)), *[[]] * (len(lines) - 1)]
+        reasons += [result.reasons, *[[]] * (len(lines) - 1)]
     if all(row[2] in ("", "–") for row in rows[1:]):  # no committee
         rows = [row[:2] + row[3:] for row in rows]
-    widths, text = [max(map(len, column)) for column in zip(*rows, strict=True)], []
-    for (title, *cells, verdict), sentences in zip(rows, reasons, strict=True):
-        aligned = [cell.rjust(width) for cell, width in zip(cells, widths[1:], strict=False)]
-        text.append("   ".join([title.ljust(widths[0]), *aligned, verdict]).rstrip())
-        text += [_WRAP.fill(f"  {sentence}") for sentence in sentences]
+    text = aligned(rows, reasons)
     notes = [*_shifts_in_model_errors(verification), *verification.notes]
     return [*text, "", *(_WRAP.fill(note).replace("\u00a0", " ") for note in notes)]
 

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from .._text_table import aligned
 from .._unit_symbols import split_per
 from ..analysis._sections import Section, notes_on
 from ..arrays import Array
@@ -28,7 +29,7 @@ def table(sections: Sequence[Section]) -> list[str]:
     several = len(sections) > 1 or bool(sections[0].potential)
     if several:
         head.insert(1, "potential" if sections[0].potential else "T/K")
-    rows, reasons = [head], [list[str]()]
+    rows, reasons = [head], list[list[str]]()
     names = dict.fromkeys(x.name for section in sections for x, _ in section.results)
     for name in names:
         blocks = []
@@ -48,23 +49,12 @@ def table(sections: Sequence[Section]) -> list[str]:
                     rows.append(cells if several else [first, *cells[2:]])
                     reasons.append(sentences if k == 0 else [])
                     title = first
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    text, printed = list[str](), set[str]()
+    text = []
     results = [result for section in sections for _, result in section.results]
     # with --each potential no model error is expected
     if not sections[0].potential and all(np.isnan(result.model_error).all() for result in results):
         text.append("no committee, hence no model error (–); the sampling errors are valid")
-    n_left = 1 + bool(sections[0].potential)  # columns that are aligned left
-    for (*cells, verdict), sentences in zip(rows, reasons, strict=True):
-        pairs = list(zip(cells, widths, strict=False))
-        aligned = [cell.ljust(width) for cell, width in pairs[:n_left]]
-        aligned += [cell.rjust(width) for cell, width in pairs[n_left:]]
-        text.append("   ".join([*aligned, verdict]).rstrip())
-        new = [sentence for sentence in sentences if sentence not in printed]
-        for sentence in [*new, "as above"] if len(new) < len(sentences) else new:
-            text += textwrap.wrap(sentence, _WIDTH, initial_indent="  ", subsequent_indent="    ")
-        printed.update(sentences)
-    return text
+    return text + aligned(rows, reasons, n_left=2 if sections[0].potential else 1)
 
 
 def _lines(observable: Observable, result: Reweighted, n_atoms: int | None) -> list[list[str]]:

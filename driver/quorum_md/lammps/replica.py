@@ -22,6 +22,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
+from .._reasons import Problem
 from ..arrays import Array
 from ..elements import mass_Da
 from ..errors import QuorumError
@@ -102,6 +103,10 @@ def check_masses(where: str, elements: Sequence[str], masses: Sequence[float]) -
 # optional properties of atoms that move with a configuration: name → (LAMMPS's flag, width)
 _OPTIONAL = {"q": ("q_flag", 1), "rmass": ("rmass_flag", 1), "mu": ("mu_flag", 4)}
 _MEMBERS = "quorum_members"
+
+
+class _LammpsError(QuorumError):
+    """LAMMPS has refused a command. The advice of the message names its log."""
 
 
 @dataclass(eq=False)
@@ -375,8 +380,8 @@ class Replica:
             if style := re.search(r"Unrecognized (\w+ style 'quorum(/swap|/bias)?')", str(error)):
                 cure = "run `quorum lammps build`"
                 raise QuorumError(f"{place}LAMMPS has no {style[1]}; {cure}") from error
-            raise QuorumError(
-                f"{place}{self.label}: LAMMPS: {'; '.join(lines)}; {self.log} has more"
+            raise _LammpsError(
+                Problem(f"{place}{self.label}: LAMMPS: {'; '.join(lines)}", f"{self.log} has more")
             ) from error
 
     def _check(self, script: str) -> None:

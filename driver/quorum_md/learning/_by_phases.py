@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import math
-import re
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
@@ -20,19 +19,19 @@ from ase import Atoms
 from ase.geometry.dimensionality import analyze_dimensionality
 
 from .._programs import environment, search_path
+from .._reasons import Kind, Reason, problem_in
+from .._stored_reasons import with_details, with_reasons
 from ..errors import QuorumError
 from ..files import CONTINUE, STOPPED, write_atomically, write_json, writing
 from ..lammps._running import first_error, is_from_outside, start, watch
 from ..phases import Diagram, Transition, analyse
 from ..phases._balance import Balance
-from ..phases._order import BOILS, EXPLODES
 from ..phases._plan import first_jobs
-from ..phases._report import _why_none
+from ..phases._report import why_none
 from ..phases._surface import TEMPERATURE
 from ..phases._survey import Survey
 from ..phases._system import read_system
 from ..structures._write import write_frames
-from ._advice import fact_of
 from ._formats import PHASES_PART_FORMAT
 from ._round import Value, _values_of
 from .input import LearnInput
@@ -47,7 +46,7 @@ _FARTHEST, _MOST_MOVES = 1.25, 5  # factor on the temperature in one move
 _ROUGH = 0.1  # error of the first part, and model error with which no move helps, over T
 _MOST_PARTS = 5
 _ATOMS = {True: 200, False: 400}  # with a melt, and of two crystals, whose entropies differ less
-_OF_COMMITTEE = (EXPLODES, BOILS, "it collapses")  # changes of a phase that more data mend
+_OF_COMMITTEE = (Kind.RUN_FAILS, Kind.BOILS, Kind.COLLAPSES)  # changes that more data prevent
 _PHASES = """# The transition of the committee of this round; go on with `quorum phases phases.toml`
 
 [potential]
@@ -118,7 +117,7 @@ class PhasesRun:
         path = self.folder / f"part-{self.n_parts:02d}.json"
         content = PHASES_PART_FORMAT.read(path, f"remove {self.folder}")
         try:
-            return Part(Value(**content.pop("value")), **content)
+            return Part(Value(**with_reasons(content.pop("value"))), **content)
         except (KeyError, TypeError) as error:
             raise QuorumError(f"{path}: is damaged; remove it") from error
 
@@ -141,7 +140,7 @@ class PhasesRun:
             kelvin = float(np.clip(next_K, kelvin / _FARTHEST, kelvin * _FARTHEST))
             if any(abs(kelvin - x) <= _NEAR * x for x in tried_K):
                 break
-        content = part._asdict() | {"value": asdict(part.value)}
+        content = part._asdict() | {"value": with_details(part.value)}
         write_json(
             self.folder / f"part-{n_parts + 1:02d}.json", PHASES_PART_FORMAT.stamped(content)
         )
@@ -163,7 +162,9 @@ class PhasesRun:
         if code not in (0, 1) or any(first_jobs(survey) for survey in diagram._surveys):
             if is_from_outside(code, output):
                 raise QuorumError(f"{self.folder}: {first_error(output)}")
-            failure = f"{self.folder}: {fact_of(first_error(output))}"
+            failure = Reason(
+                Kind.RUN_FAILS, f"{self.folder}: {first_error(output)}", level="invalid"
+            )
             return Part(Value(kelvin, reasons=[failure]), failure), kelvin
         part, next_K = self.outcome(diagram, kelvin)
         return part._replace(goal_K=error_K), next_K
@@ -195,33 +196,41 @@ class PhasesRun:
     def outcome(self, diagram: Diagram, kelvin: float) -> tuple[Part, float]:
         """The outcome of runs around a temperature, and the temperature to run at."""
 
-        def without_value(reason: str, is_obstacle: bool = True) -> Part:
-            is_obstacle &= not any(change in reason for change in _OF_COMMITTEE)
+        def without_value(reason: Reason, is_obstacle: bool = True) -> Part:
+            is_obstacle &= reason.kind not in _OF_COMMITTEE
             return Part(Value(kelvin, unit="K", reasons=[reason]), reason if is_obstacle else "")
 
         for survey in diagram._surveys:
             if not _spread_eV(survey) < self.conditions.spread_eV:
-                return without_value(f"the members disagree on {survey.phase.name}", False), kelvin
+                fact = f"the members disagree on {survey.phase.name}"
+                return without_value(
+                    Reason(Kind.OUTSIDE_DATA, fact, level="invalid"), False
+                ), kelvin
         for number, survey in enumerate(diagram._surveys):
             if survey.phase.name not in diagram.phases:
-                reason = _why_none(survey).rpartition("; ")[0].replace(":", "", 1)
+                reason = why_none(survey)
+                reason = reason.but(fact=f"{survey.phase.name} {reason.fact}", advice="")
                 is_cold = survey.phase.is_melt or (number and not survey.states)
-                is_cold = is_cold and "it melts" not in reason and BOILS not in reason
+                is_cold = is_cold and reason.kind not in (Kind.MELTS, Kind.BOILS)
                 return without_value(reason), kelvin * (_FARTHEST if is_cold else 1 / _FARTHEST)
         transition = nearest_transition(diagram, kelvin)
         found_K, model_error_K = _estimate(diagram, transition, kelvin)
         is_vague = model_error_K > max(_ROUGH * kelvin, abs(found_K - kelvin) / 2)
-        lost = next(filter(None, (_lost(survey, found_K) for survey in diagram._surveys)), "")
+        lost = next(filter(None, (_lost(survey, found_K) for survey in diagram._surveys)), None)
         next_K = kelvin if is_vague or lost else found_K
         if transition is not None:
             (value,) = _values_of(transition, kelvin, self.settings.average._names[0])
             ((_, of_second),) = (x for x in transition._balance.parts if x[0].name == self.names[1])
             value = _with_held_out(value, self.shift_eV, 1 / float(of_second.weights.sum()))
-            obstacle = without_value(lost).obstacle
+            obstacle = without_value(lost).obstacle if lost else ""
             allowances_K = transition.size_error, transition.timestep_error
             return Part(value, obstacle, math.inf, *allowances_K), next_K
         low_K, high_K = diagram._system.temperatures_K
-        reason = f"{' and '.join(self.names)} have no transition from {low_K:g} to {high_K:g} K"
+        reason = Reason(
+            Kind.NO_TRANSITION,
+            f"{' and '.join(self.names)} have no transition from {low_K:g} to {high_K:g} K",
+            level="invalid",
+        )
         if is_vague:  # more data may bring one
             return Part(
                 Value(kelvin, model_error=model_error_K, unit="K", reasons=[reason])
@@ -253,15 +262,15 @@ def _estimate(diagram: Diagram, found: Transition | None, kelvin: float) -> tupl
     return kelvin + float(step.value[0]), float(step.of_members()[0].std(ddof=1))
 
 
-def _lost(survey: Survey, kelvin: float) -> str:
-    """The sentence on a phase that changes between its held states and a temperature, or ""."""
+def _lost(survey: Survey, kelvin: float) -> Reason | None:
+    """The change of a phase between its stable states and a temperature, if there is one."""
     (column,) = survey.columns.values()
     for end, sign in ((0, -1), (-1, 1)):
         state = column.neighbour(end)
         if sign * (kelvin - column.held[end].temperature_K) > 0 and state in column.changes:
             where = f"{survey.phase.name} does not hold at {state.temperature_K:g} K"
-            return f"{where}: {column.changes[state]}"
-    return ""
+            return column.changes[state].about(where)
+    return None
 
 
 # --- Obstacles that are known before any run ------------------------------------------------------
@@ -282,7 +291,7 @@ def first_obstacle(settings: LearnInput, crystals: Mapping[str, Atoms]) -> str:
         try:
             read_system(str(run.folder / FILE))
         except QuorumError as error:
-            return re.sub(r"^.*?\]: |: file: \S+:", "", fact_of(str(error)))
+            return problem_in(error).fact
     return ""
 
 

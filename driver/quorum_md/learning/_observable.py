@@ -14,6 +14,7 @@ import numpy as np
 from ase import Atoms
 
 from .._dft.inputs import bare
+from .._reasons import Problem, problem_in
 from ..analysis import check_observable
 from ..errors import QuorumError
 from ..files import sha256_of
@@ -57,8 +58,10 @@ def resolved_observable(file: LearnFile, name: str, crystal: Atoms) -> str:
         # it is one of the unit cell, which is that of the user
         return check_observable(name, unit_cell=file.place(structure.file))
     except QuorumError as error:
-        problem = str(error).removeprefix("observable: ")
-        raise file.error("average", f"observable: {problem}") from error
+        found = problem_in(error)
+        if found.subject != "observable":
+            found = Problem(found, subject="observable")
+        raise file.error("average", found) from error
 
 
 def _unfit(name: str, structure: StructureTable) -> str:

@@ -14,6 +14,7 @@ from ase import Atoms
 
 from .._dft.inputs import K_POINTS, mesh_of
 from .._programs import how_to_install_lammps, search_path
+from .._reasons import problem_in
 from ..errors import QuorumError
 from ..lammps import plugin
 from ..native import installed_version
@@ -188,10 +189,9 @@ def _check_box(file: LearnFile, cell: Atoms) -> None:
         state = Conditions(kelvin, file.settings.average.pressure_GPa, 1.0, 1)
         run = MeltingRun(Path(name, "melting"), model, cell, state, file.settings.run, *sizes)
         try:
-            run._prepare(folder := run.folder / "box", kelvin, file.settings.run.steps)
+            run._prepare(run.folder / "box", kelvin, file.settings.run.steps)
         except QuorumError as error:
-            problem = str(error).removeprefix(f"{folder / 'pin.toml'}: ").partition("]: ")
-            raise file.error("structure", problem[2] or problem[0]) from error
+            raise file.error("structure", problem_in(error).about("")) from error
 
 
 def check_programs(file: LearnFile) -> None:

@@ -12,16 +12,17 @@ import numpy as np
 from .._dft import moments
 from .._dft.inputs import K_POINTS, MOMENTS, mesh_of, stated
 from .._dft.labeller import NeedsPerson
+from .._reasons import without_advice
+from .._remedies import worded
 from ..errors import QuorumError, few
 from ..files import STOPPED
 from ..lammps import plugin
-from ._advice import fact_of, own_errors
 from ._folder import Folder
 from ._goals import goal_of
 from ._plan import Plan, check_programs, make_plan
 from ._verified import DftValue
 from .cells import near_structures
-from .input import LearnFile
+from .input import _REMEDIES, LearnFile
 from .loop import _N_CHECKED, MET, PERSON, _least_calculations
 from .rounds import Value, model_of, read_rounds
 
@@ -66,7 +67,7 @@ def numbers(file: LearnFile) -> dict[str, Any]:
 
 def _numbers_of(value: Value, dft: DftValue | None) -> dict[str, Any]:
     """The keys of a value of the committee. `dft` has those of `quorum verify`."""
-    own = value.numbers() | {"reasons": [*map(fact_of, value.reasons)]}
+    own = value.numbers() | {"reasons": without_advice(value.reasons)}
     more: dict[str, Any] = {"dft": None}
     more |= {"dft_shift": value.dft_shift, "dft_shift_error": value.dft_shift_error}
     if dft is not None:
@@ -76,7 +77,7 @@ def _numbers_of(value: Value, dft: DftValue | None) -> dict[str, Any]:
     return own | {"paired": False, "axes": [], "names": []} | more
 
 
-@own_errors()
+@worded(_REMEDIES)
 def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
     """Check all that can be known before a calculation, or after one; returns the exit code."""
     plan, folder = make_plan(file), Folder(file)

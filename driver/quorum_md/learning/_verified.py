@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
+from .._reasons import OF_MEMBERS, kind_of, without_advice
+from .._stored_reasons import with_reasons
 from ..averages import Result
 from ..averages.explain import rounded
 from ..averages.verdict import worst
 from ..verification._results import USUAL_POINTS, Verified
-from ._advice import fact_of
 
 if TYPE_CHECKING:
     from .input import Dft
@@ -62,7 +63,9 @@ class Record:
 
     def __post_init__(self) -> None:
         given: list[Any] = self.corrections
-        self.corrections = [Correction(**x) if isinstance(x, dict) else x for x in given]
+        self.corrections = [
+            Correction(**with_reasons(x)) if isinstance(x, dict) else x for x in given
+        ]
 
     def of(self, value: Result, temperature_K: float) -> DftValue | None:
         """A value of the round at the level of DFT; None if it is not verified."""
@@ -86,7 +89,7 @@ class DftValue(NamedTuple):
     @property
     def doubts_on_run(self) -> list[str]:
         """Reasons against the run itself. Those against the model error no longer count."""
-        return [reason for reason in self.of_model.reasons if "member" not in fact_of(reason)]
+        return [reason for reason in self.of_model.reasons if kind_of(reason) not in OF_MEMBERS]
 
     @property
     def verdict(self) -> str:
@@ -120,7 +123,7 @@ class DftValue(NamedTuple):
             model_error_noise=math.nan,
             members=np.empty(0),
             verdict=self.verdict,
-            reasons=[*map(fact_of, own.reasons + self.doubts_on_run)],
+            reasons=without_advice(own.reasons + self.doubts_on_run),
             origin=replace(value.origin, models={}, potentials=("DFT",)),
             single_point_error=own.single_point_error,
             run_error=self.run_error,

@@ -24,6 +24,8 @@ import ase.io
 import numpy as np
 from ase import Atoms
 
+from .._reasons import Kind, Reason, problem_in
+from .._stored_reasons import restored
 from ..analysis import average
 from ..analysis._trajectories import needs_positions
 from ..averages import Result
@@ -45,18 +47,22 @@ from ..runs.run import Run
 from ..structures._write import write_frames
 from ..units import EV_A3_BAR, EV_A3_GPA
 from . import _scripts
-from ._advice import fact_of
 from ._crystal import barostat_of
 from ._observable import follows_atoms
 from ._round import _values_of
 from .input import Dynamics
-from .rounds import _LEFT_REASON, Value
+from .rounds import Value
 from .snapshots import Conditions
 
 VOLUME_MAX = 0.2  # largest relative change of the volume; a hot crystal expands by half as much
-_LEFT = "left.txt"  # marks a run that has left what the committee knows
-_FROZEN = "the melt has frozen, or is too viscous for this run"
-_MELTED = "the crystal has melted"
+_LEFT = "left.txt"  # marks a run that has left its data or its phase: the reason, and its kind
+_LEFT_REASON = Reason(
+    Kind.OUTSIDE_DATA, "the run reached structures far from the training data", level="invalid"
+)
+_FROZEN = Reason(
+    Kind.FREEZES, "the melt has frozen, or is too viscous for this run", level="invalid"
+)
+_MELTED = Reason(Kind.MELTS, "the crystal has melted", level="invalid")
 _MOST_OUTSIDE = 0.25  # part of the frames in which the alarm of the model may be on
 _IN_MELT, _IN_CRYSTAL = 0.3, 0.5  # least and most `_wandering`; vibrations make 0.2 at most
 _SWAPS = 0.02  # trials in a step, for each atom that takes part
@@ -69,7 +75,7 @@ class _Left(Exception):
     """A run gives no average, for the reason that is the message."""
 
     def value(self, temperature_K: float, observable: str) -> Value:
-        return Value(temperature_K, reasons=[str(self)], observable=observable)
+        return Value(temperature_K, reasons=[*self.args], observable=observable)
 
 
 class _Setup(NamedTuple):
@@ -124,11 +130,11 @@ class AveragedRun(ABC):
         else:
             self._leave()
 
-    def _leave(self, reason: str = _LEFT_REASON) -> _Left:
+    def _leave(self, reason: Reason = _LEFT_REASON) -> _Left:
         """Note that running on would not help."""
         with writing(self.folder, CONTINUE):
             self.folder.mkdir(parents=True, exist_ok=True)
-        write_atomically(self.folder / _LEFT, f"{reason}\n")
+        write_atomically(self.folder / _LEFT, f"{reason}\n{reason.kind}\n")
         return _Left(reason)
 
     def value(self) -> Value:
@@ -165,7 +171,7 @@ class AveragedRun(ABC):
             if name.partition(":")[0] not in RECIPES or follows_atoms(name):
                 raise
             # the perfect crystal has this observable, so the run has lost that crystal
-            raise _Left(fact_of(str(error))) from error
+            raise _Left(Reason(Kind.TRANSFORMS, problem_in(error).fact, level="invalid")) from error
 
     def _usable(self) -> list[Run]:
         """The output of all parts; raises `_Left` if the run has left its data or its phase.
@@ -175,7 +181,9 @@ class AveragedRun(ABC):
         """
         if self.has_left:
             text = (self.folder / _LEFT).read_text(errors="replace")
-            raise _Left(next((x for x in (_FROZEN, _MELTED) if x in text), _LEFT_REASON))
+            sentence, _, kind = text.strip().partition("\n")
+            reason = restored(sentence, "invalid", kind)
+            raise _Left(_LEFT_REASON if reason.kind == Kind.OTHER else reason)
         runs, n_outside = self._read(), 0
         for run in runs:
             for x in run.departures:

@@ -10,6 +10,7 @@ from typing import Annotated
 
 from .. import _limits
 from .._limits import at_most
+from .._remedies import IN_THE_FILE, Remedy
 from ..checks import at_least, duration_s, expect, one_of
 from ..errors import QuorumError
 from ..phases._input import PHASE_NAME
@@ -21,6 +22,15 @@ from ._alloy import fractions_of
 ENGINES = ("lammps", "i-pi")
 _PHASES = ("crystal", "melt")
 _METHODS = ("auto", "phases", "pinning")
+# the keys of learn.toml by which its user follows the advice of the fit and of the readers
+_REMEDIES = IN_THE_FILE | {
+    Remedy.NO_STRESS: "set stress = false in [dft]",
+    Remedy.NO_STRESS_OF_SOME: "set stress = false in [dft]",
+    Remedy.STRESS_ORDER: "let DFT write it in ASE's order",
+    Remedy.SAME_ENERGY_ZERO: "compute them alike",
+    Remedy.FEWER_MEMBERS: "lower members in [committee]",
+    Remedy.STABLE_TRAINING: "give another seed in [run]",
+}
 
 
 @dataclass(frozen=True)

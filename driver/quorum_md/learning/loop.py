@@ -12,9 +12,12 @@ All that is done is in files, and is not done again: a loop that was stopped or 
 from __future__ import annotations
 
 import math
+import re
 import time
-from collections.abc import Callable, Sequence
+import warnings
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -24,14 +27,15 @@ from ase import Atoms
 from numpy.random import Generator
 
 from .._dft.labeller import OtherSettings
+from .._reasons import Kind, kind_of, problem_in
+from .._remedies import worded
 from ..checks import duration_s
-from ..errors import QuorumError, progress
+from ..errors import QuorumError, QuorumWarning, progress
 from ..files import CONTINUE, STOPPED, lock, read_json, write_json, writing
 from ..lammps import plugin
 from ..models import Potential, load_potential
 from ..structures._write import write_frames
 from ..structures.read import read_frames
-from ._advice import fact_of, own_errors, telling_warnings
 from ._folder import Folder
 from ._goals import Goal, Wanted, goal_of
 from ._goals.goal import HELD_OUT, N_FIRST, N_NEAR
@@ -40,7 +44,7 @@ from ._plan import Plan, check_programs, make_plan
 from ._verified import BEGUN, ENDED, MEASURED, OUTDATED, UNPAID, Record
 from ._verifying import measure
 from .cells import STRAINS
-from .input import LearnFile, read_learn
+from .input import _REMEDIES, LearnFile, read_learn
 from .labels import LABELS, Labels, NeedsPerson, OutOfTime
 from .rounds import Round, Value, model_of
 from .snapshots import HALTED, MELT, STRAINED_MELT, Conditions
@@ -54,7 +58,7 @@ _GAIN = 3.0  # factor by which a verification may be hoped to beat the model err
 _FIRST_EPOCHS = 40  # at most, of a committee that only makes the first structures
 
 
-@own_errors()
+@worded(_REMEDIES)
 def learn(
     path: str, *, executor: Executor | None = None, tell: Callable[[str], None] = print
 ) -> int:
@@ -316,7 +320,7 @@ class _Loop:
         committee = self.settings.committee
         epochs, weight = int(min(committee.epochs, most_epochs)), self.goal.energy_weight
         self.tell(f"  fitting {path.parent.name}/{path.name} to {len(training)} structures")
-        with telling_warnings(self.tell, self._warned):
+        with _telling_warnings(self.tell, self._warned):
             result = fit_potential(
                 training,
                 held_out=[frames[k] for k in held_out] or None,
@@ -424,6 +428,22 @@ class _Loop:
         self.state.save()
 
 
+@contextmanager
+def _telling_warnings(tell: Callable[[str], None], told: set[str]) -> Iterator[None]:
+    """Tell each warning of a fit that is not yet in `told`, unless further rounds answer it."""
+
+    def show(message: Warning | str, *_: Any, **__: Any) -> None:
+        key = re.sub(r"[\d.]+", "", str(message))  # the numbers change from round to round
+        if key not in told and kind_of(problem_in(message)) != Kind.FEW_SINGLE_POINTS:
+            told.add(key)
+            tell(f"  warning: {message}")
+
+    with warnings.catch_warnings():
+        warnings.simplefilter("always", QuorumWarning)
+        warnings.showwarning = show
+        yield
+
+
 def deviation(potential: Potential, labelled: Sequence[Atoms]) -> float:
     """Rms error over spread: energies against their mean over the structures, and pressures."""
     has_stress = all("stress" in atoms.calc.results for atoms in labelled)
@@ -458,7 +478,8 @@ def _check_leaving(rounds: Sequence[Round], folder: Path) -> None:
         if len(left) == n_rounds and all(flags and which(flags) for flags in left):
             value = next(value for value in rounds[-1].values[::-1] if value.is_unknown)
             raise NeedsPerson(
-                f"{folder}: at {value.temperature_K:g} K {fact_of(value.reasons[0])}, and the "
+                f"{folder}: at {value.temperature_K:g} K {problem_in(value.reasons[0]).fact}, and "
+                "the "
                 f"{n_rounds - 1} rounds before had no value either; is this phase stable at that "
                 "temperature, with this time step?"
             )

@@ -6,18 +6,20 @@ import math
 import sys
 import time
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import numpy as np
 from ase import Atoms
 
+from .._reasons import Kind, Reason, doubted
+from .._stored_reasons import with_details, with_reasons
 from ..averages.free_energy import BEYOND
-from ..averages.verdict import worst
 from ..errors import QuorumError
 from ..files import CONTINUE, STOPPED, write_atomically, write_json, writing
 from ..lammps._running import first_error, lammps_potential, start, watch
+from ..phases._order import BOILS, COLLAPSES, FREEZES, MELTS
 from ..pinning import analyse
 from ..pinning.crystal import build_box
 from ..pinning.input import read_pin
@@ -53,14 +55,22 @@ def early_melting_point(frames: Sequence[Atoms], potential: Potential, guess_K: 
     energies_eV = []
     for phase in _phases(frames):
         if not phase:
-            reason = "not run yet: the committee cannot run small cells of both phases to their end"
+            reason = Reason(
+                Kind.NOT_RUN,
+                "not run yet: the committee cannot run small cells of both phases to their end",
+                level="invalid",
+            )
             return Value(guess_K, model_error=math.inf, unit="K", reasons=[reason])
         results = potential.evaluate(phase, forces=False)
         pairs = zip(phase, results, strict=True)
         energies_eV.append(np.mean([np.divide(x.member_energies_eV, len(y)) for y, x in pairs], 0))
     heats_eV = energies_eV[1] - energies_eV[0]
     part = float(heats_eV.std(ddof=1) / abs(heats_eV.mean()))
-    reason = f"not run yet: the model error would be {part * guess_K:.0f} K"
+    reason = Reason(
+        Kind.NOT_RUN,
+        f"not run yet: the model error would be {part * guess_K:.0f} K",
+        level="invalid",
+    )
     return Value(guess_K, model_error=part * guess_K, unit="K", reasons=[reason])
 
 
@@ -97,10 +107,9 @@ def _with_held_out(value: Value, shift_eV: tuple[float, float], slope_eV_K: floa
     if not abs(shift_K) > CHECK_MAX * math.hypot(value.model_error, error_K):
         return value
     # the members agree with each other, but not with DFT
-    reason = "the model error is the shift by the held-out structures, which the members miss"
-    reasons, verdict = [*value.reasons, reason], worst(value.verdict, "doubtful")
+    fact = "the model error is the shift by the held-out structures, which the members miss"
     value = replace(value, model_error=abs(shift_K), model_error_is_bound=False)
-    return replace(value, verdict=verdict, reasons=reasons)
+    return doubted(value, Reason(Kind.MEMBERS_MISS_DFT, fact))
 
 
 # --- Runs -----------------------------------------------------------------------------------------
@@ -109,6 +118,7 @@ _BESIDE = 0.025  # the two pinned runs are by this part of the temperature below
 _WITHIN = 0.6  # part of the trusted range around a further run at which the farthest member melts
 _NEAR = 0.04  # a melting point that is further from the temperature of the runs moves them
 _FARTHEST = 0.15  # largest move of the runs, as a part of their temperature
+_MOVES = {Kind.MELTS: 1 - _FARTHEST, Kind.FREEZES: 1 + _FARTHEST}  # after a change of a bulk phase
 _MOST_MOVES = 5
 _SHORTEST_BULK = 5000  # steps
 _PIN = """# The melting point of the committee of this round; go on with `quorum pin run pin.toml`
@@ -188,7 +198,7 @@ class MeltingRun:
     def value(self) -> Value:
         """The melting point by the newest part, with the temperature of its runs."""
         path = self.folder / f"part-{self.n_parts:02d}.json"
-        return Value(**PART_FORMAT.read(path, f"remove {self.folder}"))
+        return Value(**with_reasons(PART_FORMAT.read(path, f"remove {self.folder}")))
 
     def go_on(self, steps: int) -> None:
         """Double the length of the runs, or begin them; raises `OutOfTime` at the time limit."""
@@ -199,7 +209,9 @@ class MeltingRun:
             if abs(next_K - kelvin) <= _NEAR * kelvin:
                 break
             kelvin = round(kelvin * np.clip(next_K / kelvin, 1 - _FARTHEST, 1 + _FARTHEST))
-        write_json(self.folder / f"part-{n_parts + 1:02d}.json", PART_FORMAT.stamped(asdict(value)))
+        write_json(
+            self.folder / f"part-{n_parts + 1:02d}.json", PART_FORMAT.stamped(with_details(value))
+        )
 
     def _run(self, kelvin: float, steps: int) -> tuple[Value, float]:
         """Run around a temperature; returns the melting point, and the temperature to run at."""
@@ -216,9 +228,13 @@ class MeltingRun:
             raise QuorumError(failure)
         series = sorted(folder.glob(f"pin/[sl]*/{SERIES}"))
         bulk = [read_job(path.parent) for path in series]
-        reason, factor = self._wrong_phase(bulk)
-        if reason or failure:
-            return Value(kelvin, reasons=[failure or f"{folder}: {reason}"]), factor * kelvin
+        reason = self._wrong_phase(bulk)
+        factor = _MOVES.get(reason.kind, 1.0) if reason else 1.0
+        if failure:
+            failed = Reason(Kind.RUN_FAILS, failure, level="invalid")
+            return Value(kelvin, reasons=[failed]), factor * kelvin
+        if reason:
+            return Value(kelvin, reasons=[reason.about(str(folder))]), factor * kelvin
         value = self._analysed(folder / "pin", kelvin)
         is_far = abs(value.mean - kelvin) > 2 * value.sampling_error
         return value, value.mean if is_far else kelvin
@@ -266,31 +282,34 @@ class MeltingRun:
             write_frames(folder / "crystal.xyz", [self.crystal])
             write_input(build_box(read_pin(str(folder / "pin.toml"))).atoms, folder)
 
-    def _wrong_phase(self, bulk: Sequence[Job]) -> tuple[str, float]:
-        """The reason why bulk runs are of no use, if there is one; and a factor on their
-        temperature that may mend it."""
+    def _wrong_phase(self, bulk: Sequence[Job]) -> Reason | None:
+        """The reason why bulk runs are of no use, if there is one."""
         low, high = ((1 + strain) ** 3 for strain in MELT_STRAINS)
         for job in bulk:
             spread_eV = float(job.members_eV.std(axis=1, ddof=1).mean()) / job.n_atoms
             if not spread_eV < self.conditions.spread_eV:
-                return f"the members disagree on the {job.kind}", 1.0
+                fact = f"the members disagree on the {job.kind}"
+                return Reason(Kind.OUTSIDE_DATA, fact, level="invalid")
             volume = job["volume_A3"].mean() / job.n_atoms * len(self.crystal)
             if not low < (volume := volume / self.crystal.get_volume()) < high:
-                return f"the {job.kind} has {volume:.2f} times the volume of the crystal", 1.0
+                fact = f"the {job.kind} has {volume:.2f} times the volume of the crystal"
+                return (BOILS if volume > 1 else COLLAPSES).but(fact=fact)
         for job in bulk:
             is_crystal = job["q"][-1] > job.n_atoms / 4  # Q counts the atoms of the crystal
             if job.kind == "solid" and not is_crystal:
-                return f"the crystal melts at {job.temperature_K:g} K", 1 - _FARTHEST
+                return MELTS.but(fact=f"the crystal melts at {job.temperature_K:g} K")
             if job.kind == "liquid" and is_crystal:
-                return f"the melt freezes at {job.temperature_K:g} K", 1 + _FARTHEST
-        return "", 1.0
+                return FREEZES.but(fact=f"the melt freezes at {job.temperature_K:g} K")
+        return None
 
     def _analysed(self, folder: Path, kelvin: float) -> Value:
         """The melting point from a folder of `quorum pin`, compared with the held-out data."""
         report = analyse(folder)
         melting = report.melting
         if melting is None:  # longer runs may be good
-            reason = next(iter(report.refused), report.branches[0].reason)
-            return Value(kelvin, sampling_error=math.inf, reasons=[f"{folder}: {reason}"])
+            kind = Kind.REFUSED_RUN if report.refused else Kind.NO_TRANSITION
+            fact = next(iter(report.refused), report.branches[0].reason)
+            reason = Reason(kind, f"{folder}: {fact}", level="invalid")
+            return Value(kelvin, sampling_error=math.inf, reasons=[reason])
         (value,) = _values_of(melting, kelvin, MELTING_POINT)
         return _with_held_out(value, self.shift_eV, melting.slope_eV_K)

@@ -9,11 +9,12 @@ from pathlib import Path
 from statistics import stdev
 from typing import Any
 
+from .._reasons import without_advice
+from .._stored_reasons import with_details, with_reasons
 from ..averages.explain import rounded
 from ..errors import QuorumError
 from ..files import write_json
 from . import _verified
-from ._advice import fact_of
 from ._alloy import fractions_of
 from ._crystal import digest_of_crystal, read_cell
 from ._figure import draw_errors
@@ -27,8 +28,6 @@ __all__ = ["CHECK_MAX", "FIGURE", "ROUNDS", "Round", "Rounds", "Value", "model_o
 
 ROUNDS, FIGURE = "rounds.json", "errors.png"
 CHECK_MAX = _verified.CHECK_MAX  # rms error of the last check over the spread of the members
-_LEFT_REASON = "the run reached structures far from the training data"
-_FORMER_LEFT = "the run left what the committee knows"  # the same in version 0
 _MOST_TOLD = 6  # values in the last line
 # The model error is flat if so many rounds, with so many times the data, leave this part of it.
 _FLAT_ROUNDS, _FLAT_DATA, _FLAT_PART = 3, 1.5, 0.9
@@ -58,7 +57,7 @@ class Rounds:
         self._was_pinning = bool(stored) and stored["was_pinning"] and not self._other_runs
         self._committee = asdict(file.settings.committee)
         for entry in stored["rounds"] if stored and not self._other_runs else ():
-            values = [Value(**value) for value in entry["values"]]
+            values = [Value(**with_reasons(value)) for value in entry["values"]]
             if self._has_other_observable:
                 values = []
             elif self.average._transition:  # its temperature is only a guess
@@ -101,8 +100,6 @@ class Rounds:
                 "observable": average["observable"] == MELTING_POINT,
                 "pressure_GPa": average["pressure_GPa"],
             }
-        for value in (value for entry in content["rounds"] for value in entry["values"]):
-            value["reasons"] = [_LEFT_REASON if x == _FORMER_LEFT else x for x in value["reasons"]]
         if isinstance(is_melting_point := content["runs"]["observable"], bool):  # version 1
             content["runs"]["observable"] = "melting point" if is_melting_point else "crystal"
         content.setdefault("verifies", False)  # version 2
@@ -141,7 +138,7 @@ class Rounds:
 
     def save(self) -> None:
         """Write rounds.json."""
-        rounds = [asdict(entry) for entry in self.rounds]
+        rounds = [with_details(entry) for entry in self.rounds]
         for entry in rounds:
             if record := entry.pop("_verification"):
                 entry["verification"] = record
@@ -301,7 +298,7 @@ class Rounds:
 
     def _lines_of(self, value: Value, error: float, start: str) -> list[str]:
         """A value, with the doubts on it. Their advice is left out: the loop acts by itself."""
-        facts = [*map(fact_of, value.reasons)]
+        facts = without_advice(value.reasons)
         text = "; ".join(facts) if math.isnan(value.mean) else value._with_errors()
         state = "reached" if value.is_met(error) else value.verdict.replace("ok", "not reached")
         name = self.average._transition or f"{value.temperature_K:g} K"

@@ -2,6 +2,7 @@
 
 import numpy as np
 
+from .._reasons import Kind, Reason, verdict_of
 from ..averages.equilibration import transient
 from ..averages.timeseries import variance_of_mean
 from ..averages.verdict import INDEPENDENT_DOUBTFUL, INDEPENDENT_INVALID
@@ -15,22 +16,32 @@ def judge(large: Sampled, curie_K: float, size_error_K: float) -> tuple[str, lis
     """Verdict and reasons, from the order of the large lattice at the transition."""
     order2 = large.order2[:, np.abs(large.temperatures_K - curie_K).argmin()]
     n_independent = float(order2.var() / variance_of_mean(order2))
-    reasons = []
+    reasons: list[str] = []
     if n_independent < INDEPENDENT_DOUBTFUL:
         reasons.append(
-            f"only {int(n_independent)} independent measurements at the transition, expected "
-            f"{INDEPENDENT_DOUBTFUL:.0f}; take more --measurements"
+            Reason(
+                Kind.SHORT_RUN,
+                f"only {int(n_independent)} independent measurements at the transition, expected "
+                f"{INDEPENDENT_DOUBTFUL:.0f}",
+                "take more --measurements",
+                level="invalid" if n_independent < INDEPENDENT_INVALID else "doubtful",
+            )
         )
     if (n_start := transient(order2)) > _LONGEST_START * len(order2):
         reasons.append(
-            f"the order still relaxes in the first {n_start} of {len(order2)} measurements; take "
-            "more --measurements"
+            Reason(
+                Kind.DRIFT,
+                f"the order still relaxes in the first {n_start} of {len(order2)} measurements",
+                "take more --measurements",
+            )
         )
     if size_error_K > _MOST_SIZE_ERROR * curie_K:
         reasons.append(
-            f"the size of the lattices changes the result by {size_error_K / curie_K:.1%}, "
-            f"expected at most {_MOST_SIZE_ERROR:.0%}; take more --spins"
+            Reason(
+                Kind.FINITE_SIZE,
+                f"the size of the lattices changes the result by {size_error_K / curie_K:.1%}, "
+                f"expected at most {_MOST_SIZE_ERROR:.0%}",
+                "take more --spins",
+            )
         )
-    if n_independent < INDEPENDENT_INVALID:
-        return "invalid", reasons
-    return "doubtful" if reasons else "ok", reasons
+    return verdict_of(reasons), reasons

@@ -27,6 +27,7 @@ import numpy as np
 
 from .. import former
 from .._electric import CHARGES, DIPOLE, POLARISABILITY, known_sources
+from .._reasons import Problem
 from ..arrays import Array
 from ..checks import nearest
 from ..errors import QuorumError
@@ -194,14 +195,21 @@ def parse(text: str) -> tuple[str, dict[str, Any]]:
         parts = [tail, *parts] if tail else parts
     elif ":" not in name:
         raise QuorumError(
-            f"observable: got {text!r}, expected {', '.join(RECIPES)}, or a function as "
-            f"my.py:function or module:function{_guess(head)}"
+            Problem(
+                f"got {text!r}, expected {', '.join(RECIPES)}, or a function as my.py:function or "
+                f"module:function{_guess(head)}",
+                subject="observable",
+            )
         )
     for part in parts:
         key, equals, value = part.partition("=")
         if not equals:
             if (main := _main_option(name)) is None:
-                raise QuorumError(f"observable: got {part!r} in {text!r}, expected {name} alone")
+                raise QuorumError(
+                    Problem(
+                        f"got {part!r} in {text!r}, expected {name} alone", subject="observable"
+                    )
+                )
             key, value = main, part
         key, literal = key.strip(), _literal(value.strip(), name in RECIPES)
         options[_option_of(name, key, literal) or key] = literal

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import numpy as np
 
+from .._remedies import Remedy, worded
 from ..arrays import Array
 from ..errors import QuorumError
 from ..structures.frames import Frames, check_periodic
@@ -57,10 +58,8 @@ def spectrum_of(
 
     def finish(series: Series) -> Series:
         series = series if source.finish is None else source.finish(series)
-        try:
+        with worded({Remedy.RESOLUTION: "state resolution_cm"}):
             power = power_spectrum(series, timestep_fs=timestep_fs, resolution_THz=resolution_THz)
-        except QuorumError as error:
-            raise QuorumError(str(error).replace("resolution_THz", "resolution_cm")) from None
         own_A3 = np.array([volumes_A3[step] for step in series.steps.tolist()])
         segment = np.searchsorted(series.steps, power.steps[0] + power.span)
         means_A3 = own_A3[: segment * len(power.steps)].reshape(-1, segment).mean(axis=1)

@@ -5,6 +5,7 @@ from typing import Annotated
 
 import numpy as np
 
+from .._reasons import Problem
 from ..arrays import Array
 from ..checks import expect
 from ..errors import QuorumError
@@ -105,9 +106,10 @@ def _keeps_shape(frames: Frames) -> bool:
 
 def not_this_crystal(crystal: Crystal, unchecked: str) -> str:
     """The sentence for frames in which a crystal was not found; `unchecked` is the way around."""
-    return (
-        f"the atoms do not form the crystal {crystal.name}; if they have not melted, name their "
-        f"lattice or a file with their unit cell, or count the cells yourself ({unchecked})"
+    return Problem(
+        f"the atoms do not form the crystal {crystal.name}",
+        "if they have not melted, name their lattice or a file with their unit cell, or count the "
+        f"cells yourself ({unchecked})",
     )
 
 

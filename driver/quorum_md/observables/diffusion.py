@@ -16,6 +16,7 @@ from pathlib import Path
 
 import numpy as np
 
+from .._remedies import Remedy
 from ..arrays import Array, Integers
 from ..averages.timeseries import variance_of_sum
 from ..checks import at_least, expect
@@ -415,7 +416,7 @@ class _Segments:
             found = f"{n_rates} frames are too few for two segments of that resolution; run longer"
         else:
             found = f"{n_rates} frames are too few for {_SEGMENTS} segments; run longer"
-        return f"spectrum: {found}, or state resolution_THz, from {allowed}"
+        return f"spectrum: {found}, or {Remedy.RESOLUTION}, from {allowed}"
 
     def powers(self, values: Array) -> Array:
         """Power spectra (n, …, ν) of the time derivative of (F, …); ∫ dν gives its mean square."""

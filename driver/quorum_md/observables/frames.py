@@ -6,6 +6,7 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
+from .._reasons import Problem, problem_in
 from ..arrays import Array, Integers
 from ..checks import expect
 from ..errors import QuorumError
@@ -85,15 +86,14 @@ class Series:
         """Raise `QuorumError` unless all of these rows have a value; with `anywhere`, one."""
         if not self.undefined:
             return
+        problem = problem_in(self.undefined)
         missing = rows[np.isnan(self.values[rows].reshape(len(rows), -1)).any(axis=1)]
         if len(missing) == len(rows):
-            raise QuorumError(f"{self.name}: {self.undefined}")
+            raise QuorumError(problem.about(self.name))
         if len(missing) and not anywhere:
             first, last = self.steps[missing[[0, -1]]]
-            raise QuorumError(
-                f"{self.name}: in {len(missing)} of {len(rows)} frames (steps {first} to {last}) "
-                f"{self.undefined}"
-            )
+            where = f"in {len(missing)} of {len(rows)} frames (steps {first} to {last})"
+            raise QuorumError(Problem(f"{where} {problem.fact}", problem.advice, self.name))
 
 
 # --- Neighbours -----------------------------------------------------------------------------------

@@ -14,12 +14,13 @@ import numpy as np
 from ase import Atoms
 from ase.neighborlist import neighbor_list
 
+from .._reasons import Kind, kind_of
 from ..arrays import Array
 from ..errors import QuorumError
 from ..units import thermal_energy_eV
 from ._box import Bench, Box, Frame, seed_of
 from ._grid import State
-from ._order import EXPLODES, LEAVES_SITES, STICKS, Watch
+from ._order import LEAVES_SITES, STICKS, Watch, change_by
 from ._potential import COUPLING, REST
 from ._reference import FLUID_REACH, FLUID_STRENGTH, fluid_sigma_A
 from ._store import Block
@@ -101,9 +102,9 @@ def run_anchor(bench: Bench, state: State, number: int, leg_steps: int, start: B
         try:
             block |= _switch(box, frame, leg_steps, offset_eV)
         except QuorumError as error:
-            block["change"] = f"{EXPLODES} ({error})"
+            block["change"] = change_by(error)
         block["steps"] = box.step
-    if bench.comm.rank == 0 and not block["change"].startswith(EXPLODES):
+    if bench.comm.rank == 0 and kind_of(block["change"]) != Kind.RUN_FAILS:
         log.unlink()
     return block
 

@@ -7,10 +7,11 @@ from typing import Any
 
 import numpy as np
 
+from .._reasons import Kind, Reason, verdict_of
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import PlainResult, from_members
-from ..averages.verdict import SECOND_TO_FIRST_DOUBTFUL, SECOND_TO_FIRST_INVALID, Reason, worst
+from ..averages.verdict import SECOND_TO_FIRST_DOUBTFUL, SECOND_TO_FIRST_INVALID
 from ._free_energy import FreeEnergy
 from ._quantum import doubts_on_order
 from ._surface import Stencil, differentiated, value_at
@@ -81,15 +82,16 @@ class Balance:
 
     def doubts(self) -> list[Reason]:
         """Reasons against any of the sums."""
-        doubts: dict[str, Reason] = {}
+        doubts: dict[tuple[object, ...], Reason] = {}  # of each kind, that of the first state
         for phase, stencil in self.parts:
             # the states of a derivative are the middle of its differences
             places = (
                 stencil.states if np.ptp(stencil.states[..., 2]) > 1e-3 else stencil.states[:, :1]
             )
             for state in np.unique(places.reshape(-1, 3).round(4), axis=0):
-                for level, text in (*phase.doubts_at(state), *phase.nuclei.doubts_at(state)):
-                    doubts.setdefault(f"{level} {text.split(' at ')[0]}", (level, text))
+                for source, part in (("phase", phase), ("nuclei", phase.nuclei)):
+                    for reason in part.doubts_at(state):
+                        doubts.setdefault((phase.name, source, reason.kind, reason.level), reason)
         return [
             *doubts.values(),
             *doubts_on_cumulants(self.of_members()[0], *self.of_members("third")),
@@ -113,8 +115,8 @@ class Balance:
             self.sampling_error.reshape(mean.shape)[()],
             members,
             noise.reshape(mean.shape),
-            verdict=worst("ok", *(level for level, _ in doubts)),
-            reasons=[text for _, text in doubts],
+            verdict=verdict_of(doubts),
+            reasons=doubts,
             origin=origin,
         )
 
@@ -129,6 +131,7 @@ def doubts_on_cumulants(shifts: Array, thirds: Array, noise: Array) -> list[Reas
         return []
     text = (
         f"the third cumulant, which is left out, is {ratio:.2g} times the spread of the "
-        "members: they differ too much for one run to tell of all; fit them to more data"
+        "members: they differ too much for one run to tell of all"
     )
-    return [("invalid" if ratio > SECOND_TO_FIRST_INVALID else "doubtful", text)]
+    level = "invalid" if ratio > SECOND_TO_FIRST_INVALID else "doubtful"
+    return [Reason(Kind.HIGHER_ORDERS, text, "fit them to more data", level)]

@@ -11,10 +11,10 @@ from typing import Any
 
 import numpy as np
 
+from .._reasons import Kind, Reason, doubted
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import PlainResult
-from ..averages.verdict import worst
 from ._balance import Balance
 from ._free_energy import FreeEnergy
 from ._grid import State
@@ -230,8 +230,7 @@ def _judged_if_dilute(end: PlainResult, length: float) -> PlainResult:
     if not 0 < rarer < min(_DILUTE * length, end.sampling_error / _VAGUE):
         return end
     text = "a solubility with an error of half its size may be off by a large factor"
-    reasons = [*end.reasons, f"{text}; give [goal] a smaller error_meV"]
-    return replace(end, verdict=worst(end.verdict, "doubtful"), reasons=reasons)
+    return doubted(end, Reason(Kind.NONLINEAR_FORMULA, text, "give [goal] a smaller error_meV"))
 
 
 def _like(pairs: list[tuple[Field, Field]], numbers: tuple[int, int], ends: Array) -> Any:

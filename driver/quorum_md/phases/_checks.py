@@ -9,8 +9,10 @@ from typing import Any
 
 import numpy as np
 
+from .._reasons import problem_in
 from ..errors import QuorumError
-from ..lammps.replica import check_masses
+from ..lammps.replica import _LammpsError, check_masses
+from ..toml_input import _TableError
 from ..units import thermal_energy_eV
 from ._anchor_run import energy_at, scaled_box
 from ._box import Bench, Box, Frame
@@ -39,11 +41,12 @@ def checked_facts(bench: Bench) -> dict[str, Any]:
             noise_A = generator.normal(0, _RATTLE * spacing_A, (phase.n_atoms, 3))
             frame = frame._replace(scaled=frame.scaled + noise_A @ np.linalg.inv(frame.cell_A))
             _check_scaling(bench, log, frame, state)
-        except QuorumError as error:
-            text = str(error).replace(f"; {log} has more", "")
-            if not text.startswith(system.file.path):
-                raise system.file.error("potential", text) from error
+        except _TableError:
             raise
+        except _LammpsError as error:  # its log is removed
+            raise system.file.error("potential", problem_in(error).fact) from error
+        except QuorumError as error:
+            raise system.file.error("potential", str(error)) from error
     return facts
 
 

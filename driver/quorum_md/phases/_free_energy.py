@@ -10,8 +10,8 @@ from typing import Any
 import numpy as np
 from scipy.special import chdtrc
 
+from .._reasons import Kind, Reason, kind_of
 from ..arrays import Array
-from ..averages.verdict import Reason
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
 from ._grid import RUNG, State
 from ._measurements import Cumulant, Mean
@@ -25,7 +25,6 @@ _FLAT_EV = 1e4  # expected size of what the data alone decide
 _POOLED = 30.0  # weight of a phase's mean inefficiency against a state's own, in independent rows
 _MISFIT_CHANCE, _MISFIT_DOUBTFUL = 0.01, 3.0  # of χ², and χ² per degree of freedom
 _OPEN_LOOP = 4.0  # largest difference of an anchor from all the rest, in errors
-_UNEVEN = "errors from a smooth free energy"
 LEAST_MELT = 200  # atoms, or molecules
 _SHEAR_GPA = 0.3
 
@@ -62,7 +61,7 @@ class FreeEnergy:
     @property
     def is_uneven(self) -> bool:
         """True if the means of its states disagree so much that its verdict is doubtful."""
-        return any(_UNEVEN in text for _, text in self.doubts)
+        return any(reason.kind == Kind.UNEVEN_STATES for reason in self.doubts)
 
     def __call__(self, states: Array) -> Array:
         return self.known(states) + sum(term(states) for term in (self.fit, *self.terms.values()))
@@ -78,14 +77,17 @@ class FreeEnergy:
             words = State(*state).words(survey.phase, survey.system)
             level = "doubtful" if standing == NEAR else "invalid"
             text = f"{self.name} has not held at {words}, where its free energy is extrapolated"
-            doubts.append((level, f"{text}; {survey.phase.how_to_keep}"))
+            doubts.append(Reason(Kind.EXTRAPOLATED, text, survey.phase.how_to_keep, level=level))
         spans = np.array([np.log(RUNG), np.ptp(survey.system.pressures_GPa) / 3 + 1e-9, 0.1])
         for means in survey.states.values():
             gaps = np.r_[np.log(means.state[0] / state[0]), np.subtract(means.state, state)[1:]]
             if means.outside and (np.abs(gaps) < spans).all():
                 words = means.planned.words(survey.phase, survey.system)
                 text = f"{self.name} left the data of the model at {words}: {means.outside}"
-                return [*doubts, ("doubtful", f"{text}; fit the model to such structures too")]
+                return [
+                    *doubts,
+                    Reason(Kind.OUTSIDE_DATA, text, "fit the model to such structures too"),
+                ]
         return doubts
 
 
@@ -201,16 +203,22 @@ def _judged(survey: Survey, fit: Fit) -> tuple[float, list[Reason]]:
         text = (
             f"the anchors of {name} and the enthalpies between them disagree by {worst:.1f} errors"
         )
-        advice = "it may change unseen within the range; take a narrower one"
+        where, advice = "within the range", "take a narrower one"
         if survey.phase.is_solution:
             state = [*survey.anchors][scores[: len(survey.anchors)].argmax()]
             text += f", most at {state.words(survey.phase, survey.system)}"
-            advice = "it may change unseen near there; narrow its fractions or the temperatures"
-        doubts.append(("invalid" if worst > 2 * _OPEN_LOOP else "doubtful", f"{text}: {advice}"))
+            where, advice = "near there", "narrow its fractions or the temperatures"
+        level = "invalid" if worst > 2 * _OPEN_LOOP else "doubtful"
+        fact = f"{text}: it may change unseen {where}"
+        doubts.append(Reason(Kind.OPEN_CYCLE, fact, advice, level))
     elif widening**2 > _MISFIT_DOUBTFUL and scores.max() > _OPEN_LOOP:
-        text = f"the states of {name} lie {widening:.1f} {_UNEVEN}"
+        text = f"the states of {name} lie {widening:.1f} errors from a smooth free energy"
         doubts.append(
-            ("doubtful", f"{text}: it may change unseen within the range; take a narrower one")
+            Reason(
+                Kind.UNEVEN_STATES,
+                f"{text}: it may change unseen within the range",
+                "take a narrower one",
+            )
         )
     return widening, doubts
 
@@ -219,21 +227,43 @@ def _doubts(survey: Survey) -> list[Reason]:
     phase, doubts = survey.phase, []
     if phase.is_melt and phase.n_atoms < (least := LEAST_MELT * phase.size):
         text = f"a melt of {phase.n_atoms // phase.size} {survey.system.per}s orders in part"
-        doubts.append(f"{text}; give {phase.name} atoms = {least} or more, and a new name")
+        doubts.append(
+            Reason(
+                Kind.FINITE_SIZE, text, f"give {phase.name} atoms = {least} or more, and a new name"
+            )
+        )
     if jumped := [x.planned for x in survey.anchors.values() if x.has_jumped]:
         text = (
             f"the periods of the anchor of {phase.name} at {jumped[0].words(phase, survey.system)}"
         )
-        doubts.append(f"{text} scatter far more than they dissipate: something jumps on the way")
+        doubts.append(
+            Reason(
+                Kind.IRREVERSIBLE,
+                f"{text} scatter far more than they dissipate: something jumps on the way",
+            )
+        )
     shear_GPa = np.median([means.shear_GPa for means in survey.states.values()])
     if phase.table.hold_shape and shear_GPa > _SHEAR_GPA:
         text = f"the held shape of {phase.name} strains it by {shear_GPa:.2g} GPa"
-        doubts.append(f"{text}, which raises its free energy; give it the ratios of its free cell")
-    reasons: list[Reason] = [("doubtful", text) for text in doubts]
+        doubts.append(
+            Reason(
+                Kind.STRAINED,
+                f"{text}, which raises its free energy",
+                "give it the ratios of its free cell",
+            )
+        )
     periods = (x for state in survey.states for x in survey.store.blocks("anchor", state))
-    if phase.is_melt and any(x["change"] == STICKS for x in periods):  # in others too, unseen
-        reasons.append(("invalid", f"in an anchor of {phase.name}, {STICKS}; {AGAINST_STICKING}"))
-    return reasons
+    # atoms that stick in one period may do so unseen in others
+    if phase.is_melt and any(kind_of(x["change"]) == Kind.STICKS for x in periods):
+        doubts.append(
+            Reason(
+                Kind.STICKS,
+                f"in an anchor of {phase.name}, {STICKS}",
+                AGAINST_STICKING,
+                level="invalid",
+            )
+        )
+    return doubts
 
 
 def _allowances(survey: Survey) -> dict[str, Surface]:

@@ -30,10 +30,13 @@ class State(NamedTuple):
 
     def words(self, phase: Phase, system: System) -> str:
         """The state in a sentence, without what is the same in all states."""
-        words = f"{self.temperature_K:.4g} K"
-        if len(set(system.pressures_GPa)) > 1:
-            words += f" and {self.pressure_GPa:.3g} GPa"
+        words = self.conditions(system)
         return f"{words} and x = {self.fraction:.2g}" if phase.is_solution else words
+
+    def conditions(self, system: System) -> str:
+        """The temperature in a sentence, and the pressure if the run has several."""
+        words, has_range = f"{self.temperature_K:.4g} K", len(set(system.pressures_GPa)) > 1
+        return f"{words} and {self.pressure_GPa:.3g} GPa" if has_range else words
 
 
 def temperatures(low_K: float, high_K: float) -> list[float]:

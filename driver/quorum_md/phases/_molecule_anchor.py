@@ -12,6 +12,7 @@ from typing import Any
 
 import numpy as np
 
+from .._reasons import Kind, kind_of
 from ..arrays import Array
 from ..errors import QuorumError
 from ..units import thermal_energy_eV
@@ -28,7 +29,7 @@ from ._molecule_reference import (
 )
 from ._molecule_watch import watch_of
 from ._molecules import Molecule
-from ._order import EXPLODES, LEAVES_SITES
+from ._order import LEAVES_SITES, PhaseChanged, change_by
 from ._store import Block
 
 _DAMPING_STEPS = {False: 20, True: 50}  # of a crystal and of a melt
@@ -36,10 +37,6 @@ _ROW_STEPS = 10  # between two looks at the bonds and the sites
 _MOST_FRAMES = 16  # of the state, from which the periods begin in turn
 
 _Evaluate = Callable[[Array], tuple[float, Array]]  # energy and forces from positions (N, 3)
-
-
-class _Changed(Exception):
-    """The period has left its phase; the text says how."""
 
 
 def molecular_start(bench: Bench, state: State, blocks: Sequence[Block]) -> dict[str, Any]:
@@ -77,12 +74,10 @@ def run_molecular_anchor(
         try:
             works_eV = period.works_eV(lambda x: box.evaluate(frame.cell_A, x), leg_steps)
             block |= {"works_eV": works_eV, "change": ""}
-        except _Changed as error:
-            block["change"] = str(error)
-        except QuorumError as error:
-            block["change"] = f"{EXPLODES} ({error})"
+        except (PhaseChanged, QuorumError) as error:
+            block["change"] = change_by(error)
         block |= {"leg_steps": leg_steps, "steps": box.step}
-    if bench.comm.rank == 0 and not block["change"].startswith(EXPLODES):
+    if bench.comm.rank == 0 and kind_of(block["change"]) != Kind.RUN_FAILS:
         log.unlink()
     return block
 
@@ -177,4 +172,4 @@ class Period:
             watch.displacements(scaled[watch.order_of(scaled, self.cell_A)], self.cell_A)
         change = (watch.of_frame if at_order else watch.of_bonds)(scaled, self.cell_A)
         if change or watch.has_strays:
-            raise _Changed(change or LEAVES_SITES)
+            raise PhaseChanged(change or LEAVES_SITES)

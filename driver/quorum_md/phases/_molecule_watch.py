@@ -10,7 +10,7 @@ from ase import Atoms
 
 from ..arrays import Array, Integers
 from ._molecules import Molecule
-from ._order import BREAKS, Watch
+from ._order import BREAKS, Change, Watch
 from ._system import Phase
 
 _BROKEN = 1.5  # longest bond, over its length at the start
@@ -43,7 +43,7 @@ class MoleculeWatch(Watch):
         self._longest_A = _BROKEN * molecule.distances(molecule.positions_A)[: molecule.size - 1]
         self._turned_A = _TURNED * np.linalg.norm(self._arms @ cell_A, axis=2).max()
 
-    def of_bonds(self, scaled: Array, cell_A: Array) -> str:
+    def of_bonds(self, scaled: Array, cell_A: Array) -> Change:
         distances_A = self._molecule.distances(self._molecule.whole(scaled) @ cell_A)
         return BREAKS if (distances_A[:, : len(self._longest_A)] > self._longest_A).any() else ""
 
@@ -63,10 +63,10 @@ class MoleculeWatch(Watch):
         self.has_strays |= bool(farthest_A > self._turned_A)
         return np.reshape(of_centres[:, None] + of_arms, (-1, 3))
 
-    def of_frame(self, scaled: Array, cell_A: Array, is_second: Any = None) -> str:
+    def of_frame(self, scaled: Array, cell_A: Array, is_second: Any = None) -> Change:
         centres = self._molecule.centres(self._molecule.whole(scaled))
         return self.of_bonds(scaled, cell_A) or super().of_frame(centres, cell_A)
 
-    def of_flow(self, travelled: Array, cell_A: Array) -> str:
+    def of_flow(self, travelled: Array, cell_A: Array) -> Change:
         molecules = travelled.reshape(-1, self._molecule.size, 3)
         return super().of_flow(self._molecule.centres(molecules), cell_A)

@@ -5,12 +5,15 @@ The amplitude of a wave is |Σ exp(i k·r)| / N, in scaled coordinates, and S = 
 
 from __future__ import annotations
 
-from typing import Any
+from functools import partial
+from typing import Any, Literal
 
 import numpy as np
 from ase import Atoms
 
+from .._reasons import Kind, Reason, as_reason
 from ..arrays import Array
+from ..errors import QuorumError
 from ._input import PhaseTable
 from ._symmetry import wave_numbers
 from ._system import Phase
@@ -29,10 +32,31 @@ _FLOW = 0.25  # least mean square displacement of a melt, in ρ^(−2/3)
 _GROWTH = 1.6  # largest change of the volume within a run, as a factor
 _SWELLING = 1.15  # the same between the first and the last quarter of its rows
 
-BOILS, FREEZES, EXPLODES = "it boils", "it freezes", "its run fails"
-LEAVES_SITES, BREAKS = "its atoms leave their sites", "it breaks a molecule"
-STICKS = "atoms that met in the reference fluid stick together"
+Change = Reason | Literal[""]  # how a run has left its phase; "" if it has not
+_change = partial(Reason, level="invalid")
+MELTS, FREEZES = _change(Kind.MELTS, "it melts"), _change(Kind.FREEZES, "it freezes")
+BOILS, COLLAPSES = _change(Kind.BOILS, "it boils"), _change(Kind.COLLAPSES, "it collapses")
+LOSES_PEAKS = _change(Kind.TRANSFORMS, "it loses some of its Bragg peaks")
+GAINS_PEAKS = _change(Kind.TRANSFORMS, "it gets new Bragg peaks")
+SHEARS = _change(Kind.TRANSFORMS, "its cell changes shape")
+LEAVES_SITES = _change(Kind.LEAVES_SITES, "its atoms leave their sites")
+DOES_NOT_FLOW = _change(Kind.DOES_NOT_FLOW, "it does not flow")
+BREAKS = _change(Kind.BREAKS_MOLECULE, "it breaks a molecule")
+SEPARATES = _change(Kind.ORDERS, "it separates into two compositions")
+ORDERS = _change(Kind.ORDERS, "its elements order or gather")
+STICKS = _change(Kind.STICKS, "atoms that met in the reference fluid stick together")
 AGAINST_STICKING = "take `quorum pin`, or fit the model to disordered melts too"
+
+
+class PhaseChanged(Exception):
+    """A run has left its phase; the argument is the `Change`."""
+
+
+def change_by(error: PhaseChanged | QuorumError) -> Reason:
+    """The change for which an exception has ended a run."""
+    if isinstance(error, PhaseChanged):
+        return as_reason(error.args[0])
+    return _change(Kind.RUN_FAILS, f"its run fails ({error})")
 
 
 class Watch:
@@ -69,7 +93,7 @@ class Watch:
         sums = np.array([(row * weights * y) @ z.T for row in x[reach[0] :]])
         return sums[tuple((self._numbers + reach * [0, 1, 1]).T)] / self._n_atoms
 
-    def of_bonds(self, scaled: Array, cell_A: Array) -> str:
+    def of_bonds(self, scaled: Array, cell_A: Array) -> Change:
         """A broken molecule; a phase of atoms has none."""
         return ""
 
@@ -90,27 +114,27 @@ class Watch:
     def _spacing_A(self, cell_A: Array) -> float:
         return float(np.linalg.det(cell_A) / self._n_atoms) ** (1 / 3)
 
-    def of_volume(self, cell_A: Array, is_settled: bool = True) -> str:
+    def of_volume(self, cell_A: Array, is_settled: bool = True) -> Change:
         """A melt begins loosely packed, and may shrink by any factor until it has settled."""
         growth = np.linalg.det(cell_A) / self._volume_A3
         if growth > _GROWTH:
             return BOILS
         may_shrink = self._phase.is_melt and not is_settled
-        return "it collapses" if growth < 1 / _GROWTH and not may_shrink else ""
+        return COLLAPSES if growth < 1 / _GROWTH and not may_shrink else ""
 
-    def of_drift(self, volumes_A3: Array) -> str:
+    def of_drift(self, volumes_A3: Array) -> Change:
         """A bubble that has begun to grow within a block."""
         first, *_, last = np.array_split(volumes_A3, 4)
         return BOILS if last.mean() > _SWELLING * first.mean() else ""
 
-    def of_frame(self, scaled: Array, cell_A: Array, is_second: Any = None) -> str:
+    def of_frame(self, scaled: Array, cell_A: Array, is_second: Any = None) -> Change:
         """`is_second` (N,) marks the atoms of the second element of a solution."""
         if is_second is not None and 0 < (x := is_second.mean()) < 1:
             longest = np.abs(self._numbers).sum(axis=1) == 1
             order = np.abs(self._waves(scaled, is_second - x)) ** 2 / (x * (1 - x))
             self._sum_of_order += order
             if order[longest].max() > max(_DEMIXED, 12 / self._n_atoms):
-                return "it separates into two compositions"
+                return SEPARATES
         waves = self._waves(scaled)
         if self._phase.is_melt:
             limit = min((_FROZEN / self._n_atoms) ** 0.5, _FROZEN_AMPLITUDE)
@@ -120,19 +144,19 @@ class Watch:
         strong = self._ideal > min(_STRONG, 0.7 * self._ideal.max())
         left = np.abs(waves[strong]) / self._ideal[strong]
         if left.min() < _LEFT:
-            return "it melts" if left.max() < 2 * _LEFT else "it loses some of its Bragg peaks"
+            return MELTS if left.max() < 2 * _LEFT else LOSES_PEAKS
         stretches = np.linalg.svd(np.linalg.solve(self._phase.atoms.cell.array, cell_A))[1]
-        return "its cell changes shape" if stretches[0] > _SHAPE * stretches[2] else ""
+        return SHEARS if stretches[0] > _SHAPE * stretches[2] else ""
 
-    def of_mean_density(self) -> str:
+    def of_mean_density(self) -> Change:
         """Peaks that the sites of a crystal lack, in the mean over all frames so far."""
         if self._n_atoms * self._sum_of_order.max() > _ORDERED * self._n_looks > 0:
-            return "its elements order or gather"
+            return ORDERS
         amplitudes = np.abs(self._sum_of_waves[self._ideal < _ABSENT]) / max(self._n_looks, 1)
         has_new = self._n_atoms * amplitudes.max(initial=0.0) ** 2 > _NEW_PEAK
-        return "it gets new Bragg peaks" if has_new else ""
+        return GAINS_PEAKS if has_new else ""
 
-    def of_flow(self, travelled: Array, cell_A: Array) -> str:
+    def of_flow(self, travelled: Array, cell_A: Array) -> Change:
         """`travelled` (N, 3) are the scaled displacements of a melt's atoms over the run."""
         square_A2 = ((travelled @ cell_A).var(axis=0)).sum()
-        return "it does not flow" if square_A2 < _FLOW * self._spacing_A(cell_A) ** 2 else ""
+        return DOES_NOT_FLOW if square_A2 < _FLOW * self._spacing_A(cell_A) ** 2 else ""

@@ -11,8 +11,8 @@ from functools import cached_property
 
 import numpy as np
 
+from .._reasons import Kind, Reason
 from ..arrays import Array
-from ..averages.verdict import Reason
 from ..units import BOLTZMANN_EV_K
 from ._grid import State
 from ._quantum_paths import MassIntegral
@@ -166,17 +166,23 @@ class Nuclei:
         if self.mode != "path-integrals":
             return []
         if not self.done:
-            return [("invalid", f"{name} has no path integrals; its nuclei are oscillators")]
+            return [
+                Reason(
+                    Kind.NOT_RUN,
+                    f"{name} has no path integrals; its nuclei are oscillators",
+                    level="invalid",
+                )
+            ]
         spans = np.array([state[0], np.ptp(survey.system.pressures_GPa) + 1e-9, 1.0])
         tried = [*self.done, *(x for x in self.integrals.values() if x.change)]
         nearest = min(tried, key=lambda x: np.abs((x.place - state) / spans).sum())
         words = nearest.state.words(survey.phase, survey.system)
         if nearest.change:
             text = f"the path integrals of {name} are extrapolated, as at {words} {nearest.change}"
-            return [("doubtful", text)]
+            return [Reason(Kind.EXTRAPOLATED, text)]
         if nearest.outside:
             text = f"the beads of {name} left the data of the model at {words}: {nearest.outside}"
-            return [("doubtful", f"{text}; fit the model to such structures too")]
+            return [Reason(Kind.OUTSIDE_DATA, text, "fit the model to such structures too")]
         return []
 
 
@@ -196,6 +202,8 @@ def doubts_on_order(parts: Sequence[tuple[Nuclei, Stencil]], errors: Array) -> l
     x = max(nuclei.xs(stencil.states).max() for nuclei, stencil in parts)
     text = (
         f"the term in ħ² is not enough: at ħω/kT = {x:.2g} the higher orders are "
-        f"{float(f'{ratio:.2g}'):g} sampling errors, and more in soft phases; {_PATHS}"
+        f"{float(f'{ratio:.2g}'):g} sampling errors, and more in soft phases"
     )
-    return [("invalid" if ratio > _INVALID else "doubtful", text)]
+    return [
+        Reason(Kind.QUANTUM_ORDERS, text, _PATHS, "invalid" if ratio > _INVALID else "doubtful")
+    ]

@@ -11,13 +11,14 @@ from typing import Any
 
 import numpy as np
 
+from .._reasons import Kind, kind_of
 from ..arrays import Array
 from ..errors import QuorumError
 from ._box import Bench, Frame
 from ._evaluator import Evaluator
 from ._grid import State
 from ._molecule_watch import watch_of
-from ._order import EXPLODES, Watch
+from ._order import Watch, change_by
 from ._quantum_paths import ROW_STEPS, SETTLING_STEPS
 from ._store import Block
 
@@ -68,8 +69,8 @@ def run_paths(bench: Bench, state: State, number: int, n: int, start: Block, kin
             block |= _record(box, advance, watch_of(phase, cell_A), n // ROW_STEPS, block)
             block["outside"] = box.outside(settled)
         except QuorumError as error:
-            block["change"] = f"{EXPLODES} ({error})"
-    if bench.comm.rank == 0 and not block["change"].startswith(EXPLODES):
+            block["change"] = change_by(error)
+    if bench.comm.rank == 0 and kind_of(block["change"]) != Kind.RUN_FAILS:
         log.unlink()
     return block | {"steps": (n + n_settling) * len(beads_A), "recorded_steps": n}
 

@@ -10,6 +10,8 @@ from typing import Any
 
 import numpy as np
 
+from .._reasons import Kind, Reason
+from .._text_table import aligned
 from ..averages._result import Result
 from ..averages._rounding import rounded
 from ..averages.verdict import worst
@@ -26,20 +28,13 @@ from ._additions_report import (
 from ._diagram import Diagram
 from ._free_energy import LEAST_MELT
 from ._grid import State, first_columns
-from ._order import AGAINST_STICKING, BOILS, BREAKS, EXPLODES, FREEZES, STICKS
+from ._order import AGAINST_STICKING, LEAVES_SITES
 from ._plan import Aim, aims_of, first_jobs, further_jobs
 from ._surface import states_of
 from ._survey import HELD, Survey
 from ._system import System
 from ._transitions import Transition, cut_off, lowest_at, rivals_of, unseen_of
 
-_WRAP = textwrap.TextWrapper(
-    98,
-    initial_indent="  ",
-    subsequent_indent="    ",
-    break_on_hyphens=False,
-    break_long_words=False,
-)
 _ROOM = 0.5  # part of a goal that the box may take, and the time step too
 _N_ROWS = 5  # of the tables of stable phases and of tie lines
 _FREEDOMS = {
@@ -72,7 +67,7 @@ def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str
     committee = f"{n_members} members" if n_members > 1 else "no committee, so no model error"
     axis = f"; x is the fraction of {system.axis[1]}" if system.axis else ""
     molecules = "; volumes are per molecule, and first guesses" if system.size > 1 else ""
-    return [*_aligned(rows), f"{committee}{axis}{molecules}"]
+    return [*aligned(rows), f"{committee}{axis}{molecules}"]
 
 
 def standing(diagram: Diagram, aims: Sequence[Aim], steps: int) -> str:
@@ -97,7 +92,7 @@ def status(diagram: Diagram) -> list[str]:
     command = f"quorum phases {diagram._system.file.path}"
     left = _left(diagram)
     return [
-        *_aligned(rows),
+        *aligned(rows),
         *added_status(diagram),
         "",
         f"{left}: {command}" if left else f"Nothing is left to run: {command} --analyse",
@@ -119,7 +114,8 @@ def shortfalls(diagram: Diagram) -> list[str]:
     path = diagram._system.file.path
     if left := _left(diagram):
         return [f"not finished ({left[0].lower()}{left[1:]}); go on with `quorum phases {path}`"]
-    sentences = [_why_none(x) for x in diagram._surveys if x.phase.name not in diagram.phases]
+    lacking = (x for x in diagram._surveys if x.phase.name not in diagram.phases)
+    sentences: list[str] = [why_none(x).about(x.phase.name) for x in lacking]
     sentences += [*_unseen(diagram), *added_shortfalls(diagram)]
     is_spent = has_spent(diagram)
     missed = [x for x in aims_of(diagram) if x.error > 1.001 * x.goal and (x.is_asked or is_spent)]
@@ -165,44 +161,35 @@ def _unseen(diagram: Diagram) -> list[str]:
     ]
 
 
-def _why_none(survey: Survey) -> str:
-    name = survey.phase.name
+def why_none(survey: Survey) -> Reason:
+    """The reason why a phase has no free energy, with the kind of its change.
+
+    Its fact lacks the name of the phase.
+    """
+    phase = survey.phase
     if survey.states:
-        changes = [
-            x["change"] for state in survey.states for x in survey.store.blocks("anchor", state)
-        ]
-        reason = next((str(x) for x in changes if x), "its atoms leave their sites")
-        if survey.phase.is_solution and not survey.phase.is_melt and not changes:
-            reason = "it does not hold as a pure element"
-        advice = "raise the range" if survey.phase.is_melt else "let the range begin lower"
-        if reason == BREAKS:
+        periods = [x for state in survey.states for x in survey.store.blocks("anchor", state)]
+        change: Reason = next((x["change"] for x in periods if x["change"]), LEAVES_SITES)
+        if phase.is_solution and not phase.is_melt and not periods:
+            change = Reason(Kind.NOT_RUN, "it does not hold as a pure element", level="invalid")
+        advice = "raise the range" if phase.is_melt else "let the range begin lower"
+        if change.kind == Kind.BREAKS_MOLECULE:
             advice = "lower the range, or fit the model to hotter molecules"
-        elif survey.phase.is_melt and reason.startswith((STICKS, EXPLODES)):
+        elif phase.is_melt and change.kind in (Kind.STICKS, Kind.RUN_FAILS):
             advice = AGAINST_STICKING
-        return f"{name}: has no free energy, as it cannot be anchored: {reason}; {advice}"
-    changes = [change for column in survey.columns.values() for change in column.changes.items()]
-    state, reason = changes[0] if survey.phase.is_melt else changes[-1]
+        fact = f"has no free energy, as it cannot be anchored: {change}"
+        return change.but(fact=fact, advice=advice)
+    changes = [pair for column in survey.columns.values() for pair in column.changes.items()]
+    state, change = changes[0] if phase.is_melt else changes[-1]
     advice = "give a range in which it does"
-    if reason not in ("it melts", BOILS, BREAKS, "it does not flow"):
-        advice += f", or {survey.phase.how_to_keep}"
-    if reason == BOILS and survey.phase.is_melt:
+    if change.kind not in (Kind.MELTS, Kind.BOILS, Kind.BREAKS_MOLECULE, Kind.DOES_NOT_FLOW):
+        advice += f", or {phase.how_to_keep}"
+    if change.kind == Kind.BOILS and phase.is_melt:
         advice += "; a gas needs [state] volume_A3 in place of a pressure"
-    if reason == FREEZES and survey.phase.n_atoms < (least := LEAST_MELT * survey.phase.size) / 2:
+    if change.kind == Kind.FREEZES and phase.n_atoms < (least := LEAST_MELT * phase.size) / 2:
         advice = f"so small a melt can look frozen when it is not; give it atoms = {least}"
-    where = state.words(survey.phase, survey.system)
-    return f"{name}: holds nowhere in the range (at {where} {reason}); {advice}"
-
-
-def _aligned(rows: Sequence[Sequence[str]], reasons: Sequence[Sequence[str]] = ()) -> list[str]:
-    """Rows as columns, the first to the left; each reason stands below its first row."""
-    widths, lines, seen = [max(map(len, column)) for column in zip(*rows, strict=True)], [], set()
-    for number, (first, *cells) in enumerate(rows):
-        others = [cell.rjust(width) for cell, width in zip(cells, widths[1:], strict=True)]
-        lines.append("   ".join([first.ljust(widths[0]), *others]).rstrip())
-        new = [x for x in (reasons[number - 1] if reasons and number else ()) if x not in seen]
-        lines += map(_WRAP.fill, new)
-        seen |= set(new)
-    return lines
+    where = state.words(phase, survey.system)
+    return change.but(fact=f"holds nowhere in the range (at {where} {change})", advice=advice)
 
 
 def _cells(result: Result, factor: float = 1.0) -> list[str]:
@@ -248,7 +235,7 @@ def _phase_rows(diagram: Diagram) -> list[str]:
             [phase.name, str(survey.phase.n_atoms), held, words, *_cells(result), result.verdict]
         )
         reasons.append(result.reasons)
-    return _aligned(rows, reasons)
+    return aligned(rows, reasons)
 
 
 def _title(transition: Transition) -> str:
@@ -296,7 +283,7 @@ def _transition_rows(diagram: Diagram, unit: str) -> list[str]:
         True,
     ]
     rows = [[cell for cell, is_shown in zip(row, shown, strict=True) if is_shown] for row in rows]
-    return ["", *_aligned(rows, [x.reasons for x in found])]
+    return ["", *aligned(rows, [x.reasons for x in found])]
 
 
 def _triple_rows(diagram: Diagram) -> list[str]:
@@ -316,7 +303,7 @@ def _triple_rows(diagram: Diagram) -> list[str]:
         cells = [*_cells(point.temperature), *_cells(point.pressure)]
         rows.append([" + ".join(point.phases), *cells, point.temperature.verdict])
     reasons = [point.temperature.reasons for point in diagram.triple_points]
-    return ["", *_aligned(rows, reasons)] if reasons else []
+    return ["", *aligned(rows, reasons)] if reasons else []
 
 
 def stabilities(diagram: Diagram) -> list[dict[str, Any]]:
@@ -367,7 +354,7 @@ def _stability_rows(diagram: Diagram) -> list[str]:
             f"{name} {share:.0%}" for name, share in (x["shares"] or {}).items() if share
         )
         rows.append([at, *x["phases"][:2], *_cells(x["lead"], 1e3), shares or "–"])
-    return ["", *_aligned(rows, [x["lead"].reasons for x in found])] if found else []
+    return ["", *aligned(rows, [x["lead"].reasons for x in found])] if found else []
 
 
 def kelvins_of_table(diagram: Diagram) -> list[float]:
@@ -390,7 +377,7 @@ def _tie_rows(diagram: Diagram) -> list[str]:
         [*dict.fromkeys(r for line in own for x in line.fractions for r in x.reasons)]
         for own in alike.values()
     ]
-    return ["", *_aligned(rows, reasons)] if found else []
+    return ["", *aligned(rows, reasons)] if found else []
 
 
 def _fraction_cells(result: Result) -> list[str]:
@@ -458,7 +445,7 @@ def lines(diagram: Diagram) -> list[str]:
     tables = _phase_rows(diagram) if diagram.phases else []
     tables += [*_transition_rows(diagram, "K"), *_transition_rows(diagram, "GPa")]
     tables += [*_triple_rows(diagram), *_stability_rows(diagram), *_tie_rows(diagram)]
-    tables += [line for table in added_tables(diagram, _cells) for line in ("", *_aligned(*table))]
+    tables += [line for table in added_tables(diagram, _cells) for line in ("", *aligned(*table))]
     notes = [
         textwrap.fill(x, 98, subsequent_indent="  ", break_on_hyphens=False)
         for x in (*_notes(diagram), *shortfalls(diagram))
@@ -496,7 +483,10 @@ def _phase_numbers(diagram: Diagram, survey: Survey) -> dict[str, Any]:
             x._asdict() | {"volume_A3": size * means.volume_A3}
             for x, means in survey.states.items()
         ],
-        "changed": [state._asdict() | {"change": change} for state, change in changes],
+        "changed": [
+            state._asdict() | {"change": change, "change_kind": change.kind.value}
+            for state, change in changes
+        ],
         "anchors": [
             x.state._asdict()
             | {

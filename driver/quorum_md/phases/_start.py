@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import numpy as np
 
+from .._reasons import Kind, Reason
 from ..arrays import Array, Integers
-from ..errors import QuorumError
 from ..units import EV_A3_GPA, thermal_energy_eV
 from ._box import Bench, Box, Frame, seed_of
 from ._grid import State
 from ._molecule_watch import watch_of
+from ._order import PhaseChanged
 
 ANGLE = 0.2  # ω Δt of the runs at constant pressure
 _SCAN, _MOST_SCANS = 1.02, 60  # factor on lengths, and how often it is applied
@@ -103,12 +104,14 @@ def warm_up(box: Box, state: State, generator: np.random.Generator) -> float:
         stiffness = _at_fixed_volume(box, kelvin, _HOTTER * stiffness, n_steps, generator)
         frame = box.look()[0]
         if change := watch.of_bonds(frame.scaled, frame.cell_A):
-            raise QuorumError(change)
+            raise PhaseChanged(change)
         steps = frame.scaled - start
         is_stuck = watch.of_flow(steps - steps.round(), frame.cell_A)
         if not is_stuck and not watch.of_frame(frame.scaled, frame.cell_A):
             return stiffness
-    raise QuorumError(f"it is not molten at {kelvin:.0f} K")
+    raise PhaseChanged(
+        Reason(Kind.DOES_NOT_MELT, f"it is not molten at {kelvin:.0f} K", level="invalid")
+    )
 
 
 def _at_fixed_volume(

@@ -7,13 +7,14 @@ from typing import Any
 
 import numpy as np
 
+from .._reasons import Kind, Reason, kind_of
 from ..errors import QuorumError
 from ..runs._departures import of_lammps_run
 from ..units import EV_A3_GPA, thermal_energy_eV
 from ._box import Bench, Box, Frame
 from ._grid import State
 from ._molecule_watch import watch_of
-from ._order import EXPLODES, FREEZES
+from ._order import PhaseChanged, change_by
 from ._start import ANGLE, ideal_frame, relax_volume, square_forces, stiffness_of, warm_up
 from ._store import Block
 from ._swaps import EVERY, Swaps
@@ -29,10 +30,6 @@ _LOOSER = 1.11  # factor on the lengths of a melt whose first start has frozen o
 _LEAST_CHANGES = 5  # of the composition, in a block
 
 
-class _Changed(Exception):
-    """The run has left its phase; the text says how."""
-
-
 def settling_steps(phase: Phase) -> int:
     """Steps before the first row of a state."""
     return (500 if phase.is_melt else 300) * phase.slowness("state")
@@ -46,7 +43,7 @@ def run_state(bench: Bench, state: State, number: int, n_steps: int, start: Bloc
     """
     phase, block = bench.store.phase, _attempt(bench, state, number, n_steps, start)
     can_loosen = start is None and phase.is_melt and phase.freedom != "fixed" and not phase.molecule
-    if can_loosen and block["change"].startswith((FREEZES, EXPLODES)):
+    if can_loosen and kind_of(block["change"]) in (Kind.FREEZES, Kind.RUN_FAILS):
         # A salt expands by a third on melting. At the volume of its crystal it freezes again, or is
         # heated to pressures that its model has not seen.
         again = _attempt(bench, state, number, n_steps, None, _LOOSER)
@@ -74,22 +71,17 @@ def _attempt(
             if not number:
                 run.settle()
             block = run.record(n_steps)
-        except (_Changed, QuorumError) as error:
-            block = {"change": _reason(error)}
+        except (PhaseChanged, QuorumError) as error:
+            block = {"change": change_by(error)}
         block |= {"steps": box.step}
     if bench.comm.rank == 0:
         departures = of_lammps_run(log.read_text(errors="replace").splitlines(), block["steps"])
         first_step = block["steps"] - block.get("recorded_steps", n_steps)
         late = [x.finding for x in departures if x.end_step > first_step]
         block["outside"] = late[0] if late else ""
-        if not block["change"].startswith(EXPLODES):
+        if kind_of(block["change"]) != Kind.RUN_FAILS:
             log.unlink()
     return block
-
-
-def _reason(error: Exception) -> str:
-    is_ours = isinstance(error, _Changed) or str(error).startswith("it ")
-    return str(error) if is_ours else f"{EXPLODES} ({error})"
 
 
 class _Run:
@@ -135,7 +127,7 @@ class _Run:
             self._row(k)
 
     def _row(self, number: int) -> tuple[Frame, np.ndarray]:
-        """Run to the next row, and return its frame and forces; raises `_Changed`."""
+        """Run to the next row, and return its frame and forces; raises `PhaseChanged`."""
         self.box.steps(ROW_STEPS)
         self.box.energy_eV()  # raises if it is not finite
         frame, forces = self.box.look()
@@ -145,12 +137,12 @@ class _Run:
             is_second = self.swaps.is_second(frame.types) if self.swaps else None
             change = self.watch.of_frame(frame.scaled, frame.cell_A, is_second)
         if change:
-            raise _Changed(change)
+            raise PhaseChanged(change)
         order = self.watch.order_of(frame.scaled, frame.cell_A)
         return frame._replace(scaled=frame.scaled[order]), forces[order]
 
     def record(self, n_steps: int) -> dict[str, Any]:
-        """Run the rows of the block, and return its content; raises `_Changed`."""
+        """Run the rows of the block, and return its content; raises `PhaseChanged`."""
         box, phase, swaps = self.box, self.phase, self.swaps
         rows: dict[str, list[Any]] = defaultdict(list)
         last, self.is_settled = box.look()[0], True
@@ -208,6 +200,6 @@ class _Run:
                 moved, last.cell_A
             )
         if self.swaps and np.count_nonzero(np.diff(block["fraction"])) < _LEAST_CHANGES:
-            change = change or "its swaps are not accepted"
+            change = change or Reason(Kind.NO_SWAPS, "its swaps are not accepted", level="invalid")
         if change:
-            raise _Changed(change)
+            raise PhaseChanged(change)

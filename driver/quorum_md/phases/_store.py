@@ -14,11 +14,14 @@ from typing import Any
 import numpy as np
 
 from .. import files
+from .._formats import Format
+from .._reasons import kind_of
+from .._stored_reasons import restored
 from ..errors import QuorumError
 from ._grid import State
 from ._system import Phase, System
 
-FORMAT, VERSION = "quorum-md phases", 1
+FORMAT = Format("quorum-md phases", 2)  # blocks of version 1 lack the kind of their change
 Block = Mapping[str, Any]  # arrays and numbers by name; "change" says how the phase was left, or ""
 
 
@@ -48,7 +51,7 @@ class Store:
         if path not in self._read:
             try:
                 with open(path, "rb") as stream, np.load(stream) as content:
-                    self._read[path] = {key: content[key][()] for key in content}
+                    self._read[path] = _with_change({key: content[key][()] for key in content})
             except (
                 OSError,
                 ValueError,
@@ -63,7 +66,7 @@ class Store:
 
     def write(self, kind: str, state: State, number: int, block: Block) -> None:
         buffer = io.BytesIO()
-        np.savez(buffer, **block)
+        np.savez(buffer, **block, change_kind=kind_of(block["change"]).value)
         folder = self.folder(kind, state)
         with files.writing(folder, files.CONTINUE):
             folder.mkdir(parents=True, exist_ok=True)
@@ -82,9 +85,7 @@ class Store:
             if any(self.path.glob("*/*.npz")):
                 raise QuorumError(f"{path}: is missing; put it back from a copy, or {cure}")
             return {}
-        stored = files.read_json(path, f"put it back from a copy, or {cure}")
-        if (stored.get("format"), stored.get("version")) != (FORMAT, VERSION):
-            raise QuorumError(f"{path}: is not of this version; update quorum-md, or {cure}")
+        stored = FORMAT.read(path, f"put it back from a copy, or {cure}")
         for key, value in fixed.items():
             if stored.get(key) != value and any(self.path.glob("*/*.npz")):
                 is_plain = isinstance(value, int | float)
@@ -97,4 +98,10 @@ class Store:
         return stored
 
     def write_facts(self, facts: Mapping[str, Any]) -> None:
-        files.write_json(self.path / "phase.json", {"format": FORMAT, "version": VERSION, **facts})
+        files.write_json(self.path / "phase.json", FORMAT.stamped(facts))
+
+
+def _with_change(block: dict[str, Any]) -> Block:
+    """A block from a file, whose change is a reason again."""
+    text, kind = str(block["change"]), str(block.pop("change_kind", ""))
+    return block | {"change": text and restored(text, "invalid", kind)}

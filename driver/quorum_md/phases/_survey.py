@@ -8,16 +8,17 @@ from typing import Any
 
 import numpy as np
 
+from .._reasons import Kind, Reason, kind_of
 from ..arrays import Array
 from ._grid import State, first_columns
 from ._measurements import Anchor, StateMeans, anchor_of, state_means
-from ._order import BOILS, BREAKS, EXPLODES
 from ._store import Store
 from ._system import System
 
 OUTSIDE, NEAR, HELD = 0, 1, 2  # a state beside those at which the phase has held
 _COMPRESSION = 1.07  # largest ratio of the volumes at two neighbouring pressures
 _MOST_HALVINGS = 3
+_TOO_HOT = (Kind.BOILS, Kind.BREAKS_MOLECULE, Kind.RUN_FAILS)
 _NARROWEST = 1 / 8  # gap between two pressures, over their range, that is not halved for a goal
 
 
@@ -27,7 +28,7 @@ class Column:
 
     states: list[State]  # rising
     held: list[State] = field(default_factory=list)  # the longest unbroken row of them
-    changes: dict[State, str] = field(default_factory=dict)
+    changes: dict[State, Reason] = field(default_factory=dict)
     lacking: list[tuple[State, State | None]] = field(default_factory=list)  # with their start
 
     def neighbour(self, end: int) -> State:
@@ -73,7 +74,7 @@ class Survey:
         rows: list[list[State]] = [[]]
         for state in reversed(column.states):
             blocks = self.store.blocks("state", state)
-            change = next((str(block["change"]) for block in blocks if block["change"]), "")
+            change: Any = next((block["change"] for block in blocks if block["change"]), "")
             if blocks and not change:
                 rows[-1].insert(0, state)
                 continue
@@ -82,7 +83,7 @@ class Survey:
             else:
                 start = rows[-1][0] if self.phase.is_melt and rows[-1] else None
                 column.lacking.append((state, start))
-            is_too_hot = not rows[-1] and change.startswith((BOILS, BREAKS, EXPLODES))
+            is_too_hot = not rows[-1] and kind_of(change) in _TOO_HOT
             if self.phase.is_melt and not is_too_hot:
                 break
             rows.append([])

@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 import numpy as np
 from scipy.ndimage import binary_dilation
 
+from .._reasons import Kind, Reason, doubted
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import PlainResult
-from ..averages.verdict import worst
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
 from ._balance import Balance
 from ._free_energy import FreeEnergy
@@ -26,9 +26,11 @@ _UNITS = {TEMPERATURE: "K", PRESSURE: "GPa"}
 _N_STEPS = 201  # along which a root is looked for
 _N_POINTS = 9  # of a line, along each axis
 _LEAST_SLOPE = 2.0  # of the difference of two free energies at a transition, in its errors
-_UNRESOLVED = (
+_UNRESOLVED = Reason(
+    Kind.UNRESOLVED_CROSSING,
     "the free energies are parallel within their errors, so that the phases may come in the other "
-    "order; widen the range, or ask for a smaller error"
+    "order",
+    "widen the range, or ask for a smaller error",
 )
 
 
@@ -91,8 +93,7 @@ def transition_of(
     origin = replace(origin, name=" → ".join(facts["phases"]), unit=_UNITS[axis])
     result = response.result(origin, state[axis], None if np.isnan(roots).any() else roots)
     if abs(slope) < _LEAST_SLOPE * balance.derivative(axis).sampling_error[0]:
-        reasons = [_UNRESOLVED, *result.reasons]
-        result = replace(result, verdict=worst(result.verdict, "doubtful"), reasons=reasons)
+        result = doubted(result, _UNRESOLVED)
     sign = np.sign(entropy_eV_K) if axis == TEMPERATURE else 1.0
     return Transition(
         **vars(result),

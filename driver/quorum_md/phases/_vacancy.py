@@ -15,11 +15,11 @@ import numpy as np
 from scipy.optimize import brentq
 from scipy.special import expit
 
+from .._reasons import Kind, Reason, verdict_of
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import PlainResult, from_members
 from ..averages.timeseries import variance_of_mean
-from ..averages.verdict import Reason, worst
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA, thermal_energy_eV
 from ._balance import doubts_on_cumulants
 from ._free_energy import FreeEnergy
@@ -71,7 +71,7 @@ class Removal(NamedTuple):
     datum: Datum
     shifts: Cumulant | None  # of G_f of the members
     third: Cumulant | None
-    doubts: list[str]
+    doubts: list[Reason]  # their facts lack the subject, "the vacancy of …"
 
 
 def _rows(blocks: Sequence[Block], key: str) -> Array:
@@ -106,15 +106,35 @@ def removal_of(survey: Survey, state: State) -> Removal | None:
     doubts = []
     if (lag := abs(rising - falling) / (first + second) ** 0.5) > _MOST_LAG:
         variance += (rising - falling) ** 2 / 4
-        doubts.append(f"differs by {lag:.1f} errors with the direction: it rebuilds slowly")
+        doubts.append(
+            Reason(
+                Kind.IRREVERSIBLE,
+                f"differs by {lag:.1f} errors with the direction: it rebuilds slowly",
+            )
+        )
     if overlap < _LEAST_OVERLAP:
-        doubts.append("relaxes so far that its stages hardly overlap; let the range begin higher")
+        doubts.append(
+            Reason(
+                Kind.IRREVERSIBLE,
+                "relaxes so far that its stages hardly overlap",
+                "let the range begin higher",
+            )
+        )
     if (touches := _rows(blocks, "touches").mean()) > _MOST_TOUCHES:
         doubts.append(
-            f"is not bound to a site: a neighbour is half in it {touches:.0%} of the time"
+            Reason(
+                Kind.UNBOUND_VACANCY,
+                f"is not bound to a site: a neighbour is half in it {touches:.0%} of the time",
+            )
         )
     if outside := next((str(x["outside"]) for x in blocks if x["outside"]), ""):
-        doubts.append(f"left the data of the model: {outside}; fit the model to vacancies too")
+        doubts.append(
+            Reason(
+                Kind.OUTSIDE_DATA,
+                f"left the data of the model: {outside}",
+                "fit the model to vacancies too",
+            )
+        )
     gaps_eV, shifts, third = _rows(blocks, "gaps_eV"), None, None
     if gaps_eV.shape[2] > 1:
         empty, full = (cumulant_rows(gaps_eV[:, end], kT_eV) for end in (0, 1))
@@ -198,8 +218,8 @@ class Vacancy:
             error.reshape(shape)[()],
             (mean + shifts).reshape(-1, *shape),
             noise.reshape(shape),
-            verdict=worst("ok", *(level for level, _ in doubts)),
-            reasons=list(dict.fromkeys(text for _, text in doubts)),
+            verdict=verdict_of(doubts),
+            reasons=list(dict.fromkeys(doubts)),
             origin=replace(origin, name=f"G of a vacancy in {self.name}", unit="eV"),
         )
 
@@ -215,16 +235,22 @@ class Vacancy:
         nearest = min(self.removals, key=lambda x: np.abs((x - state) / spans).sum())
         subject = f"the vacancy of {self.name}"
         where = f"{subject} at {nearest.words(phase, survey.system)}"
-        texts = [f"{where} {text}" for text in self.removals[nearest].doubts]
+        doubts = [x.but(fact=f"{where} {x.fact}") for x in self.removals[nearest].doubts]
         low_K, high_K = self.limits_K(state[1])
         if not low_K / RUNG <= kelvin <= high_K * RUNG:
-            texts.append(f"{subject} is extrapolated from {low_K:g} … {high_K:g} K")
+            doubts.append(
+                Reason(
+                    Kind.EXTRAPOLATED, f"{subject} is extrapolated from {low_K:g} … {high_K:g} K"
+                )
+            )
         if phase.n_atoms < _LEAST_ATOMS:
             text = f"{subject} feels its images in a box of {phase.n_atoms} atoms"
-            texts.append(f"{text}; give atoms = {_LEAST_ATOMS} or more")
+            doubts.append(Reason(Kind.FINITE_SIZE, text, f"give atoms = {_LEAST_ATOMS} or more"))
         if value_eV < -np.log(_DILUTE) * thermal_energy_eV(kelvin):
-            texts.append(
-                f"over {_DILUTE:.0%} of the sites of {self.name} are empty: vacancies meet"
+            doubts.append(
+                Reason(
+                    Kind.UNBOUND_VACANCY,
+                    f"over {_DILUTE:.0%} of the sites of {self.name} are empty: vacancies meet",
+                )
             )
-        doubts: list[Reason] = [("doubtful", text) for text in texts]
         return [*self._crystal.doubts_at(state), *doubts]

@@ -14,13 +14,14 @@ from typing import Any
 
 import numpy as np
 
+from .._reasons import Kind, kind_of
 from ..arrays import Array
 from ..errors import QuorumError
 from ..units import EV_A3_GPA, thermal_energy_eV
 from ._box import Bench, Frame
 from ._evaluator import Evaluator
 from ._grid import State
-from ._order import EXPLODES
+from ._order import LEAVES_SITES, PhaseChanged, change_by
 from ._store import Block
 from ._vacancy import COUPLINGS, KIND, RELAXING_STEPS, ROW_STEPS, SETTLING_STEPS
 
@@ -28,10 +29,6 @@ _ANGLE, _FRICTION = 0.35, 0.6  # ω Δt, and γ/ω
 _VOLUME_STEPS, _VOLUME_PART = 10, 0.5  # steps between two moves of ln V, which relax it by a part
 _STRAIN = 1e-3  # of the volume, by which the modulus is measured
 _SHELL, _WALL, _STRAY = 1.25, 4.0, 0.8  # in bonds; a wall's stiffness over the spring's; in bonds
-
-
-class _Strayed(Exception):
-    """An atom has left its site."""
 
 
 class _Dynamics:
@@ -86,7 +83,7 @@ class _Dynamics:
                 forces[: box.n_atoms] += weight * own
                 self.gap_eV += sign * energy_eV
         if needs_both and (moved_A**2).sum(axis=1).max() > (_STRAY * self.bond_A) ** 2:
-            raise _Strayed
+            raise PhaseChanged(LEAVES_SITES)
         return forces
 
     def _move_volume(self, coupling: float, noise: float) -> None:
@@ -155,11 +152,9 @@ def run_vacancy(bench: Bench, state: State, number: int, n_steps: int, start: Bl
                 stages[coupling] = dynamics.stage(coupling, n_steps, own)
             block |= _content([stages[coupling] for coupling in COUPLINGS])
             block["outside"] = boxes[1].outside(0)
-        except _Strayed:
-            block["change"] = "its atoms leave their sites"
-        except QuorumError as error:
-            block["change"] = f"{EXPLODES} ({error})"
-    for log in logs if bench.comm.rank == 0 and not block["change"].startswith(EXPLODES) else ():
+        except (PhaseChanged, QuorumError) as error:
+            block["change"] = change_by(error)
+    for log in logs if bench.comm.rank == 0 and kind_of(block["change"]) != Kind.RUN_FAILS else ():
         log.unlink()
     return block
 

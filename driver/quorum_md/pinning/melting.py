@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 from scipy.special import xlogy
 
+from .._reasons import Kind, Reason, verdict_of
 from ..arrays import Array
 from ..averages import free_energy
 from ..averages.free_energy import FreeEnergies, MeltingPoint, free_energies
@@ -79,7 +80,7 @@ class Point:
 
     @property
     def verdict(self) -> str:
-        return "doubtful" if self.reasons else "ok"
+        return verdict_of(self.reasons)
 
     @property
     def refused(self) -> list[str]:
@@ -136,7 +137,9 @@ def point(
         tangent = [x**2 + 2 * x * (x_s - x), x_s, 1.0]
         shares = parabola([first_fraction(melt.job) for melt in melts], tangent)
         parts = [] if shares is None else list(zip(melts, map(float, shares), strict=True))
-        result.reasons = [f"{T:g} K: a melt is left out: {text}" for text in left_out]
+        result.reasons = [
+            Reason(Kind.REFUSED_RUN, f"{T:g} K: a melt is left out: {text}") for text in left_out
+        ]
     shifts: list[tuple[FreeEnergies, float]] = []
     if parts:
         result.fusion = fusion(solid, parts)
@@ -163,8 +166,12 @@ def _add_delta_mu(result: Point, good: list[PinnedRun]) -> None:
     independent = sum(run.q.independent for run in good)
     if independent < INDEPENDENT_DOUBTFUL:
         result.reasons.append(
-            f"{result.temperature_K:g} K: only {independent:.1f} independent values of Q in all "
-            f"runs (limit {INDEPENDENT_DOUBTFUL:.0f}), so that the error is uncertain; run longer"
+            Reason(
+                Kind.SHORT_RUN,
+                f"{result.temperature_K:g} K: only {independent:.1f} independent values of Q in "
+                f"all runs (limit {INDEPENDENT_DOUBTFUL:.0f}), so that the error is uncertain",
+                "run longer",
+            )
         )
     if good[0].run.n_members > 1:
         shifts, errors = (np.array(x) for x in zip(*map(member_shifts, good), strict=True))
@@ -198,10 +205,12 @@ def widened(point: Point, common: Scatter) -> Point:
     seeds = point.seeds if _scatters_more(point.seeds, common) else common
     if point.error_eV is None or seeds.factor == 1:
         return point
-    reason = (
+    reason = Reason(
+        Kind.RUNS_DISAGREE,
         f"{point.temperature_K:g} K: runs of different seeds scatter by {seeds.factor:.1f} times "
         f"their sampling errors (χ² = {seeds.chi2:.1f} for {seeds.freedom} degrees of freedom), by "
-        "which the error is multiplied; run longer"
+        "which the error is multiplied",
+        "run longer",
     )
     error = point.error_eV * seeds.factor
     return replace(point, error_eV=error, reasons=[*point.reasons, reason])
@@ -289,10 +298,15 @@ def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
         enthalpies=[(h.temperature_K, h.enthalpy_eV.value, h.enthalpy_eV.error) for h in fusion],
     )  # fmt: skip
     doubts = [reason for p in used for reason in p.reasons]
-    verdict = "doubtful" if fit.verdict == "ok" and doubts else fit.verdict
     if shifts and by_covariance:
-        doubts += ["members by covariance alone: the tangent to melts needs three compositions"]
-    return replace(fit, verdict=verdict, reasons=[*fit.reasons, *doubts])
+        doubts += [
+            Reason(
+                Kind.MEMBERS_BY_COVARIANCE,
+                "members by covariance alone: the tangent to melts needs three compositions",
+                level="ok",
+            )
+        ]
+    return replace(fit, verdict=verdict_of(doubts, fit.verdict), reasons=[*fit.reasons, *doubts])
 
 
 def _add_bulk(result: Branch, used: list[Point], melting: MeltingPoint) -> None:
@@ -433,12 +447,16 @@ def liquidus(
         noise2 = sum((row**2).sum(axis=1) for row in by_run.values())
         noise2 = noise2 / (len(members) - 1) / slope**2
         model = np.sqrt(np.maximum(members.var(axis=0, ddof=1) - noise2, 0.0))
-    reasons = []
+    reasons: list[str] = []
     if scatter > 1:
         reasons.append(
-            f"the melt is not a regular solution within the errors (χ² = {chi2:.1f} for {freedom} "
-            f"degrees of freedom), so that the sampling errors are multiplied by {scatter:.1f}; "
-            "trust the melts that were run, not the curve"
+            Reason(
+                Kind.UNEVEN_STATES,
+                f"the melt is not a regular solution within the errors (χ² = {chi2:.1f} for "
+                f"{freedom} degrees of freedom), so that the sampling errors are multiplied by "
+                f"{scatter:.1f}",
+                "trust the melts that were run, not the curve",
+            )
         )
     omega, omega_error = float(coefficients[-1]), scatter * float(covariance[-1, -1]) ** 0.5
     return Liquidus(

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from .. import former
+from .._reasons import reasons_for_json
 from ..averages._rounding import rounded
 from ..averages.free_energy import MeltingPoint, for_json
 from ..checks import expect
@@ -316,7 +317,8 @@ def numbers(report: Report) -> dict[str, Any]:
     return _named(report, "folder elements solid_fraction n_members refused") | {
         "melting": report.melting and for_json(report.melting),
         "branches": [_branch(branch) for branch in report.branches],
-        "liquidus": report.liquidus and asdict(report.liquidus),
+        "liquidus": report.liquidus
+        and asdict(report.liquidus) | reasons_for_json(report.liquidus.reasons),
         "controls": [{"z": z, "point": _point(p)} for p, z in report.controls],
     }
 
@@ -336,8 +338,9 @@ def _branch(branch: Branch) -> dict[str, Any]:
 
 
 def _point(p: Point) -> dict[str, Any]:
-    names = "temperature_K liquid_fraction melt_fraction delta_mu_eV error_eV verdict reasons"
+    names = "temperature_K liquid_fraction melt_fraction delta_mu_eV error_eV verdict"
     return _named(p, names) | {
+        **reasons_for_json(p.reasons),
         "fusion": p.fusion and asdict(p.fusion),
         "members": p.shift and for_json(p.shift),
         "members_by_covariance": p.covariance and for_json(p.covariance),

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from .._reasons import Kind, Reason
 from ..arrays import Array
 from ..averages.equilibration import transient
 from ..averages.timeseries import variance_of_mean
@@ -71,8 +72,12 @@ def _doubts(run: Run, stated: StatedBias | None) -> Iterator[str]:
             cure = _CURE.replace("LABEL", action.label or "LABEL")
             cure = cure if action.action == "METAD" else "run with a bias that is held fixed"
             yield (
-                f"{action.action} in {action.file} changes with time, but is taken for a static "
-                f"bias; {cure}"
+                Reason(
+                    Kind.CHANGING_BIAS,
+                    f"{action.action} in {action.file} changes with time, but is taken for a "
+                    "static bias",
+                    cure,
+                )
             )
     if stated is None:
         for bias in run.biases:
@@ -88,8 +93,11 @@ def _doubts(run: Run, stated: StatedBias | None) -> Iterator[str]:
         moves = column.name.endswith(("_cntr", "_kappa")) and fluctuates(column)
         if moves or (stated and not stated.is_opes and _is_moving(stated, column, run.kT_eV)):
             yield (
-                f"the bias on {column.name} changes with time, but is taken for a static one; run "
-                f"with a bias that is held fixed, or {_CURE}"
+                Reason(
+                    Kind.CHANGING_BIAS,
+                    f"the bias on {column.name} changes with time, but is taken for a static one",
+                    f"run with a bias that is held fixed, or {_CURE}",
+                )
             )
 
 
@@ -114,8 +122,12 @@ def _drift(name: str, bias_eV: Array, kT_eV: float) -> Iterator[str]:
     change_eV, error_eV = last_eV - first_eV, float(np.hypot(first_error, last_error))
     if abs(change_eV) > max(_DIFFERENT * error_eV, _HARMLESS_KT * kT_eV):
         yield (
-            f"the bias {name} changes by {change_eV / kT_eV:.2g} ± {error_eV / kT_eV:.1g} kT "
-            f"during the run, but is taken for a static one; --discard more, or {_CURE}"
+            Reason(
+                Kind.CHANGING_BIAS,
+                f"the bias {name} changes by {change_eV / kT_eV:.2g} ± {error_eV / kT_eV:.1g} kT "
+                "during the run, but is taken for a static one",
+                f"--discard more, or {_CURE}",
+            )
         )
 
 
@@ -131,8 +143,12 @@ def _drift_of_weights(stated: StatedBias, kT_eV: float) -> Iterator[str]:
     change, error = logarithms[1] - logarithms[0], float(np.linalg.norm(errors))
     if abs(change) > max(_DIFFERENT * error, _UNCERTAIN_KT):
         yield (
-            f"the bias {stated.name} has not converged: c(t) of its weights changes by "
-            f"{change:.2g} ± {error:.1g} kT during the run; --discard more, or run longer"
+            Reason(
+                Kind.DRIFT,
+                f"the bias {stated.name} has not converged: c(t) of its weights changes by "
+                f"{change:.2g} ± {error:.1g} kT during the run",
+                "--discard more, or run longer",
+            )
         )
 
 

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from .._reasons import Kind, Reason
 from ..arrays import Array
 from ..errors import QuorumError
 from ..tables import Column, energy_unit_eV
@@ -132,9 +133,10 @@ def _unconfirmed(run: Run, stated: StatedBias, sources: list[Bias]) -> tuple[Run
             acted_eV = _held_in_energies(run, stated, bias, rest)
         if rest and rest.is_bias_alone(stated) and not run.table.has(stated.name):
             rest.check_unit(stated)
-            doubt = (
-                f"{rest.contradiction(stated)}, as if of another run or walker; give the file of "
-                f"this one, or add {bias.column} to thermo_style"
+            doubt = Reason(
+                Kind.OTHER_BIAS,
+                f"{rest.contradiction(stated)}, as if of another run or walker",
+                f"give the file of this one, or add {bias.column} to thermo_style",
             )
             run = replace(run, doubts=(*run.doubts, doubt))
     if acted_eV is None and bias.in_energies:

@@ -15,6 +15,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from .._alarm_terms import EVERY, LOOKS, left_at
+from .._reasons import Reason
 from ..arrays import Integers
 from ..tables import PathLike, text_blocks
 
@@ -33,7 +34,7 @@ class Departure:
     finding: str  # which atom was outside at `step`, and how
 
     @property
-    def sentence(self) -> str:
+    def sentence(self) -> Reason:
         """When and how the run left the data, and what to do."""
         return left_at(self.step, self.finding)
 

@@ -13,12 +13,12 @@ from typing import NamedTuple
 import numpy as np
 
 from .._electric import DIPOLE, POLARISABILITY, SHAPES, UNITS, VOIGT, unit_size
+from .._reasons import Kind, Reason, doubted
 from ..arrays import Array, Integers
 from ..averages._fluctuations import Response, average_response
 from ..averages._result import added_model_errors
 from ..averages.ensemble import CommitteeRun
 from ..averages.reweighting import Reweighted, _unresolved, reweight
-from ..averages.verdict import worst
 from ..errors import QuorumError
 from ..tables import Column, Table, check_finite
 from ..units import COULOMB_EV_A
@@ -171,8 +171,7 @@ class Dielectric:
             )
         result = replace(result, notes=notes)
         if jump := self._jump():
-            verdict = worst(result.verdict, "doubtful")
-            result = replace(result, verdict=verdict, reasons=[jump, *result.reasons])
+            result = doubted(result, jump)
         return result
 
     def _by_member(self) -> Array:
@@ -196,10 +195,12 @@ class Dielectric:
         quantum_A = np.cbrt(self._volumes_A3.mean())
         if changes.max() <= max(_USUAL_CHANGES * np.median(changes), _OF_QUANTUM * quantum_A):
             return ""
-        return (
+        return Reason(
+            Kind.DIPOLE_JUMP,
             f"the dipole jumps by {changes.max():.3g} e Å at step "
-            f"{self._steps[changes.argmax() + 1]}; compute it from unwrapped positions and on one "
-            "branch, or, if the sample switched there, average each state by itself"
+            f"{self._steps[changes.argmax() + 1]}",
+            "compute it from unwrapped positions and on one branch, or, if the sample switched "
+            "there, average each state by itself",
         )
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import numpy as np
 
+from .._reasons import Kind, Problem, Reason, doubted, overruled
 from ..arrays import Array
 from ..averages import _elasticity, _fluctuations
 from ..averages._fluctuations import Response, average_response, response_and_noise
@@ -217,15 +218,15 @@ def _of_crystal(
         asymmetry = _elasticity.asymmetry(boxes, own.symmetry)
         deviation = average_response(asymmetry, driving, method="cumulant")
         if _is_off(deviation.mean, 1.0, deviation.sampling_error):
-            reason = (
+            fact = (
                 f"the box does not fluctuate as a {own.symmetry} crystal with its axes along x, y "
-                f"and z: a compliance is {100 * np.abs(deviation.mean).max():.0f} % off; "
+                f"and z: a compliance is {100 * np.abs(deviation.mean).max():.0f} % off"
             )
             advice = f"leave out :{own.symmetry}"
             if deviation.verdict == "ok":
-                return replace(result, verdict="invalid", reasons=[reason + advice])
-            reasons = [*result.reasons, f"{reason}run longer, or {advice}"]
-            result = replace(result, verdict=worst(result.verdict, "doubtful"), reasons=reasons)
+                return overruled(result, Reason(Kind.WRONG_SYMMETRY, fact, advice, "invalid"))
+            reason = Reason(Kind.FLUCTUATIONS_DISAGREE, fact, f"run longer, or {advice}")
+            result = doubted(result, reason)
     # a bias is not in the stress, and that of another potential is of no use
     is_own = np.std(frames.reduced(slice(None))[:, -1]) < _SAME_KT
     if not is_own or run.biases or run.bias_eV is not None or run.n_beads > 1:
@@ -249,9 +250,12 @@ def _sharpened(of_box: Reweighted, noise: Array, of_stress: Reweighted) -> Rewei
     if _is_off(change, np.abs(of_stress.mean).max(), np.hypot(error, of_box.sampling_error)):
         verdict = worst(verdict, "doubtful")
         reasons = [
-            f"the fluctuations of the box give constants that are up to {np.abs(change).max():.0f} "
-            "GPa from these, which are from the stress; see that barostat and thermostat have one "
-            "temperature, or run longer",
+            Reason(
+                Kind.FLUCTUATIONS_DISAGREE,
+                "the fluctuations of the box give constants that are up to "
+                f"{np.abs(change).max():.0f} GPa from these, which are from the stress",
+                "see that barostat and thermostat have one temperature, or run longer",
+            ),
             *reasons,
         ]
     return replace(
@@ -372,7 +376,9 @@ def fluctuation_named(name: str) -> Fluctuation | None:
     if fluctuation is None or not colon:
         return fluctuation
     if not fluctuation.symmetry:
-        raise QuorumError(f"observable: got {option!r} in {name!r}, expected {word} alone")
+        raise QuorumError(
+            Problem(f"got {option!r} in {name!r}, expected {word} alone", subject="observable")
+        )
     option = option.removeprefix("symmetry=")
     if (symmetry := meant(option, _elasticity.SYMMETRIES)) is None:
         raise QuorumError(f'{word}: got "{option}"; {nearest(option, _elasticity.SYMMETRIES)}')

@@ -9,6 +9,7 @@ from pathlib import Path
 import numpy as np
 
 from .. import tables
+from .._reasons import Kind, Reason
 from ..arrays import Array
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError
@@ -146,10 +147,11 @@ def _with_doubt_of_driving(run: Run) -> Run:
     least_eV = float((candidates_eV - driving_eV[:, None]).std(axis=0).min())
     if least_eV <= 0.01 * run.kT_eV + 1e-7 * np.abs(driving_eV).max():
         return run
-    doubt = (
+    doubt = Reason(
+        Kind.OTHER_POTENTIAL,
         f"the energy in the frames is not that of the models ({least_eV:.2g} eV rms), and may have "
-        "been computed after the run; give --driven-by energy if its potential drove the run, else "
-        "--driven-by mean or a member"
+        "been computed after the run",
+        "give --driven-by energy if its potential drove the run, else --driven-by mean or a member",
     )
     return replace(run, doubts=(doubt, *run.doubts))
 

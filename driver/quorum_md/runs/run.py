@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
+from .._reasons import Kind, Reason, doubted, overruled
 from .._unit_symbols import symbol
 from ..arrays import Array, Integers
 from ..averages import ensemble
 from ..averages._origin import Origin
 from ..averages.ensemble import ExchangeFrames, FrameWeights
 from ..averages.reweighting import Reweighted, function_of_average, reweight
-from ..averages.verdict import worst
 from ..checks import expect
 from ..errors import QuorumError
 from ..tables import Column, Table, check_finite, fluctuates
@@ -41,9 +41,11 @@ ALLOWED_KT = 0.1  # error of the driving energy, in kT, that does not change ave
 _RESIDUAL = 1e-3  # relative residual below which a column is linear in the potential energy
 # One force on all atoms, whatever their masses, drives the optical modes at k = 0 without friction
 # to match. With two masses their temperature rises by the factor (m₁ + m₂)²/4m₁m₂, in any box.
-_SHARED_KICKS = (
-    "`zero yes` of fix langevin heats the vibrations in which light atoms move against heavy ones, "
-    "which makes this too large; run without it, or with temp/csvr"
+_SHARED_KICKS = Reason(
+    Kind.DISTURBED_DYNAMICS,
+    "`zero yes` of fix langevin heats the vibrations in which light atoms move against heavy "
+    "ones, which makes this too large",
+    "run without it, or with temp/csvr",
 )
 _OPTICAL = (CONSTANT, TENSOR, "infrared", "raman")
 
@@ -230,11 +232,14 @@ class Run:
         """Make an average invalid if its column is a function of earlier frames."""
         if not _is_one_of(observable.name, self.roles.accumulated):
             return result
-        reason = (
+        reason = Reason(
+            Kind.RUNNING_AVERAGE,
             f"{observable.name} holds earlier steps, as a running average does, so that its rows "
-            "are no samples; print the quantity of each step, and average that"
+            "are no samples",
+            "print the quantity of each step, and average that",
+            level="invalid",
         )
-        return replace(result, verdict="invalid", reasons=[reason])
+        return overruled(result, reason)
 
     def _origin(self, name: str, unit: str) -> Origin:
         """The origin of a result from these frames."""
@@ -249,14 +254,11 @@ class Run:
         if self.departures:  # all other reasons would advise to run longer
             return replace(result, verdict="invalid", reasons=[self.departures[0].sentence])
         if observable.fault:
-            return replace(result, verdict="invalid", reasons=[observable.fault])
+            return overruled(result, observable.fault)
         doubts = self.doubts
         if self._shares_kicks and observable.name.partition(":")[0] in _OPTICAL:
             doubts += (_SHARED_KICKS,)
-        if not doubts:
-            return result
-        verdict = worst(result.verdict, "doubtful")
-        return replace(result, verdict=verdict, reasons=[*doubts, *result.reasons])
+        return doubted(result, *doubts)
 
     def _averaged(self, average: Any, observable: Observable, method: str, order: int) -> Any:
         name, values = f"column {observable.name}", observable.values

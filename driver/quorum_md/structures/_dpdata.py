@@ -9,6 +9,7 @@ from contextlib import redirect_stdout
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from .._remedies import Remedy
 from ..elements import symbol
 from ..errors import QuorumError, warn
 from ..text import PathLike, lines_of, plain_file, read_text
@@ -95,7 +96,7 @@ def _deepmd(dpdata: Any, folder: Path, elements: Sequence[str] | None) -> list[A
     """Systems of dpdata in one folder. The mixed format has several."""
     is_named = (folder / "type_map.raw").is_file()
     if not is_named and elements is None:
-        raise QuorumError(f"{folder}: has no type_map.raw; give --elements, one for each type")
+        raise QuorumError(f"{folder}: has no type_map.raw; {Remedy.ELEMENTS}")
     if any(folder.glob("set.*/real_atom_types.npy")):
         return list(dpdata.MultiSystems().load_systems_from_file(str(folder), "deepmd/npy/mixed"))
     kind = "deepmd/npy" if any(folder.glob("set.*")) else "deepmd/raw"

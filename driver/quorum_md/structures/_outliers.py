@@ -11,6 +11,7 @@ from collections.abc import Sequence
 import numpy as np
 from ase import Atoms
 
+from .._remedies import Remedy
 from ..arrays import VOIGT, Array, Integers
 from ..errors import few
 from ..units import EV_A3_GPA
@@ -165,7 +166,6 @@ def _energy_zeros(
         findings.append(
             f"{name}: energies lie {1e3 * abs(offset.value):.0f} ± {1e3 * offset.error:.1f} "
             f"meV/atom {'above' if offset.value > 0 else 'below'} those of like structures in "
-            f"{others}, as with other settings of DFT; compute them alike, or state "
-            "config_energy_weight=0 for them"
+            f"{others}, as with other settings of DFT; {Remedy.SAME_ENERGY_ZERO}"
         )
     return findings, weights

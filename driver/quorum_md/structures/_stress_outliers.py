@@ -12,6 +12,7 @@ from itertools import permutations
 import numpy as np
 from ase import Atoms
 
+from .._remedies import Remedy
 from ..arrays import Array, Integers
 from ..errors import QuorumError
 from ..units import EV_A3_GPA
@@ -36,7 +37,6 @@ _ORDERS = np.array(
     [(0, 1, 2, 4, 5, 3), (0, 1, 2, 5, 4, 3)]
     + sorted(permutations(range(6)), key=lambda order: np.sum(order != np.arange(6)))[1:]
 )
-_LEAVE_OUT = "or state config_stress_weight=0 for these structures"
 
 
 def _without_pressure(stress: Array) -> Array:
@@ -174,7 +174,7 @@ class Stresses:
         finding = (
             f"{name}: the components of the stress agree with the forces in the order "
             f"{_spelled(order)} (to {found_GPa:.2g} GPa), not in ASE's ({given_GPa:.2g} GPa); "
-            f"state stress_order={_spelled(order)} for these structures, or give --no-stress"
+            f"{str(Remedy.STRESS_ORDER).format(_spelled(order))}, or {Remedy.NO_STRESS}"
         )
         if before > 1.5 * error and agrees(_CERTAIN) and not self._states_order(rows):
             raise QuorumError(finding)
@@ -200,8 +200,8 @@ class Stresses:
         names = _spelled(np.array([0, 1, 2, *(3 + orders[best])]))
         return (
             f"{name}: the components of the stress have the order {names}, not ASE's, in at least "
-            f"{n} of {rows.sum()} structures that were compared; state stress_order={names} for "
-            "those of that source, or give --no-stress"
+            f"{n} of {rows.sum()} structures that were compared; "
+            f"{str(Remedy.STRESS_ORDER).format(names)}, or {Remedy.NO_STRESS}"
         )
 
     def _wrong_components(self, rows: Mask) -> tuple[Mask, Array]:
@@ -225,7 +225,10 @@ class Stresses:
         ):
             return ""  # if some of these structures agree, a smaller part will be named
         if not self.given[rows].any():
-            return f"{name}: expected the stress that the forces imply; compute it, {_LEAVE_OUT}"
+            return (
+                f"{name}: expected the stress that the forces imply; compute it, or "
+                f"{Remedy.NO_STRESS_OF_SOME}"
+            )
         given, implied, _ = self._compared(rows)
         given = _without_pressure(given)
         factor = self._comparison(rows, given[:, is_wrong], implied[:, is_wrong], _LIKELY).ratio()
@@ -251,7 +254,8 @@ class Stresses:
             return ""
         return (
             f"{name}: the components {' '.join(np.array(COMPONENTS)[is_wrong])} of the stress are "
-            f"{how} what the forces imply; correct their order, sign or unit, {_LEAVE_OUT}"
+            f"{how} what the forces imply; correct their order, sign or unit, or "
+            f"{Remedy.NO_STRESS_OF_SOME}"
         )
 
     def _pressures(self, parts: Sequence[Part], shares: Array) -> Iterator[str]:
@@ -264,5 +268,6 @@ class Stresses:
             yield (
                 f"{parts[offset.part].name}: the pressure lies {abs(offset.value):.2g} GPa "
                 f"{'above' if offset.value > 0 else 'below'} that of like structures, as with "
-                f"another cutoff of DFT or a kinetic part; compute the stress alike, {_LEAVE_OUT}"
+                "another cutoff of DFT or a kinetic part; compute the stress alike, or "
+                f"{Remedy.NO_STRESS_OF_SOME}"
             )

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from .._remedies import Remedy
 from ..arrays import Array
 from ..elements import symbol
 from ..errors import QuorumError
@@ -26,7 +27,7 @@ COMPONENTS = ("xx", "yy", "zz", "yz", "xz", "xy")  # of a stress, in ASE's order
 def read_mtp(path: PathLike, elements: Sequence[str] | None) -> list[Atoms]:
     """Read a .cfg file, whose types 0, 1, … are the `elements`."""
     if elements is None:
-        raise QuorumError(f"{path}: has MTP's types 0, 1, …; give --elements, one for each type")
+        raise QuorumError(f"{path}: has MTP's types 0, 1, …; {Remedy.ELEMENTS}")
     blocks = IS_MTP.split(read_text(path, "a .cfg file of MTP"))[1:]
     return list(_parsed(path, blocks, partial(_mtp, [symbol(name) for name in elements])))
 
@@ -82,7 +83,7 @@ def _mtp(elements: Sequence[str], block: str) -> Atoms:
 
     types, edges = columns["type"].astype(int), rows.get("supercell", [])
     if types.min() < 0 or types.max() >= len(elements):
-        raise QuorumError(f"has types from {types.min()} to {types.max()}; give --elements for all")
+        raise QuorumError(f"has types from {types.min()} to {types.max()}; {Remedy.ELEMENTS}")
     cell = np.zeros((3, 3))
     cell[: len(edges)] = np.array(edges, float).reshape(len(edges), 3)
     positions = vectors("cartes_") if "cartes_x" in columns else vectors("direct_") @ cell

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from .._limits import ATOM_TYPES, at_most
+from .._remedies import Remedy
 from ..elements import atomic_number, element_of_mass, spelled, symbol
 from ..errors import QuorumError, warn
 from ..text import PathLike, open_text, plain_file
@@ -129,18 +130,17 @@ def _read_n2p2(plain: str, path: PathLike, units: str | None) -> list[Atoms]:
     from ._lengths import CLOSE, usual_distance
 
     known = {None: Units.ATOMIC, "atomic": Units.ATOMIC, "metal": Units.ASE}
-    choice = "--units metal for eV and Å, or --units atomic for hartree and bohr"
     if units not in known:
-        raise QuorumError(f"{path}: units: got {units}; give {choice}")
+        raise QuorumError(f"{path}: units: got {units}; {Remedy.N2P2_UNITS}")
     with open(plain, encoding="utf-8") as text:
         frames = list(read_runnerdata(text, slice(None), input_units=known[units]))
     if units is None and (distance := usual_distance(frames)) < CLOSE:
         raise QuorumError(
             f"{path}: states no units, and in bohr its atoms would be too close ({distance:.2g} "
-            f"times their covalent distance); give {choice}"
+            f"times their covalent distance); {Remedy.N2P2_UNITS}"
         )
     if units is None:
-        warn(f"{path}: states no units, and is read in hartree and bohr; give {choice}")
+        warn(f"{path}: states no units, and is read in hartree and bohr; {Remedy.N2P2_UNITS}")
     return frames
 
 
@@ -154,7 +154,7 @@ def _check_sites(atoms: Atoms, path: PathLike) -> None:
             shares = ", ".join(f"{name} {share:g}" for name, share in parts.items())
             raise QuorumError(
                 f"{path}: a site has the occupancy {shares}, expected one element at each site; "
-                "make an ordered or random structure of it (`composition` in pin.toml)"
+                f"{Remedy.MIXED_SITES}"
             )
 
 
@@ -211,7 +211,6 @@ def _numbers(path: PathLike, types: Mapping[int, str | None]) -> dict[int, int]:
     if unknown := [str(k) for k, name in types.items() if name is None]:
         listed = " ".join(unknown) if len(unknown) <= 20 else f"{unknown[0]} … {unknown[-1]}"
         raise QuorumError(
-            f"{path}: does not say the elements of the atom types {listed}; give "
-            "--elements, one for each type"
+            f"{path}: does not say the elements of the atom types {listed}; {Remedy.ELEMENTS}"
         )
     return {k: atomic_number(str(name)) for k, name in types.items()}

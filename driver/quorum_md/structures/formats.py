@@ -11,6 +11,7 @@ from typing import Any
 
 import numpy as np
 
+from .._remedies import Remedy
 from ..arrays import Array
 from ..tables import number
 from ..units import IPI_UNITS, LAMMPS_UNITS, ipi_unit
@@ -320,10 +321,7 @@ def lost_cell(header: FrameHeader, positions_A: Array, stated: Sequence[float] |
         return np.array(Cell.new(np.reshape(stated, (3, 3)) if len(stated) == 9 else stated))
     if stated is None and (header.lost_cell or _fills_a_box(positions_A)):
         reason = f"from {header.lost_cell}" if header.lost_cell else "a crystal or a liquid"
-        raise Unusable(
-            f"has no cell, but is {reason}; give --cell A B C in Å (--cell none: atoms in vacuum), "
-            'or write Lattice="…" into its comments'
-        )
+        raise Unusable(f"has no cell, but is {reason}; {Remedy.CELL}")
     return np.zeros((3, 3))
 
 
@@ -389,9 +387,8 @@ class LammpsFormat:
         if self._units not in LAMMPS_UNITS or self._stated not in (None, self._units):
             expected = self._stated if self._stated in LAMMPS_UNITS else "metal or real"
             raise Unusable(
-                f"its units are {self._units or 'not in the file'}, expected {expected}; state "
-                "those of the LAMMPS script (--units metal, for reweight --lammps-units metal, in "
-                "Python units='metal')"
+                f"its units are {self._units or 'not in the file'}, expected {expected}; "
+                f"{Remedy.LAMMPS_UNITS}"
             )
         cell, origin, pbc = _box(items[3], items[4].splitlines())
         columns = _dump_columns(items[5])

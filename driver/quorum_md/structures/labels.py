@@ -11,6 +11,7 @@ import numpy as np
 from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 
+from .._remedies import Remedy
 from ..arrays import VOIGT, Array
 from ..errors import QuorumError, few, warn
 from ._convergence import CONVERGED_KEY
@@ -80,7 +81,7 @@ def take_results(
         elif others and not keys["forces"]:
             raise QuorumError(
                 f"{path}: forces: got {', '.join(others)}, expected some that belong to "
-                f"{keys['energy'][0]}; give --forces-key"
+                f"{keys['energy'][0]}; {Remedy.FORCES_KEY}"
             )
     called: dict[str, str] = {}
     for i, atoms, labels in zip(indices, frames, numbers, strict=True):
@@ -92,7 +93,9 @@ def take_results(
                 called.setdefault(quantity, key)
         if "energy" not in results and weights.energy > 0:
             expected = keys["energy"][0]
-            raise QuorumError(f"{path}: structure {i} has no {expected!r} in eV; give --energy-key")
+            raise QuorumError(
+                f"{path}: structure {i} has no {expected!r} in eV; {Remedy.ENERGY_KEY}"
+            )
         if "energy" in results:
             results["energy"] = float(results["energy"])
         if not np.isfinite(results.get("energy", 0.0)):
@@ -259,7 +262,7 @@ def _energies(
     plain = [key for key in keys if not names[key].variant] or [k for k in keys if k not in free]
     if len(likely) != 1 or len({names[key].variant for key in plain}) > 1:
         listed = ", ".join(keys) or "none"
-        raise QuorumError(f"{path}: energy: got {listed}, expected one; give --energy-key")
+        raise QuorumError(f"{path}: energy: got {listed}, expected one; {Remedy.ENERGY_KEY}")
     if not free or not plain:
         return plain or free
     both = [

@@ -1,6 +1,5 @@
 """Readers for structures from the files of any program, as `ase.Atoms` with all their data."""
 
-import re
 from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import islice
@@ -11,6 +10,7 @@ from ase import Atoms
 from ase.calculators.calculator import all_properties
 from ase.calculators.singlepoint import SinglePointCalculator
 
+from .._remedies import IN_THE_FILE, worded
 from ..arrays import VOIGT
 from ..elements import symbols
 from ..errors import QuorumError, warn
@@ -22,7 +22,6 @@ from .trajectory import FrameReader, Trajectory
 
 _OF_ATOMS = ("forces", "stresses", "energies", "charges", "magmoms")  # ASE's results for atoms
 _OF_HEADER = ("lattice", "pbc", "properties", "ipi_comment")  # keys that do not go into ``info``
-_ADVICE_OF_OPTIONS = re.compile(r"; [^;]*--(?:elements|units|cell)\b.*")
 
 
 def read_frames(path: PathLike, index: str = ":", **stated: Any) -> list[Atoms]:
@@ -52,13 +51,8 @@ def read_frames(path: PathLike, index: str = ":", **stated: Any) -> list[Atoms]:
 
 def _read_without_options(path: PathLike, index: str = ":", **stated: Any) -> list[Atoms]:
     """Like `read_frames`, where the user has no options for elements, units or cell."""
-    try:
+    with worded(IN_THE_FILE):
         return read_frames(path, index, **stated)
-    except QuorumError as error:
-        advice = '; write it as extended XYZ, with elements and Lattice="…"'
-        if (message := _ADVICE_OF_OPTIONS.sub(advice, str(error))) == str(error):
-            raise
-        raise QuorumError(message) from error
 
 
 def iter_frames(

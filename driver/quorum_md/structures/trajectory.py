@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from .._remedies import Remedy
 from ..arrays import Array, Integers
 from ..elements import element_of_mass, spelled
 from ..errors import QuorumError, progress
@@ -279,10 +280,9 @@ class FrameReader:
             self.elements = tuple(dict.fromkeys(self.trajectory.elements or by_number))
         if new := {*known.values()} - {*self.elements}:
             raise Unusable(
-                f"has {', '.join(sorted(new))} in a later frame, or not as stated; state all "
-                f"elements (--elements), not only {', '.join(self.elements)}"
-                + ", or leave the option out"
-                * bool(self.trajectory.elements)
+                f"has {', '.join(sorted(new))} in a later frame, or not as stated, beside "
+                f"{', '.join(self.elements)}; {Remedy.ELEMENTS}"
+                + (", or state none" if self.trajectory.elements else "")
             )
         species = np.zeros(names.shape, dtype=np.int16)
         for name, element in known.items():
@@ -301,7 +301,7 @@ class FrameReader:
         if not stated:
             raise Unusable(
                 "does not say the elements of the atoms: it has LAMMPS types in place of elements; "
-                "give --elements, one for each type (in Python elements=['Nb', 'Mo'])"
+                f"{Remedy.ELEMENTS}"
             )
         if types.min() < 0 or types.max() >= len(stated):
             listed = " ".join(stated)

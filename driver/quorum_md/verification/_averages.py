@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from ase import Atoms
 
+from .._reasons import Problem
 from ..analysis import averages_of
 from ..analysis._per import Per
 from ..analysis._sections import as_runs, files_by_run, trajectory_of_each
@@ -337,14 +338,20 @@ def _averages(
     run, averages = runs[0], {}
     for name in names:
         if RECIPES.get(name.partition(":")[0]) in MOVING and not run.table.has(name):
-            raise QuorumError(f"{name}: dynamics cannot be verified; choose a static average")
+            raise QuorumError(
+                Problem("dynamics cannot be verified", "choose a static average", subject=name)
+            )
         if name != FREE_ENERGY and difflib.get_close_matches(name.lower(), [FREE_ENERGY], 1, 0.85):
             if not run.table.has(name):
                 raise QuorumError(f'--observable: got {name}; did you mean "{FREE_ENERGY}"?')
         if run._fluctuation(name):
             raise QuorumError(
-                f"{name}: fluctuations cannot be verified; verify energy or volume in two states, "
-                "and take their difference with `quorum combine`"
+                Problem(
+                    "fluctuations cannot be verified",
+                    "verify energy or volume in two states, and take their difference with "
+                    "`quorum combine`",
+                    subject=name,
+                )
             )
     if plain := [name for name in names if name != FREE_ENERGY]:
         positions = _first_of_positions(run, plain)
@@ -385,20 +392,28 @@ def _of_driving(part: Run, observable: Observable) -> tuple[Result, Array, float
         return _alone(part).average(observable), values, share
     if column is not None and part.is_of_driving(column):
         raise QuorumError(
-            f"{name}: is computed from forces or parts of the potential, which cannot be verified; "
-            "in place of a pressure, verify the volume of a run at constant pressure"
+            Problem(
+                "is computed from forces or parts of the potential, which cannot be verified",
+                "in place of a pressure, verify the volume of a run at constant pressure",
+                subject=name,
+            )
         )
     if column is not None and _is_one_of(
         column.name, part.roles.momenta + part.roles.no_observable
     ):
         raise QuorumError(
-            f"{name}: is no function of the positions; choose another observable, "
-            "such as the potential energy"
+            Problem(
+                "is no function of the positions",
+                "choose another observable, such as the potential energy",
+                subject=name,
+            )
         )
     alone = _alone(part)
     if observable.committee is not None:
         if column is None or column.committee:
-            raise QuorumError(f"{name}: is predicted by a committee; DFT does not correct that")
+            raise QuorumError(
+                Problem("is predicted by a committee", "DFT does not correct that", subject=name)
+            )
         unit_eV = part.unit_eV(column)
         share = 1 / unit_eV if unit_eV and name == part.roles.driving else part._share(column)
         values = values[:, 0] + share * (alone.energies_eV - part.energies_eV)[:, 0]

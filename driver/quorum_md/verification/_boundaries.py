@@ -16,10 +16,10 @@ from typing import NamedTuple
 import numpy as np
 from scipy.interpolate import barycentric_interpolate
 
+from .._reasons import Kind, Reason
 from ..arrays import Array
 from ..averages._result import PlainResult
 from ..averages.free_energy import SHIFT_DOUBTFUL
-from ..averages.verdict import Reason
 from ..phases import Transition, TriplePoint
 from ..phases._balance import Balance
 from ..phases._grid import State
@@ -225,11 +225,13 @@ def _root(boundary: Boundary, linear: Array) -> tuple[Array, Array, list[Reason]
             return step, gains, []
     step[axes] = linear
     step[TEMPERATURE] = max(step[TEMPERATURE], -0.99 * lowest_K)
-    reason = (
-        "DFT may not have this transition, as the shifted free energies do not cross near it; fit "
-        "the model to these single points, and run again"
+    reason = Reason(
+        Kind.NO_TRANSITION,
+        "DFT may not have this transition, as the shifted free energies do not cross near it",
+        "fit the model to these single points, and run again",
+        level="invalid",
     )
-    return step, np.eye(len(axes)), [("invalid", reason)]
+    return step, np.eye(len(axes)), [reason]
 
 
 def _error_of_slope(boundary: Boundary, force_error: float, step: Array) -> float:
@@ -254,15 +256,20 @@ def _doubts_on_step(
     for axis, of_model in zip(boundary.axes, boundary.of_model, strict=True):
         (low, high), value = ranges[axis], of_model.mean + step[axis]
         if axis == TEMPERATURE and abs(step[axis]) > SHIFT_DOUBTFUL * of_model.mean:
-            reason = (
+            reason = Reason(
+                Kind.FAR_FROM_DFT,
                 f"DFT moves a transition by more than {SHIFT_DOUBTFUL:.0%} of its temperature, too "
-                "far for the entropies of the model; fit it to these single points, and run again"
+                "far for the entropies of the model",
+                "fit it to these single points, and run again",
             )
-            doubts.append(("doubtful", reason))
+            doubts.append(reason)
         if there.verdict != "ok" and not low <= value <= high:
             key, path = ("temperatures_K", "pressure_GPa")[axis], cells.system.file.path
-            reason = (
-                f"DFT's value lies beyond {key}; widen it, and run `quorum phases {path}` again"
+            reason = Reason(
+                Kind.EXTRAPOLATED,
+                f"DFT's value lies beyond {key}",
+                f"widen it, and run `quorum phases {path}` again",
+                level=there.verdict,
             )
-            doubts.append((there.verdict, reason))
+            doubts.append(reason)
     return doubts

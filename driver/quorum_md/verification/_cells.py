@@ -16,6 +16,7 @@ from ase import Atoms
 
 from .. import _limits
 from .._formats import Format
+from .._reasons import Problem
 from ..analysis import load_runs
 from ..arrays import Array
 from ..averages.timeseries import block_means
@@ -161,8 +162,12 @@ def sample_of(engine: Engine, cell: Cell, tell: Tell, most_runs: int) -> Sample:
             break
     if len(kept) < _N_RUNS:
         raise UselessCells(
-            f"--atoms: {cell.name} in a cell of {n_atoms} atoms leaves its phase in "
-            f"{seed - len(kept)} of {seed} short runs; give more atoms"
+            Problem(
+                f"{cell.name} in a cell of {n_atoms} atoms leaves its phase in {seed - len(kept)} "
+                f"of {seed} short runs",
+                "give more atoms",
+                subject="--atoms",
+            )
         )
     frames = read_run_frames([*kept.values()], [Trajectory(dump) for dump in kept])
     energies_eV = driving_energies_eV(frames, [*kept.values()])

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from ase import Atoms
 
+from .._reasons import Kind, Reason
 from ..averages import MeltingPoint
 from ..averages.free_energy import SHIFT_DOUBTFUL
 from ..errors import QuorumError
@@ -122,9 +123,10 @@ def shift_of_melting_point(
     size_error_K, of_size = error_of_size(terms, n, melting.mean)
     errors_K = np.sqrt(run_error_K**2 + of_slope_K**2 + size_error_K**2)
     if abs(value_K[0]) > SHIFT_DOUBTFUL * melting.mean:
-        reason = (
-            f"DFT melts {abs(value_K[0]):.0f} K away, too far for a constant entropy of fusion; "
-            "fit the model to these single points, and pin again"
+        reason = Reason(
+            Kind.FAR_FROM_DFT,
+            f"DFT melts {abs(value_K[0]):.0f} K away, too far for a constant entropy of fusion",
+            "fit the model to these single points, and pin again",
         )
-        doubts.append(("doubtful", reason))
+        doubts.append(reason)
     return Judged(Shift(value_K, parts_K, errors_K), doubts + of_size)

@@ -143,7 +143,7 @@ class SmallCells:
         facts = [fixed[key] for key in ("potential", "structure", "volume_A3")], len(atoms)
         kept_temperature(folder, facts, kelvin, pressure_GPa=pressure_GPa)
         name = f"{phase.name} {atoms.get_chemical_formula()}" if phase.is_solution else phase.name
-        words = state.words(phase, self.system).partition(" and x")[0]
+        words = state.conditions(self.system)
         cell = Cell(
             f"{name} at {words}",
             folder / "run",

@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from .._reasons import Kind, Reason, verdict_of
 from ..analysis._reports import as_json
 from ..averages._origin import Origin
 from ..averages._result import PlainResult, Result
-from ..averages.verdict import MOST_OF_ALL, worst
+from ..averages.verdict import MOST_OF_ALL
 from ..units import BOLTZMANN_EV_K
 from ._difference import Difference
 from ._sample import Sample
@@ -57,10 +58,10 @@ def corrected(
     of_model: Result,
     of_driving: Result,
     shift: Shift,
-    doubts: Sequence[tuple[str, str]],
+    doubts: Sequence[Reason],
     origin: Origin,
 ) -> Verified:
-    """The result of the driving potential plus a shift; `doubts` are verdicts with reasons."""
+    """The result of the driving potential plus a shift, with the `doubts` on that shift."""
     shape = np.shape(of_driving.mean)
     value, point_error, run_error = (
         x.reshape(shape)[()] for x in (shift.value, shift.point_error, shift.run_error)
@@ -73,8 +74,8 @@ def corrected(
         model_error=unknown,
         model_error_noise=unknown,
         members=np.empty((0, *shape)),
-        verdict=worst(of_driving.verdict, *(verdict for verdict, _ in doubts)),
-        reasons=[*dict.fromkeys([*(reason for _, reason in doubts), *of_driving.reasons])],
+        verdict=verdict_of(doubts, of_driving.verdict),
+        reasons=[*dict.fromkeys([*doubts, *of_driving.reasons])],
         origin=replace(origin, models={}, potentials=("DFT",)),
         single_point_error=point_error,
         run_error=run_error,
@@ -85,50 +86,58 @@ def corrected(
 
 def doubts_on(
     sample: Sample, difference: Difference, shift: Shift, sampling_error: Any = 0.0
-) -> list[tuple[str, str]]:
-    """Verdicts and reasons against the shift of a result that has this sampling error."""
+) -> list[Reason]:
+    """Reasons against the shift of a result that has this sampling error."""
     n, error, doubts = len(difference.rows), difference.force_error, []
     if n < USUAL_POINTS:
-        reason = (
-            f"{n} {sample.points_word} do not tell their error, expected {USUAL_POINTS}; raise -n, "
-            "and for results in files add -o"
+        reason = Reason(
+            Kind.FEW_SINGLE_POINTS,
+            f"{n} {sample.points_word} do not tell their error, expected {USUAL_POINTS}",
+            "raise -n, and for results in files add -o",
+            level="invalid" if n < _POINTS_INVALID else "doubtful",
         )
-        doubts.append(("invalid" if n < _POINTS_INVALID else "doubtful", reason))
+        doubts.append(reason)
     if error > _FORCE_ERROR_DOUBTFUL:
         is_invalid = error > _FORCE_ERROR_INVALID
         limit = _FORCE_ERROR_INVALID if is_invalid else _FORCE_ERROR_DOUBTFUL
-        reason = (
+        reason = Reason(
+            Kind.FAR_FROM_DFT,
             f"the forces of {sample.name} are off by {error:.1%} (limit {limit:.0%}), too far for "
-            "a correction; improve the model first"
+            "a correction",
+            "improve the model first",
+            level="invalid" if is_invalid else "doubtful",
         )
-        doubts.append(("invalid" if is_invalid else "doubtful", reason))
+        doubts.append(reason)
     squares = np.sum(shift.parts**2, axis=1)
     whole = squares.sum() + np.sum(shift.run_error**2) + np.sum(np.square(sampling_error))
     heaviest = int(squares.argmax())
     others_eV = np.delete(difference.rest_eV, heaviest)
     is_far = abs(difference.rest_eV[heaviest] - others_eV.mean()) > _FAR * others_eV.std(ddof=1)
     if n >= _POINTS_INVALID and is_far and squares[heaviest] > MOST_OF_ALL * whole:
-        reason = (
+        reason = Reason(
+            Kind.ONE_FRAME,
             f"the frame at step {sample.frames.steps[difference.rows[heaviest]]} of {sample.name} "
-            f"makes {squares[heaviest] / whole:.0%} of the squared error; check its "
-            "calculation, and look at it"
+            f"makes {squares[heaviest] / whole:.0%} of the squared error",
+            "check its calculation, and look at it",
         )
-        doubts.append(("doubtful", reason))
+        doubts.append(reason)
     return doubts
 
 
-def doubts_on_choice(sample: Sample) -> list[tuple[str, str]]:
+def doubts_on_choice(sample: Sample) -> list[Reason]:
     """A doubt unless the single points are those that this command chooses, or evenly spaced."""
     rows, values = sample.rows, sample.extreme_in
     if sample.frames.are_even(rows) or np.isin(rows, sample.choice[: 2 * len(rows) + 5]).all():
         return []
     if values is not None and sample.frames.are_extreme(rows, values):
         return []
-    reason = (
+    reason = Reason(
+        Kind.BIASED_FRAMES,
         "these frames were not chosen for this request, and a choice by another property biases "
-        "the result; let -o write frames for it"
+        "the result",
+        "let -o write frames for it",
     )
-    return [("doubtful", reason)]
+    return [reason]
 
 
 @dataclass(frozen=True)

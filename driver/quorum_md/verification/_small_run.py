@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from .._reasons import Kind, Reason
 from ..arrays import Array
 from ..averages import Result
 from ..runs.run import Run
@@ -19,10 +20,10 @@ _LEAST_PART = 0.5  # of the latent heat, that small cells must have
 
 
 class Judged(NamedTuple):
-    """A shift, and the verdicts and reasons against it."""
+    """A shift, and the reasons against it."""
 
     shift: Shift
-    doubts: list[tuple[str, str]]
+    doubts: list[Reason]
 
     def times(self, factor: float) -> "Judged":
         """The shift of a multiple of the observable."""
@@ -50,7 +51,7 @@ def per_atom(sample: Sample, n: int | None = None) -> Judged:
 
 def error_of_size(
     terms: Sequence[tuple[Sample, float]], n: int | None, kelvin: float | None
-) -> tuple[float, list[tuple[str, str]]]:
+) -> tuple[float, list[Reason]]:
     """The error of a transition's shift because small cells lack a part of its latent heat, and
     the doubts on it.
 
@@ -66,8 +67,12 @@ def error_of_size(
     heats_eV, slope = heats_and_slope(samples, n, of_volumes=not kelvin)
     found, whole = float(heats_eV @ factors), kelvin or -1.0
     part = found / whole
-    reason = f"the small cells have {part:.0%} of the change in the transition; give more --atoms"
-    doubts = [] if _LEAST_PART < part < 1 / _LEAST_PART else [("doubtful", reason)]
+    reason = Reason(
+        Kind.FINITE_SIZE,
+        f"the small cells have {part:.0%} of the change in the transition",
+        "give more --atoms",
+    )
+    doubts = [] if _LEAST_PART < part < 1 / _LEAST_PART else [reason]
     return float(abs(slope * (whole - found))), doubts
 
 

@@ -14,6 +14,7 @@ from typing import Any
 
 import numpy as np
 
+from .._reasons import Kind, Reason
 from ..arrays import Array
 from ..averages._result import PlainResult
 from ..phases import TieLine, Transition
@@ -137,7 +138,12 @@ class ShiftedDiagram:
         error = math.hypot(run_error[0], between_cells, factors @ self._of_heat_eV, of_mixing)
         for phase, _ in response.parts:
             if phase.name not in self._measured:
-                reason = f"{phase.name} has no single points; fit the model to these, and run again"
-                doubts.append(("invalid", reason))
+                reason = Reason(
+                    Kind.FEW_SINGLE_POINTS,
+                    f"{phase.name} has no single points",
+                    "fit the model to these, and run again",
+                    level="invalid",
+                )
+                doubts.append(reason)
         errors = Shift(np.zeros(1), parts, np.array([error]))
         return replace(corrected(of_model, shifted, errors, doubts, shifted.origin), shift=shift)

@@ -9,14 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from .._advice import fact_of
+from ..._reasons import CURED_BY_LENGTH, OF_MEMBERS, kind_of, problem_in
 from ..averaged import AveragedRun
 from ..labels import NeedsPerson
 from ..rounds import Value
 
 LONGEST = 32  # of a run, in units of [run] steps
 _LONGEST_FOR_MEMBERS = 4  # the same for a doubt on the members, which more data cure better
-_OF_MEMBERS, _CURABLE = "members disagree by", "run longer"  # words in reasons of `averages.judge`
 
 
 class Sampled(NamedTuple):
@@ -28,7 +27,7 @@ class Sampled(NamedTuple):
 
 def _is_too_short(value: Value) -> bool:
     return value.verdict != "ok" and any(
-        _CURABLE in reason and _OF_MEMBERS not in reason for reason in value.reasons
+        kind_of(reason) in CURED_BY_LENGTH - OF_MEMBERS for reason in value.reasons
     )
 
 
@@ -51,7 +50,7 @@ def need_of(value: Value, error: float, length: float) -> str | None:
         return "sampling noise hides its model error" if length < LONGEST else None
     if value.verdict == "ok":
         return ""
-    is_curable = all(_CURABLE in reason for reason in value.reasons)
+    is_curable = all(kind_of(reason) in CURED_BY_LENGTH for reason in value.reasons)
     return "its model error is in doubt" if is_curable and length < _LONGEST_FOR_MEMBERS else None
 
 
@@ -107,7 +106,7 @@ def _check_within_reach(value: Value, error: float, n_steps: int, steps: int) ->
     why = f"± {error:g} needs about {_rough(needed)}" if needed > n_steps else value.reasons[0]
     more = _rough(max(needed, 2 * n_steps) / (LONGEST / 4))
     raise NeedsPerson(
-        f"{where}, and {fact_of(why)}; set steps = {more} in [run], or allow a larger error"
+        f"{where}, and {problem_in(why).fact}; set steps = {more} in [run], or allow a larger error"
     )
 
 

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING
 from ase import Atoms
 
 from ..._programs import search_path
+from ..._reasons import problem_in
 from ...lammps import plugin
 from ...pinning import analyse
 from ...pinning.input import read_pin
 from ...verification._cells import PATIENT_RUNS, UselessCells
 from ...verification._melting import shift_of_melting_point
 from ...verification._pin_cells import samples_of
-from .._advice import fact_of
 from .._by_phases import first_obstacle
 from .._plan import BOX_ATOMS
 from ..melting import MeltingRun, early_melting_point
@@ -150,7 +150,7 @@ class MeltingPoint(Transition):
                 PATIENT_RUNS,
             )
         except UselessCells as error:
-            raise NotCovered(fact_of(str(error)).removeprefix("--atoms: ")) from error
+            raise NotCovered(problem_in(error).fact) from error
         return Study(
             [*zip(samples, self.phases, strict=True)],
             lambda: [correction_of(values[0], shift_of_melting_point(melting, samples))],

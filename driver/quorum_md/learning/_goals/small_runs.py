@@ -7,12 +7,12 @@ from typing import NamedTuple
 
 import numpy as np
 
+from ..._reasons import problem_in
 from ...errors import QuorumError
 from ...observables import RECIPES
 from ...runs.lammps.script import ALIASES
 from ...verification._averages import _miss
 from ...verification._small_run import Judged, SmallRun
-from .._advice import fact_of
 from .._verified import Correction
 from ..averaged import AveragedRun, _Left
 from ..rounds import Value
@@ -70,9 +70,9 @@ def check_covered(run: SmallRun, observable: str) -> None:
     try:
         average = run.average(observable)
     except QuorumError as error:
-        raise NotCovered(fact_of(str(error)).removeprefix(f"{observable}: ")) from error
+        raise NotCovered(problem_in(error).fact) from error
     if average.verdict != "ok":
-        raise NotCovered(f"{where}: {fact_of(average.reasons[0])}")
+        raise NotCovered(f"{where}: {problem_in(average.reasons[0]).fact}")
 
 
 def scale_of(observable: str, large: Value, small: Value, run: AveragedRun, ratio: float) -> float:

@@ -9,7 +9,7 @@ import numpy as np
 from ase import Atoms
 
 from ..._dft.inputs import bare, stated
-from ...averages.verdict import worst
+from ..._reasons import verdict_of
 from ...verification._cells import unflipped
 from ...verification._sample import Sample
 from ...verification._small_run import Judged
@@ -40,8 +40,8 @@ def correction_of(
         float(shift.value[place]),
         float(shift.point_error[place]),
         float(np.hypot(shift.run_error[place], size_error)),
-        worst("ok", *(verdict for verdict, _ in doubts)),
-        [*dict.fromkeys(reason for _, reason in doubts)],
+        verdict_of(doubts),
+        [*dict.fromkeys(doubts)],
     )
 
 

@@ -13,12 +13,12 @@ import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
+from ..._reasons import as_reason, problem_in
 from ...verification._boundaries import alone
 from ...verification._cells import UselessCells
 from ...verification._phase_cells import SmallCells, Start
 from ...verification._small_run import Judged
 from ...verification._transitions import DiagramStudy
-from .._advice import fact_of
 from .._by_phases import PhasesRun, nearest_transition
 from .._plan import Plan
 from .._verified import Correction
@@ -140,12 +140,12 @@ class Transition(Goal):
         try:
             study = DiagramStudy(cells, [alone(transition, "", cells)])
         except UselessCells as error:
-            raise NotCovered(fact_of(str(error)).removeprefix("--atoms: ")) from error
+            raise NotCovered(problem_in(error).fact) from error
 
         def corrections() -> list[Correction]:
             (((there, (shift, doubts)),),) = study.moved()
             if there.verdict not in ("ok", transition.verdict):  # at the temperature of DFT
-                doubts = [*doubts, *((there.verdict, reason) for reason in there.reasons)]
+                doubts = [*doubts, *map(as_reason, there.reasons)]
             further = math.sqrt(max(0.0, there.sampling_error**2 - transition.sampling_error**2))
             return [correction_of(values[0], Judged(shift, doubts), 0, further)]
 

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 import numpy as np
 import torch
 
+from ..._reasons import Kind, Reason
 from ...arrays import Array
 from ...averages.reliability import (
     Score,
@@ -50,7 +51,13 @@ def judge(
     are from another source. Returns α, its standard error, the scores of the groups, and the errors
     of all energies (n,) and forces (m,)."""
     if not apart:
-        warn("no held-out structures: the spread is not calibrated; see `quorum calibrate`")
+        warn(
+            Reason(
+                Kind.FEW_SINGLE_POINTS,
+                "no held-out structures: the spread is not calibrated",
+                "see `quorum calibrate`",
+            )
+        )
         return 1.0, None, [], np.zeros(0), np.zeros(0)
     squares, off = [], []
     for batch in apart:
@@ -73,8 +80,11 @@ def judge(
     error_of_alpha = alpha_error(alpha, v, fitted=True)
     if len(y) < CALIBRATION_MIN:
         warn(
-            f"fit: α rests on {len(y)} held-out structures; give more, or run `quorum calibrate` "
-            "with others"
+            Reason(
+                Kind.FEW_SINGLE_POINTS,
+                f"fit: α rests on {len(y)} held-out structures",
+                "give more, or run `quorum calibrate` with others",
+            )
         )
     table = scores(y, rescaled(v, alpha), n_atoms, labels, np.concatenate(squares))
     report = [table[0], *sorted(table[1:], key=lambda score: score.group)]

@@ -17,6 +17,7 @@ import torch
 from ase import Atoms
 from ase.data import covalent_radii
 
+from ..._remedies import Remedy
 from ...arrays import Array, Integers
 from ...errors import QuorumError, warn
 from ...neighbours import NeighborList, periodic_box
@@ -63,7 +64,7 @@ def check_frames(frames: Sequence[Atoms], n_members: int) -> None:
     if len(frames) < 2 * n_members:
         raise QuorumError(
             f"fit: got {len(frames)} structures, expected at least {2 * n_members}; add some, or "
-            "lower --members"
+            f"{Remedy.FEWER_MEMBERS}"
         )
     check_label_units(frames, "fit")
 

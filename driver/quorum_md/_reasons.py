@@ -1,0 +1,199 @@
+"""Reasons against a result, as data. Code decides by the kind of a reason, never by its text."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from enum import StrEnum, auto
+from typing import Any, Self, TypeVar
+
+T = TypeVar("T")
+VERDICTS = ("ok", "doubtful", "invalid")
+
+
+class Kind(StrEnum):
+    """The kinds of reasons. Their values are in JSON, and docs/reference/reasons.md has each."""
+
+    # sampling
+    SHORT_RUN = auto()
+    DRIFT = auto()
+    BAD_START = auto()
+    ONE_FRAME = auto()
+    RUNS_DISAGREE = auto()
+    FEW_WEIGHTED_FRAMES = auto()
+    RARE_FRAMES = auto()
+    NONLINEAR_FORMULA = auto()
+    FLUCTUATIONS_DISAGREE = auto()
+    FINITE_SIZE = auto()
+    # the members of a committee
+    HIGHER_ORDERS = auto()
+    UNRESOLVED_ORDER = auto()
+    FEW_EFFECTIVE_SAMPLES = auto()
+    MEMBERS_OUT_OF_RANGE = auto()
+    MEMBERS_BY_COVARIANCE = auto()
+    MEMBERS_MISS_DFT = auto()
+    MEMBER_RUNS = auto()
+    # the model
+    OUTSIDE_DATA = auto()
+    BRIEFLY_OUTSIDE_DATA = auto()
+    OTHER_POTENTIAL = auto()
+    # the set-up of a run
+    WRONG_ENSEMBLE = auto()
+    DISTURBED_DYNAMICS = auto()
+    CHANGING_BIAS = auto()
+    OTHER_BIAS = auto()
+    RUNNING_AVERAGE = auto()
+    WRONG_SYMMETRY = auto()
+    DIPOLE_JUMP = auto()
+    WRONG_CURRENT = auto()
+    # changes of a phase
+    MELTS = auto()
+    TRANSFORMS = auto()
+    LEAVES_SITES = auto()
+    FREEZES = auto()
+    DOES_NOT_FLOW = auto()
+    DOES_NOT_MELT = auto()
+    BOILS = auto()
+    COLLAPSES = auto()
+    BREAKS_MOLECULE = auto()
+    ORDERS = auto()
+    NO_SWAPS = auto()
+    STICKS = auto()
+    RUN_FAILS = auto()
+    # free energies and transitions
+    EXTRAPOLATED = auto()
+    OPEN_CYCLE = auto()
+    UNEVEN_STATES = auto()
+    IRREVERSIBLE = auto()
+    STRAINED = auto()
+    UNRESOLVED_CROSSING = auto()
+    NO_TRANSITION = auto()
+    REFUSED_RUN = auto()
+    UNBOUND_VACANCY = auto()
+    QUANTUM_ORDERS = auto()
+    NOT_RUN = auto()
+    # verification by DFT
+    FEW_SINGLE_POINTS = auto()
+    BIASED_FRAMES = auto()
+    FAR_FROM_DFT = auto()
+    # others
+    OTHER = auto()
+
+
+# Kinds that concern only the members of a committee, and not the run or its mean.
+OF_MEMBERS = frozenset(
+    {
+        Kind.HIGHER_ORDERS,
+        Kind.UNRESOLVED_ORDER,
+        Kind.FEW_EFFECTIVE_SAMPLES,
+        Kind.MEMBERS_OUT_OF_RANGE,
+        Kind.MEMBERS_BY_COVARIANCE,
+        Kind.MEMBERS_MISS_DFT,
+        Kind.MEMBER_RUNS,
+    }
+)
+CURED_BY_LENGTH = frozenset(
+    {
+        Kind.SHORT_RUN,
+        Kind.DRIFT,
+        Kind.ONE_FRAME,
+        Kind.RUNS_DISAGREE,
+        Kind.NONLINEAR_FORMULA,
+        Kind.FLUCTUATIONS_DISAGREE,
+        Kind.UNRESOLVED_ORDER,
+        Kind.FEW_EFFECTIVE_SAMPLES,
+    }
+)
+
+
+class Problem(str):
+    """The sentence "subject: fact; advice", whose parts a caller can use by themselves.
+
+    It is the message of a `QuorumError` that another command reports in its own words.
+    """
+
+    fact: str
+    advice: str
+    subject: str  # the key, option or observable that the fact is about, or ""
+
+    def __new__(cls, fact: str, advice: str = "", subject: str = "") -> Self:
+        text = f"{fact}; {advice}" if advice else fact
+        self = super().__new__(cls, f"{subject}: {text}" if subject else text)
+        self.fact, self.advice, self.subject = str(fact), str(advice), subject
+        return self
+
+    def __getnewargs__(self) -> tuple[Any, ...]:  # for copies, and for other MPI ranks
+        return self.fact, self.advice, self.subject
+
+    def about(self, subject: str) -> Problem:
+        """The same fact and advice with another subject."""
+        return Problem(self.fact, self.advice, subject)
+
+
+class Reason(Problem):
+    """A sentence against a result. Its `level` is the verdict that it gives by itself."""
+
+    kind: Kind
+    level: str
+
+    def __new__(cls, kind: Kind, fact: str, advice: str = "", level: str = "doubtful") -> Self:
+        self = super().__new__(cls, fact, advice)
+        self.kind, self.level = kind, level
+        return self
+
+    def __getnewargs__(self) -> tuple[Any, ...]:
+        return self.kind, self.fact, self.advice, self.level
+
+    def about(self, subject: str) -> Reason:
+        """The same reason, whose fact begins with the file, phase or result that it is about."""
+        return self.but(fact=f"{subject}: {self.fact}") if subject else self
+
+    def but(self, **parts: str) -> Reason:
+        """A reason of the same kind with another `fact`, `advice` or `level`."""
+        own = {"fact": self.fact, "advice": self.advice, "level": self.level}
+        return Reason(self.kind, **own | parts)
+
+
+def problem_in(source: str | BaseException) -> Problem:
+    """The parts of a message or of an exception's. A plain message is all fact."""
+    message = source if isinstance(source, str) else next(iter(source.args), "")
+    return message if isinstance(message, Problem) else Problem(str(source))
+
+
+def as_reason(text: str, level: str = "doubtful") -> Reason:
+    """A reason as it is. A plain sentence, which a user's program may give, gets this level."""
+    return text if isinstance(text, Reason) else Reason(Kind.OTHER, text, level=level)
+
+
+def kind_of(reason: str) -> Kind:
+    """The kind of a reason; `Kind.OTHER` for any other text."""
+    return as_reason(reason).kind
+
+
+def without_advice(reasons: Iterable[str]) -> list[str]:
+    """The same reasons for a command that acts by itself."""
+    return [as_reason(reason).but(advice="") for reason in reasons]
+
+
+def verdict_of(reasons: Iterable[str], at_least: str = "ok") -> str:
+    """The most severe level among some reasons and a verdict."""
+    return max([at_least, *(as_reason(x).level for x in reasons)], key=VERDICTS.index)
+
+
+def doubted(result: T, *reasons: str) -> T:
+    """A result with further reasons before its own, and with the verdict that they give."""
+    own: Any = result
+    every = [*dict.fromkeys([*reasons, *own.reasons])]
+    return replace(own, verdict=verdict_of(reasons, own.verdict), reasons=every)
+
+
+def overruled(result: T, reason: str) -> T:
+    """A result that is invalid for one reason, beside which its own would mislead."""
+    own: Any = result
+    return replace(own, verdict="invalid", reasons=[reason])
+
+
+def reasons_for_json(reasons: Iterable[str]) -> dict[str, list[str]]:
+    """The keys of JSON that hold the reasons of a result."""
+    texts = [*reasons]
+    return {"reasons": texts, "reason_kinds": [kind_of(text).value for text in texts]}
