@@ -25,7 +25,14 @@ from test_stored_workflows import COMMANDS, continued, opened, unpacked
 import argon_tools
 from water_like import bonds_of, water
 
-QUORUM = [sys.executable, "-m", "quorum_md.cli"]
+# the command, whose loop of `learn` ends its pinning after two parts
+MAIN = """import sys
+from quorum_md.cli import main
+from quorum_md.learning._goals import melting_point
+melting_point._MOST_PARTS = 1
+sys.exit(main())
+"""
+QUORUM = [sys.executable, "-c", MAIN]
 EMT = "from ase.calculators.emt import EMT\n\n\ndef calculator(atoms):\n    return EMT()\n"
 LEARN = """[structure]
 file = "cell.xyz"

@@ -7,6 +7,7 @@ import numpy as np
 from .._reasons import Kind, Reason
 from ..arrays import Array
 from ..averages.currents import zero_frequency
+from ..runs._departures import reason_of
 from ._currents import Sample
 
 _TIMES_DOUBTFUL, _TIMES_INVALID = 50, 10  # fewest relaxation times
@@ -30,8 +31,8 @@ def faults_of_runs(samples: Sequence[Sample]) -> list[Reason]:
 
 def _departure(sample: Sample) -> Reason | None:
     """A fault if a run has left the data of its model."""
-    departures = sample.table.departures
-    return departures[0].sentence.about(sample.table.path) if departures else None
+    reason = reason_of(sample.table.departures, sample.table.steps)
+    return reason and reason.about(sample.table.path)
 
 
 def _drift(sample: Sample) -> Reason | None:

@@ -5,9 +5,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from .._reasons import doubted
+from .._reasons import doubted, overruled
 from ..averages import FreeEnergies, MeltingPoint, free_energies, melting_point
 from ..errors import QuorumError, warn
+from ..runs._departures import reason_of
 from ..runs.pool import check_models, pooled
 from ..runs.run import check_atoms
 from ..tables import PathLike
@@ -69,6 +70,8 @@ def free_energies_of(
             order=order,
         )
         energies = doubted(energies, *frames.doubts)
+        if outside := reason_of(frames.departures, frames.steps):
+            energies = overruled(energies, outside.about(frames.table.path))
         origin = frames._origin("free energy", "eV/atom" if n_atoms else "eV")
         parts.append(replace(energies, origin=origin).per(n))
     return parts[0] if not minus else parts[0].minus(parts[1])

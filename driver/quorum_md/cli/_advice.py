@@ -26,7 +26,7 @@ _BY_OPTION = (  # of two options for one remedy, the later one counts
     ("energy_key", Remedy.ENERGY_KEY, "give --energy-key"),
     ("forces_key", Remedy.FORCES_KEY, "give --forces-key"),
     ("stress", Remedy.NO_STRESS, "give --no-stress"),
-    ("members", Remedy.FEWER_MEMBERS, "lower --members"),
+    ("n_members", Remedy.FEWER_MEMBERS, "lower --members"),
     ("learning_rate", Remedy.STABLE_TRAINING, "lower --learning-rate"),
 )
 

@@ -23,10 +23,16 @@ from .model import _OUTSIDE_KEY, _STOP, IpiModel
 class Lookout:
     """Alarm of all systems of a simulation, which it joins when it is made.
 
-    *fail* ends i-PI with an error.
+    *fail* ends i-PI with an error. *note* gets each line that says that the run is outside.
     """
 
-    def __init__(self, simulation: Any, fail: Callable[[QuorumError], NoReturn]) -> None:
+    def __init__(
+        self,
+        simulation: Any,
+        fail: Callable[[QuorumError], NoReturn],
+        note: Callable[[str], None] = lambda _: None,
+    ) -> None:
+        self._note = note
         self._simulation, self._fail, self._has_warned = simulation, fail, False
         self._heard: deque[tuple[Any, str]] = deque()  # systems, and the findings of clients
         self._watched: list[tuple[Any, IpiModel, History]] = []
@@ -80,6 +86,7 @@ class Lookout:
             self._heard.append((system, finding))
 
     def _write(self, system: Any, step: int, finding: str) -> None:
+        self._note(line_of(step, finding))
         for output in patches.outputs_of(self._simulation, "PropertyOutput"):
             if output.system is system:  # i-PI writes in the encoding of the locale
                 output.out.write(f"# {line_of(step, finding)}\n".replace("Å", "Angstrom"))

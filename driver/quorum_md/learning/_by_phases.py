@@ -33,7 +33,7 @@ from ..phases._survey import Survey
 from ..phases._system import read_system
 from ..structures._write import write_frames
 from ._formats import PHASES_PART_FORMAT
-from ._round import Value, _values_of
+from ._round import Value, _values_of, with_brief_departures_allowed
 from .input import LearnInput
 from .labels import OutOfTime
 from .melting import _time_limit, _with_held_out
@@ -240,7 +240,8 @@ class PhasesRun:
 
 def nearest_transition(diagram: Diagram, kelvin: float) -> Transition | None:
     """The transition that is nearest to a temperature, if there is one."""
-    return min(diagram.transitions, key=lambda x: abs(x.mean - kelvin), default=None)
+    nearest = min(diagram.transitions, key=lambda x: abs(x.mean - kelvin), default=None)
+    return nearest and with_brief_departures_allowed(nearest)
 
 
 def _spread_eV(survey: Survey) -> float:

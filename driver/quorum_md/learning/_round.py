@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, TypeVar
 
 import numpy as np
 
+from .._reasons import Kind, kind_of, verdict_of
 from ..averages._origin import Origin
 from ..averages._result import Result, is_bound
 from ._verified import Record
 from .input import MEMBERS_MIN, Average
+
+R = TypeVar("R", bound=Result)
 
 
 @dataclass
@@ -64,6 +67,19 @@ class Value(Result):
     def is_met(self, error: float) -> bool:
         """The average is ok, and neither of its errors is larger."""
         return self.verdict == "ok" and max(self.sampling_error, self.model_error) <= error
+
+
+def with_brief_departures_allowed(result: R) -> R:
+    """A result without the reasons that only say that its runs left the data briefly.
+
+    The alarm compares each atom with the extremes of a few small cells, so that it is raised now
+    and then in any long run of the loop. New DFT results test the last committee in its place.
+    """
+    own: Any = result
+    rest = [x for x in result.reasons if kind_of(x) != Kind.BRIEFLY_OUTSIDE_DATA]
+    return (
+        result if rest == result.reasons else replace(own, verdict=verdict_of(rest), reasons=rest)
+    )
 
 
 def _values_of(result: Result, temperature_K: float, observable: str) -> list[Value]:

@@ -43,6 +43,7 @@ from ..lammps._running import (
 )
 from ..observables import RECIPES, Trajectory
 from ..runs import ipi, lammps
+from ..runs._departures import Outside
 from ..runs.run import Run
 from ..structures._write import write_frames
 from ..units import EV_A3_BAR, EV_A3_GPA
@@ -63,7 +64,6 @@ _FROZEN = Reason(
     Kind.FREEZES, "the melt has frozen, or is too viscous for this run", level="invalid"
 )
 _MELTED = Reason(Kind.MELTS, "the crystal has melted", level="invalid")
-_MOST_OUTSIDE = 0.25  # part of the frames in which the alarm of the model may be on
 _IN_MELT, _IN_CRYSTAL = 0.3, 0.5  # least and most `_wandering`; vibrations make 0.2 at most
 _SWAPS = 0.02  # trials in a step, for each atom that takes part
 # The volume swings with a period of about 100 fs. Frames in step with it would all be alike.
@@ -176,19 +176,17 @@ class AveragedRun(ABC):
     def _usable(self) -> list[Run]:
         """The output of all parts; raises `_Left` if the run has left its data or its phase.
 
-        The alarm of the model compares each atom with the extremes of a few small cells, so that
-        it is raised now and then in any long run. Only a lasting one counts.
+        A brief departure does not count, as in `with_brief_departures_allowed`.
         """
         if self.has_left:
             text = (self.folder / _LEFT).read_text(errors="replace")
             sentence, _, kind = text.strip().partition("\n")
             reason = restored(sentence, "invalid", kind)
             raise _Left(_LEFT_REASON if reason.kind == Kind.OTHER else reason)
-        runs, n_outside = self._read(), 0
-        for run in runs:
-            for x in run.departures:
-                n_outside += int(np.sum((x.step <= run.steps) & (run.steps < x.end_step)))
-        if n_outside > _MOST_OUTSIDE * sum(len(run.steps) for run in runs):
+        runs = self._read()
+        parts = [Outside.at(run.departures, run.steps) for run in runs]
+        outside = Outside.joined(parts, [len(run.steps) for run in runs])
+        if any(reason.kind == Kind.OUTSIDE_DATA for reason in outside.reasons("the run")):
             raise self._leave()
         if self._setup.is_melt and self._wandering() < _IN_MELT:
             raise self._leave(_FROZEN)

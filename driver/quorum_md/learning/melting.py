@@ -28,7 +28,7 @@ from ..pinning.surroundings import INPUT, write_input
 from ..structures._write import write_frames
 from ..units import thermal_energy_eV
 from ._formats import PART_FORMAT
-from ._round import _values_of
+from ._round import _values_of, with_brief_departures_allowed
 from .cells import MELT_STRAINS
 from .input import MELTING_POINT, Dynamics
 from .labels import OutOfTime, is_held_out
@@ -311,5 +311,5 @@ class MeltingRun:
             fact = next(iter(report.refused), report.branches[0].reason)
             reason = Reason(kind, f"{folder}: {fact}", level="invalid")
             return Value(kelvin, sampling_error=math.inf, reasons=[reason])
-        (value,) = _values_of(melting, kelvin, MELTING_POINT)
+        (value,) = _values_of(with_brief_departures_allowed(melting), kelvin, MELTING_POINT)
         return _with_held_out(value, self.shift_eV, melting.slope_eV_K)

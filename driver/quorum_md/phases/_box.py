@@ -16,6 +16,7 @@ import numpy as np
 from ..arrays import Array, Integers
 from ..elements import mass_Da
 from ..lammps.replica import Replica
+from ..runs._departures import Outside, of_looks
 from ..units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV, LAMMPS_UNITS
 from ._grid import State
 from ._potential import Potential
@@ -190,6 +191,16 @@ class Box(Replica):
     def gaps_eV(self) -> Array:
         """(K,) energies of the members less the driving one."""
         return self._member_energies_eV() - self.energy_eV()
+
+    def outside(self, since_step: int) -> dict[str, Any]:
+        """The keys of a block that say how the steps after this one left the data of the model.
+
+        It ends the log. Only the first rank, which writes the block, reads that.
+        """
+        self.do("log none")
+        lines = self.log.read_text(errors="replace").splitlines() if self.comm.rank == 0 else []
+        found = Outside.at(of_looks(lines), np.arange(since_step, self.step + 1))
+        return {"outside": found.finding, "outside_share": found.share}
 
     def thermo(self, keyword: str) -> float:
         return float(self._get(lambda: self._lmp.get_thermo(keyword)))

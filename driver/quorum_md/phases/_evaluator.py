@@ -5,7 +5,6 @@ from __future__ import annotations
 import numpy as np
 
 from ..arrays import Array
-from ..runs._departures import of_lammps_run
 from ..units import EV_A3_GPA
 from ._box import Box
 
@@ -45,10 +44,3 @@ class Evaluator(Box):
         pressures = self._get(lambda: self._lmp.numpy.extract_compute("thermo_press", 0, 1))
         factor = self.units.pressure_GPa / EV_A3_GPA * self._cell_A.diagonal().prod()
         return np.asarray(pressures[_VOIGT] * factor)
-
-    def outside(self, since_step: int) -> str:
-        """How the evaluations after a step of LAMMPS left the data of the model, or ""."""
-        self.do("log none")  # this closes the file
-        lines = self.log.read_text(errors="replace").splitlines() if self.comm.rank == 0 else []
-        late = [x.finding for x in of_lammps_run(lines, self.step) if x.end_step > since_step]
-        return late[0] if late else ""

@@ -81,13 +81,9 @@ class FreeEnergy:
         spans = np.array([np.log(RUNG), np.ptp(survey.system.pressures_GPa) / 3 + 1e-9, 0.1])
         for means in survey.states.values():
             gaps = np.r_[np.log(means.state[0] / state[0]), np.subtract(means.state, state)[1:]]
-            if means.outside and (np.abs(gaps) < spans).all():
+            if means.outside.finding and (np.abs(gaps) < spans).all():
                 words = means.planned.words(survey.phase, survey.system)
-                text = f"{self.name} left the data of the model at {words}: {means.outside}"
-                return [
-                    *doubts,
-                    Reason(Kind.OUTSIDE_DATA, text, "fit the model to such structures too"),
-                ]
+                doubts += means.outside.reasons(self.name, f"at {words}")
         return doubts
 
 

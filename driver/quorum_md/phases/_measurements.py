@@ -11,10 +11,11 @@ from scipy.special import chdtrc
 
 from ..arrays import Array
 from ..averages.timeseries import variance_of_mean
+from ..runs._departures import Outside
 from ..units import EV_A3_GPA, thermal_energy_eV
 from ._grid import State
 from ._reference import of_fluid_eV, of_springs_eV
-from ._store import Block
+from ._store import Block, outside_of
 from ._surface import FRACTION, PRESSURE, Stencil, differentiated, enthalpy_at, value_at
 from ._swaps import KAPPA_KT
 from ._symmetry import BAROSTATS
@@ -53,7 +54,7 @@ class StateMeans:
     means: list[Mean]  # hardly correlated with each other
     shifts: Cumulant | None  # first and second cumulant; None without a committee
     third: Cumulant | None
-    outside: str  # how the run left the data of the model, or ""
+    outside: Outside
     has_strays: bool
     shear_GPa: float  # largest difference of the pressures along two axes
 
@@ -116,7 +117,7 @@ def state_means(
     )
     n_rows = [len(block["volume_A3"]) for block in blocks]
     pressures_GPa = np.average([block["pressures_GPa"] for block in blocks], axis=0, weights=n_rows)
-    outside = next((str(block["outside"]) for block in blocks if block["outside"]), "")
+    outside = outside_of(blocks)
     steps = sum(int(block["recorded_steps"]) for block in blocks)
     return StateMeans(planned, state, steps, float(volumes_A3.mean()), means, shifts, third,
                       outside, has_strays, float(np.ptp(pressures_GPa)))  # fmt: skip

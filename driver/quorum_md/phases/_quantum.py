@@ -180,10 +180,7 @@ class Nuclei:
         if nearest.change:
             text = f"the path integrals of {name} are extrapolated, as at {words} {nearest.change}"
             return [Reason(Kind.EXTRAPOLATED, text)]
-        if nearest.outside:
-            text = f"the beads of {name} left the data of the model at {words}: {nearest.outside}"
-            return [Reason(Kind.OUTSIDE_DATA, text, "fit the model to such structures too")]
-        return []
+        return nearest.outside.reasons(f"the beads of {name}", f"at {words}")
 
 
 def _constant(value: float, error: float) -> Surface:

@@ -15,6 +15,7 @@ from numpy.polynomial import Legendre
 from .. import _limits
 from ..arrays import Array
 from ..averages.timeseries import variance_of_mean
+from ..runs._departures import Outside
 from ..units import thermal_energy_eV
 from ._grid import State
 from ._measurements import Cumulant, cumulants, rows_of
@@ -28,7 +29,7 @@ from ._quantum_terms import (
     quanta_eV,
 )
 from ._smooth import Datum
-from ._store import Block
+from ._store import Block, outside_of
 from ._survey import Survey
 
 KIND = "paths"
@@ -129,6 +130,6 @@ class MassIntegral:
         return cumulants(gaps_eV, self._kT_eV, self.survey.phase.n_atoms)[0]
 
     @property
-    def outside(self) -> str:
-        """How the beads of the true masses left the data of the model, or ""."""
-        return next((str(x["outside"]) for x in self.blocks(self.kinds[-1]) if x["outside"]), "")
+    def outside(self) -> Outside:
+        """How the beads of the true masses left the data of the model."""
+        return outside_of(self.blocks(self.kinds[-1]))

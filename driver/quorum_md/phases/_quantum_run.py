@@ -67,7 +67,7 @@ def run_paths(bench: Bench, state: State, number: int, n: int, start: Block, kin
                 advance()
             settled = box.step
             block |= _record(box, advance, watch_of(phase, cell_A), n // ROW_STEPS, block)
-            block["outside"] = box.outside(settled)
+            block |= box.outside(settled)
         except QuorumError as error:
             block["change"] = change_by(error)
     if bench.comm.rank == 0 and kind_of(block["change"]) != Kind.RUN_FAILS:

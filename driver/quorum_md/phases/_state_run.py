@@ -9,7 +9,6 @@ import numpy as np
 
 from .._reasons import Kind, Reason, kind_of
 from ..errors import QuorumError
-from ..runs._departures import of_lammps_run
 from ..units import EV_A3_GPA, thermal_energy_eV
 from ._box import Bench, Box, Frame
 from ._grid import State
@@ -71,16 +70,12 @@ def _attempt(
             if not number:
                 run.settle()
             block = run.record(n_steps)
+            block |= box.outside(box.step - block["recorded_steps"])
         except (PhaseChanged, QuorumError) as error:
             block = {"change": change_by(error)}
         block |= {"steps": box.step}
-    if bench.comm.rank == 0:
-        departures = of_lammps_run(log.read_text(errors="replace").splitlines(), block["steps"])
-        first_step = block["steps"] - block.get("recorded_steps", n_steps)
-        late = [x.finding for x in departures if x.end_step > first_step]
-        block["outside"] = late[0] if late else ""
-        if kind_of(block["change"]) != Kind.RUN_FAILS:
-            log.unlink()
+    if bench.comm.rank == 0 and kind_of(block["change"]) != Kind.RUN_FAILS:
+        log.unlink()
     return block
 
 

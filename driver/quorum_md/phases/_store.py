@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import io
 import zipfile
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -18,10 +18,12 @@ from .._formats import Format
 from .._reasons import kind_of
 from .._stored_reasons import restored
 from ..errors import QuorumError
+from ..runs._departures import Outside
 from ._grid import State
 from ._system import Phase, System
 
-FORMAT = Format("quorum-md phases", 2)  # blocks of version 1 lack the kind of their change
+# Blocks of version 1 lack the kind of their change, and the fraction of steps outside the data.
+FORMAT = Format("quorum-md phases", 2)
 Block = Mapping[str, Any]  # arrays and numbers by name; "change" says how the phase was left, or ""
 
 
@@ -51,7 +53,7 @@ class Store:
         if path not in self._read:
             try:
                 with open(path, "rb") as stream, np.load(stream) as content:
-                    self._read[path] = _with_change({key: content[key][()] for key in content})
+                    self._read[path] = _restored({key: content[key][()] for key in content})
             except (
                 OSError,
                 ValueError,
@@ -101,7 +103,14 @@ class Store:
         files.write_json(self.path / "phase.json", FORMAT.stamped(facts))
 
 
-def _with_change(block: dict[str, Any]) -> Block:
-    """A block from a file, whose change is a reason again."""
+def _restored(block: dict[str, Any]) -> Block:
+    """A block from a file, in the newest version, and with its change as a reason."""
+    block.setdefault("outside_share", np.nan if block.get("outside") else 0.0)
     text, kind = str(block["change"]), str(block.pop("change_kind", ""))
     return block | {"change": text and restored(text, "invalid", kind)}
+
+
+def outside_of(blocks: Sequence[Block]) -> Outside:
+    """How the recorded steps of some blocks left the data of the model."""
+    parts = [Outside(str(x["outside"]), float(x["outside_share"])) for x in blocks]
+    return Outside.joined(parts, [int(x["recorded_steps"]) for x in blocks])

@@ -27,7 +27,7 @@ from ._grid import RUNG, State
 from ._measurements import Cumulant, cumulant_of, cumulant_rows
 from ._reference import of_momenta_eV
 from ._smooth import Datum, Smooth, spread_states
-from ._store import Block
+from ._store import Block, outside_of
 from ._surface import Surface, of_values, value_at
 from ._survey import Survey
 
@@ -127,14 +127,7 @@ def removal_of(survey: Survey, state: State) -> Removal | None:
                 f"is not bound to a site: a neighbour is half in it {touches:.0%} of the time",
             )
         )
-    if outside := next((str(x["outside"]) for x in blocks if x["outside"]), ""):
-        doubts.append(
-            Reason(
-                Kind.OUTSIDE_DATA,
-                f"left the data of the model: {outside}",
-                "fit the model to vacancies too",
-            )
-        )
+    doubts += outside_of(blocks).reasons("", advice="fit the model to vacancies too")
     gaps_eV, shifts, third = _rows(blocks, "gaps_eV"), None, None
     if gaps_eV.shape[2] > 1:
         empty, full = (cumulant_rows(gaps_eV[:, end], kT_eV) for end in (0, 1))

@@ -151,7 +151,7 @@ def run_vacancy(bench: Bench, state: State, number: int, n_steps: int, start: Bl
                 own = copy.deepcopy(twin) if coupling in (0, 1) else generator
                 stages[coupling] = dynamics.stage(coupling, n_steps, own)
             block |= _content([stages[coupling] for coupling in COUPLINGS])
-            block["outside"] = boxes[1].outside(0)
+            block |= boxes[1].outside(0)
         except (PhaseChanged, QuorumError) as error:
             block["change"] = change_by(error)
     for log in logs if bench.comm.rank == 0 and kind_of(block["change"]) != Kind.RUN_FAILS else ():

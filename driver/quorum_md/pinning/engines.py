@@ -11,7 +11,7 @@ import io
 import json
 import os
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 import numpy as np
 from ase import Atoms
@@ -21,12 +21,13 @@ from .. import units
 from ..arrays import Array
 from ..errors import QuorumError
 from ..exchange.layout import read_forces, write_forces
-from ..files import write_atomically
+from ..files import CONTINUE, reading, write_atomically
 from ..lammps import scripts
 from ..lammps.replica import F, Replica, X, check_masses
 from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, Restraint
+from ..runs._departures import Departure, of_looks
 from .input import PinFile
-from .jobs import Stage
+from .jobs import _LOG, Stage
 
 # --- LAMMPS ---------------------------------------------------------------------------------------
 
@@ -49,7 +50,7 @@ class LammpsEngine:
             columns += [f"f_{_BIAS}[{variable.place + 1}]", f"f_{_BIAS}"]
         self._replica = Replica(
             comm, label, variables={}, arguments=self.potential.arguments, columns=tuple(columns),
-            log=folder / "log.lammps", pressure_GPa=file.settings.state.pressure_GPa,
+            log=folder / _LOG, pressure_GPa=file.settings.state.pressure_GPa,
         )  # fmt: skip
         text = scripts.read_text(file.place, self.potential.script, label)
         early, rest = scripts.before_box(text)
@@ -81,10 +82,14 @@ class LammpsEngine:
     def open(self, stage: Stage, path: Path, seed: int, first: bool) -> tuple[int, float]:
         """Start a block (`first` of its stage); return number of members and time step in fs."""
         self._stage = stage
+        self._replica.close()
+        log = self._replica.log
+        self._log_start = log.stat().st_size if self.comm.rank == 0 and log.exists() else 0
         script = self._write("in.stage", self._script(stage, seed, first))
         # without stored forces, which a checkpoint may lack, the first half step has no noise
         stored = not first and path.with_suffix(".forces").exists()
         self._replica.build(path, script, seed, read_forces(path) if stored else None)
+        self._first_step = self._replica.step
         facts = self._replica.facts()
         check_masses(f"{self.label}: elements", self.potential.elements, facts.masses)
         return facts.n_members, facts.timestep_fs
@@ -105,6 +110,13 @@ class LammpsEngine:
             q, bias = sample.columns[6], sample.columns[7] * unit.energy_eV
         state = sample.kinetic_K, sample.energy_eV, sample.volume_A3
         return np.array([*state, *lengths, *pressures, q, bias, *sample.members_eV])
+
+    def _departures(self) -> list[Departure]:
+        """Stretches outside the data of the model, in steps since `open`; for the first rank."""
+        with reading(self._replica.log, CONTINUE), open(self._replica.log, "rb") as log:
+            log.seek(self._log_start)
+            lines = log.read().decode(errors="replace").splitlines()
+        return [stretch.moved(-self._first_step) for stretch in of_looks(lines)]
 
     def save(self, path: Path) -> None:
         """Write the configuration. Call `open` before advancing again."""
@@ -213,6 +225,7 @@ class IpiEngine:
         _save(path, positions, cell, _momenta(atoms, temperature_K, seed), np.zeros((3, 3)))
 
     def open(self, stage: Stage, path: Path, seed: int, first: bool) -> tuple[int, float]:
+        from ..ipi._lookout import Lookout
         from ..ipi.patches import load_to_step
 
         self.close()
@@ -228,6 +241,9 @@ class IpiEngine:
         write_atomically(self.folder / "stage.xml", text)
         with open(self._log, "a", encoding="utf-8") as log, contextlib.redirect_stdout(log):
             self._simulation = load_to_step(text, str(self.folder / "RESTART"))
+        self._alarms: list[str] = []
+        if stage.recorded:
+            Lookout(self._simulation, _fail, self._alarms.append)
         system = self._simulation.syslist[0]
         if stage.box != "fixed":
             barostat = system.motion.barostat
@@ -261,6 +277,9 @@ class IpiEngine:
         members = np.ravel(forces.extras["committee_pot"]) * units.HARTREE_EV
         state = kelvin, forces.pot * units.HARTREE_EV, volume, *atoms.cell.lengths()
         return np.array([*state, *pressures, bias.q, bias.energy_eV, *members])
+
+    def _departures(self) -> list[Departure]:
+        return [*of_looks(self._alarms)]
 
     def save(self, path: Path) -> None:
         system, barostat = self._simulation.syslist[0], np.zeros((3, 3))
@@ -345,6 +364,10 @@ class IpiEngine:
 
 
 ENGINES: dict[str, type[LammpsEngine | IpiEngine]] = {"lammps": LammpsEngine, "i-pi": IpiEngine}
+
+
+def _fail(error: QuorumError) -> NoReturn:
+    raise error
 
 
 def _force_field(name: str, driver: str, parameters: str) -> str:

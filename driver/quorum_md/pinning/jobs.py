@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import zlib
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field, fields, replace
@@ -17,14 +18,19 @@ from typing import Any
 import numpy as np
 
 from .. import files
+from .._formats import Format
+from .._reasons import Reason
 from ..arrays import Array
 from ..errors import QuorumError
+from ..runs._departures import Departure, Outside, of_looks
 from ..toml_input import from_table
 from ..units import EV_A3_GPA, thermal_energy_eV
 from .input import PinFile, label_K, label_x
 
 JOB, SERIES, CHECKPOINT = "job.json", "series.dat", "checkpoint.json"
 TEMPERATURES = "temperatures.json"
+_LOG = "log.lammps"
+_FORMAT = Format("quorum-md pin", 1)  # a checkpoint without a number lacks "outside_data"
 # columns that an engine reports, before the member energies; pressures are as the barostat sees
 ROW = (
     "temperature_K", "potential_eV", "volume_A3", "lx_A", "ly_A", "lz_A",
@@ -139,9 +145,16 @@ class Job:
     members_eV: Array = field(default_factory=lambda: np.empty((0, 0)))  # (n, K); K may be 0
     start: int = 0  # number of rows discarded as equilibration
     potential_files: dict[str, str] = field(default_factory=dict)  # digests, by file name
+    _departures: tuple[Departure, ...] = ()  # from the data of the model, in steps of the series
+    _interval_steps: int = 1
 
     def __getitem__(self, column: str) -> Array:
         return self.columns[column]
+
+    def _left_data(self) -> list[Reason]:
+        """The reason against a job that was outside the data of its model in the rows it has."""
+        steps = self._interval_steps * (self.start + 1 + np.arange(self.n_frames))
+        return Outside.at(self._departures, steps).reasons(self.name)
 
     @property
     def _models(self) -> dict[str, str]:
@@ -196,7 +209,7 @@ def read_job(folder: str | Path) -> Job:
     settings = {key: content[key] for key in _JOB_KEYS if content.get(key) is not None}
     job = from_table(str(place / JOB), Job, settings)
     # a job that was copied without its checkpoint has no checksum
-    saved = files.read_json(place / CHECKPOINT, cure) if (place / CHECKPOINT).exists() else {}
+    saved = _FORMAT.read(place / CHECKPOINT, cure) if (place / CHECKPOINT).exists() else {}
     try:
         data = (place / SERIES).read_bytes()
         if saved.get("crc32") is not None and zlib.crc32(data[: saved["bytes"]]) != saved["crc32"]:
@@ -214,7 +227,22 @@ def read_job(folder: str | Path) -> Job:
         job, numbers = replace(job, status="failed", reason=reason), numbers[:row]
     columns = {name: numbers[:, names.index(name)] for name in COLUMNS}
     members = numbers[:, [k for k, name in enumerate(names) if name not in COLUMNS]]
+    departures = tuple(_departures_in(place, saved))
+    job = replace(job, _departures=departures, _interval_steps=content.get("interval_steps", 1))
     return replace(job, folder=str(folder), columns=columns, members_eV=members)
+
+
+def _departures_in(folder: Path, checkpoint: dict[str, Any]) -> list[Departure]:
+    """The stretches outside the data that a checkpoint lists, or else those in the log."""
+    if "outside_data" in checkpoint:
+        return [
+            from_table(str(folder / CHECKPOINT), Departure, x) for x in checkpoint["outside_data"]
+        ]
+    # every block echoes its stage, and each attempt ends with the blocks of the production
+    log = _bytes(folder / _LOG).decode(errors="replace")
+    production = re.split("(?m)^# stage (?!produce)", log)[-1].partition("# stage produce")[2]
+    first = re.search(r"(?m)^ *Step .*\n *(\d+)", production)
+    return [x.moved(-int(first[1])) for x in of_looks(production.splitlines())] if first else []
 
 
 def _bytes(path: Path) -> bytes:
@@ -249,6 +277,7 @@ class Checkpoint:
     hotter: int = 0  # repetitions of the current stage because the crystal did not melt
     attempt: int = 0  # number of attempts that the analysis refused
     refused: list[dict[str, Any]] = field(default_factory=list)  # the reasons for each
+    _departures: list[Departure] = field(default_factory=list)  # as those of a `Job`
 
 
 class JobFolder:
@@ -280,11 +309,11 @@ class JobFolder:
         path = self.path / CHECKPOINT
         if not path.exists():
             return None
+        content = _FORMAT.read(path, "put the file back, or remove its folder")
         try:
-            content = files.from_json(path.read_text(encoding="utf-8"))
-            digest = content.pop("sha256")
-            del content["format"]
-            checkpoint = Checkpoint(**content)
+            digest, departures = content.pop("sha256"), _departures_in(self.path, content)
+            content.pop("outside_data", None)
+            checkpoint = Checkpoint(**content, _departures=departures if content["bytes"] else [])
             if checkpoint.state and digest != self._hash(checkpoint.state):
                 raise ValueError(f"{checkpoint.state} is not what it was")
             data = _bytes(self.path / SERIES)[: checkpoint.bytes]
@@ -323,7 +352,8 @@ class JobFolder:
         self._set_aside(new.attempt - 1)
 
     def _write_checkpoint(self, new: Checkpoint, digest: str) -> None:
-        content = {"format": "quorum-md pin", **asdict(new), "sha256": digest}
+        content = _FORMAT.stamped(asdict(new) | {"sha256": digest})
+        content["outside_data"] = content.pop("_departures")
         files.write_json(self.path / CHECKPOINT, content)
 
     def _hash(self, state: str) -> str:

@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 from scipy.special import xlogy
 
-from .._reasons import Kind, Reason, verdict_of
+from .._reasons import Kind, Reason, kind_of, verdict_of
 from ..arrays import Array
 from ..averages import free_energy
 from ..averages.free_energy import FreeEnergies, MeltingPoint, free_energies
@@ -140,6 +140,8 @@ def point(
         result.reasons = [
             Reason(Kind.REFUSED_RUN, f"{T:g} K: a melt is left out: {text}") for text in left_out
         ]
+    sampled: list[Bulk | PinnedRun] = [solid, liquid, *(melt for melt, _ in parts), *good]
+    result.reasons += dict.fromkeys(reason for x in sampled for reason in x.run._left_data())
     shifts: list[tuple[FreeEnergies, float]] = []
     if parts:
         result.fusion = fusion(solid, parts)
@@ -297,7 +299,7 @@ def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
         degree=2 if len({h.temperature_K for h in fusion}) > 1 else 1,
         enthalpies=[(h.temperature_K, h.enthalpy_eV.value, h.enthalpy_eV.error) for h in fusion],
     )  # fmt: skip
-    doubts = [reason for p in used for reason in p.reasons]
+    doubts = [*dict.fromkeys([*_outside_data(points), *(x for p in used for x in p.reasons)])]
     if shifts and by_covariance:
         doubts += [
             Reason(
@@ -307,6 +309,12 @@ def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
             )
         ]
     return replace(fit, verdict=verdict_of(doubts, fit.verdict), reasons=[*fit.reasons, *doubts])
+
+
+def _outside_data(points: Iterable[Point]) -> list[str]:
+    """The reasons of points that say that one of their runs left the data of the model."""
+    kinds = Kind.OUTSIDE_DATA, Kind.BRIEFLY_OUTSIDE_DATA
+    return [*dict.fromkeys(x for p in points for x in p.reasons if kind_of(x) in kinds)]
 
 
 def _add_bulk(result: Branch, used: list[Point], melting: MeltingPoint) -> None:
@@ -447,7 +455,7 @@ def liquidus(
         noise2 = sum((row**2).sum(axis=1) for row in by_run.values())
         noise2 = noise2 / (len(members) - 1) / slope**2
         model = np.sqrt(np.maximum(members.var(axis=0, ddof=1) - noise2, 0.0))
-    reasons: list[str] = []
+    reasons = _outside_data(points)
     if scatter > 1:
         reasons.append(
             Reason(

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from .. import former
-from .._reasons import reasons_for_json
+from .._reasons import as_reason, reasons_for_json
 from ..averages._rounding import rounded
 from ..averages.free_energy import MeltingPoint, for_json
 from ..checks import expect
@@ -224,6 +224,7 @@ def _delta_mu(p: Point) -> str:
 
 def _table(report: Report, branch: Branch) -> list[str]:
     rows = ["# T/K    Δμ/meV per atom  ± sampling   by bulk runs   runs   independent values of Q"]
+    rows[0] += "   verdict"
     if branch.liquid_fraction is not None:
         melt = f"# melt: {branch.melt_fraction:.3f} {report.elements[0]}"
         rows.insert(0, f"{melt} (crystal: {report.solid_fraction:.3f})")
@@ -232,7 +233,7 @@ def _table(report: Report, branch: Branch) -> list[str]:
         count = f"{len(p.good)} of {len(p.runs)}"
         row = f"{p.temperature_K:8.1f} {_delta_mu(p):27} {bulk:>12} {count:>9}"
         if p.delta_mu_eV is not None:
-            row += f" {sum(run.q.independent for run in p.good):12.0f}"
+            row += f" {sum(run.q.independent for run in p.good):12.0f}{'':16}{p.verdict}"
         rows.append(row)
     return rows
 
@@ -258,7 +259,9 @@ def _melting_lines(report: Report, branch: Branch) -> list[str]:
         text += _wrapped(sentence, "  ")
     if fit.verdict != "ok" or fit.reasons:
         text.append(f"  {fit.verdict}:")
-    return text + [line for reason in _collapsed(fit.reasons) for line in _wrapped(reason)]
+    # longer or further runs do not help against an invalid one, so that its reason comes first
+    reasons = sorted(fit.reasons, key=lambda x: as_reason(x).level != "invalid")
+    return text + [line for reason in _collapsed(reasons) for line in _wrapped(reason)]
 
 
 def _caveats(branch: Branch, fit: MeltingPoint) -> list[str]:

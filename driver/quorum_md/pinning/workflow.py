@@ -157,6 +157,11 @@ class _JobRun:
                 rows.append(f"{time_fs:.10g} {' '.join(f'{x:.12g}' for x in self.engine.row())}\n")
             self.bar.update(run.interval_steps)
             stopped = workflow._must_stop(start)
+        if stage.recorded and workflow.root:
+            found = [stretch.moved(at.done) for stretch in self.engine._departures()]
+            if found and not at._departures:
+                workflow.report(f"warning: {self.folder.job.name}: {found[0].sentence}")
+            at._departures += found
         at.block += 1
         at.done += done
         if at.done >= stage.steps:

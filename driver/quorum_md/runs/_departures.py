@@ -3,6 +3,8 @@
 ``pair_style quorum`` writes a line into the log when a run is outside, and one when it is back.
 Every `run` command says so anew. The driver of i-PI writes a comment into the properties file at
 every look that finds the run outside.
+
+`outside_data` is the rule by which every command judges such stretches.
 """
 
 from __future__ import annotations
@@ -10,12 +12,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from .._alarm_terms import EVERY, LOOKS, left_at
-from .._reasons import Reason
+from .._alarm_terms import ADVICE, EVERY, LOOKS, left_at
+from .._reasons import Kind, Reason
 from ..arrays import Integers
 from ..tables import PathLike, text_blocks
 
@@ -23,6 +26,7 @@ MARK = " the data of the model "  # in all lines of the engines
 _OUTSIDE = re.compile(rf"[#\s]*quorum: the run is outside{MARK}at step (\d+): (atom \d+ \(\w+\).*)")
 _INSIDE = re.compile(rf"\s*quorum: the run is inside{MARK}since step (\d+)\s*$")
 _OPEN = 2**62  # the end of a stretch, as long as no line has told it
+_BRIEF = 0.25  # largest fraction of the steps of a run that counts as a brief departure
 
 
 @dataclass(frozen=True)
@@ -38,10 +42,62 @@ class Departure:
         """When and how the run left the data, and what to do."""
         return left_at(self.step, self.finding)
 
+    def moved(self, n_steps: int) -> Departure:
+        """The same stretch where steps are counted from `n_steps` earlier."""
+        return replace(self, step=self.step + n_steps, end_step=self.end_step + n_steps)
+
     def numbers(self) -> dict[str, object]:
         """The stretch for programs. Atoms have the numbers of the engine."""
         _, atom, element, *_ = self.finding.split()
         return vars(self) | {"atom": int(atom), "element": element.strip("()")}
+
+
+def outside_data(fact: str, share: float, advice: str = ADVICE) -> Reason:
+    """The reason against a result whose run was outside for this fraction of its sampled steps.
+
+    The result is invalid. A `share` of NaN stands for a trace of 0.2.0 that does not tell whether
+    the alarm came before the sampled steps; that makes it doubtful.
+    """
+    kind = Kind.BRIEFLY_OUTSIDE_DATA if share <= _BRIEF else Kind.OUTSIDE_DATA
+    return Reason(kind, fact, advice, "doubtful" if np.isnan(share) else "invalid")
+
+
+class Outside(NamedTuple):
+    """How the sampled steps of a run were outside the data; all is empty if they were not."""
+
+    finding: str = ""  # of the first alarm that counts
+    share: float = 0.0  # fraction of these steps
+
+    @classmethod
+    def at(cls, departures: Iterable[Departure], steps: Integers) -> Outside:
+        """Compare stretches with the steps that were sampled. Earlier stretches do not count."""
+        late = [x for x in departures if len(steps) and x.end_step > steps.min()]
+        is_outside = np.zeros(len(steps), dtype=bool)
+        for stretch in late:
+            is_outside |= (stretch.step <= steps) & (steps < stretch.end_step)
+        return cls(late[0].finding, float(is_outside.mean())) if late else cls()
+
+    @classmethod
+    def joined(cls, parts: Sequence[Outside], lengths: Sequence[int]) -> Outside:
+        """The sum over the parts of a run, which have these numbers of steps."""
+        findings = [part.finding for part in parts if part.finding]
+        if not findings:
+            return cls()
+        return cls(findings[0], float(np.average([x.share for x in parts], weights=lengths)))
+
+    def reasons(self, subject: str, where: str = "", advice: str = ADVICE) -> list[Reason]:
+        """The reason "`subject` left the data of the model `where`: …", if it did."""
+        event = " ".join(filter(None, [subject, "left the data of the model", where]))
+        return (
+            [outside_data(f"{event}: {self.finding}", self.share, advice)] if self.finding else []
+        )
+
+
+def reason_of(departures: Sequence[Departure], steps: Integers) -> Reason | None:
+    """The reason against a run that has these stretches within its sampled steps, if any."""
+    if not departures:
+        return None
+    return outside_data(departures[0].sentence.fact, Outside.at(departures, steps).share)
 
 
 def line_of(step: int, finding: str) -> str:

@@ -27,7 +27,7 @@ from ..checks import expect
 from ..errors import QuorumError
 from ..tables import Column, Table, check_finite, fluctuates
 from ..units import ENERGY_EV, energy_unit_eV, thermal_energy_eV
-from ._departures import Departure
+from ._departures import Departure, reason_of
 from ._dielectric import CONSTANT, TENSOR
 from ._fluctuations import Fluctuation, converted, fluctuation_named
 
@@ -251,8 +251,8 @@ class Run:
         axes = tuple(vars(axis) for axis in observable.axes)
         origin = replace(self._origin(observable.name, unit), parts=observable.names, axes=axes)
         result = replace(result, origin=origin)
-        if self.departures:  # all other reasons would advise to run longer
-            return replace(result, verdict="invalid", reasons=[self.departures[0].sentence])
+        if outside := reason_of(self.departures, self.steps):
+            return overruled(result, outside)  # all other reasons would advise to run longer
         if observable.fault:
             return overruled(result, observable.fault)
         doubts = self.doubts

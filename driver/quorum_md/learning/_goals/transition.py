@@ -21,6 +21,7 @@ from ...verification._small_run import Judged
 from ...verification._transitions import DiagramStudy
 from .._by_phases import PhasesRun, nearest_transition
 from .._plan import Plan
+from .._round import with_brief_departures_allowed
 from .._verified import Correction
 from .._volume import compare_shapes, relaxed
 from ..cells import STRAINS, disordered
@@ -144,6 +145,7 @@ class Transition(Goal):
 
         def corrections() -> list[Correction]:
             (((there, (shift, doubts)),),) = study.moved()
+            there = with_brief_departures_allowed(there)
             if there.verdict not in ("ok", transition.verdict):  # at the temperature of DFT
                 doubts = [*doubts, *map(as_reason, there.reasons)]
             further = math.sqrt(max(0.0, there.sampling_error**2 - transition.sampling_error**2))
