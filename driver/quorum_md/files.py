@@ -171,6 +171,12 @@ def check_seal(path: str | os.PathLike[str]) -> bool:
     return True
 
 
+def _fingerprint(facts: object, n_digits: int) -> str:
+    """The start of the SHA-256 of a text, or of the `repr` of plain Python values."""
+    text = facts if isinstance(facts, str) else repr(facts)
+    return hashlib.sha256(text.encode()).hexdigest()[:n_digits]
+
+
 def sha256_of(path: str | os.PathLike[str]) -> str:
     """SHA-256 of a file, 64 hexadecimal digits; raises QuorumError if it cannot be read."""
     with reading(path, "give another"):

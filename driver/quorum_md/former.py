@@ -116,7 +116,11 @@ NAMES = {  # former module: names that it had, and the modules that have them no
         ("check_model", "finite_difference_forces", "finite_difference_virial"),
         "models.differences",
     ),
-    "learning.averaged": {"finish": "lammps._running"},
+    "learning.averaged": {
+        **dict.fromkeys(("finish", "start", "first_error"), "lammps._running"),
+        "lammps_potential": "former_adapters",
+    },
+    "pinning.crystal": {"nearest_distance": "_material.cells"},
     "learning.cells": dict.fromkeys(
         ("free_atoms", "random_packings", "with_close_pairs"), "learning._former_cells"
     ),

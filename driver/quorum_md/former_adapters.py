@@ -69,3 +69,10 @@ def coefficient(
 def check_output(out: Path, sources: Sequence[Path] = ()) -> None:
     """Raise QuorumError if ``out`` cannot be written or is one of the ``sources``."""
     check_outputs({"output": ModelFile(out), "sources": [str(path) for path in sources]})
+
+
+def lammps_potential(model: Path, folder: Path, elements: Sequence[str], timestep_fs: float) -> str:
+    """Commands of LAMMPS, in a script in `folder`, for a committee, masses and time step."""
+    from ._material.potential import force_field_of_model
+
+    return force_field_of_model(Path(model), Path(folder), elements, timestep_fs).text.rstrip()

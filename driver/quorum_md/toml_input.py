@@ -7,14 +7,14 @@ import dataclasses
 import re
 import tomllib
 import typing
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, TypeVar
 
 from ._commas import check_commas
-from ._reasons import problem_in
+from ._reasons import Problem, problem_in
 from .checks import nearest
-from .errors import QuorumError
+from .errors import QuorumError, warn
 from .text import read_text
 from .values import convert, meant, unit_of
 
@@ -56,6 +56,17 @@ class InputFile(typing.Generic[T]):
         return _TableError(
             problem.about(f"{where}: {problem.subject}" if problem.subject else where)
         )
+
+    def _warn_if_given(self, table: str, keys: Iterable[str], why: str) -> None:
+        """Warn of keys that have no effect, unless they have their default.
+
+        Released run files may have them, and must keep working.
+        """
+        values = getattr(self.settings, table)
+        for field in dataclasses.fields(values):
+            if field.name in keys and getattr(values, field.name) != field.default:
+                problem = Problem(f"is not used, as {why}", "remove it", field.name)
+                warn(str(self.error(table, problem)))
 
 
 def _parsed(text: str) -> dict[str, Any]:

@@ -12,6 +12,7 @@ from ase.build import bulk
 from ase.io import read, write
 
 from quorum_md import learning
+from quorum_md._material.cells import nearest_distance
 from quorum_md.learning.cells import (
     disordered,
     k_points,
@@ -21,7 +22,6 @@ from quorum_md.learning.cells import (
 )
 from quorum_md.learning.input import read_learn
 from quorum_md.learning.labels import Labels, NeedsPerson
-from quorum_md.pinning.crystal import nearest_distance
 
 DFT = Path(__file__).with_name("pair_dft.py")
 INPUT = """[structure]

@@ -6,9 +6,10 @@ from ase.geometry import get_layers
 from ase.neighborlist import neighbor_list
 
 from pin_tools import read
+from quorum_md._material.cells import nearest_distance
 from quorum_md.errors import QuorumError
 from quorum_md.order_parameters.pinned import density_of
-from quorum_md.pinning.crystal import build_box, nearest_distance, scaled, with_composition
+from quorum_md.pinning.crystal import build_box, scaled, with_composition
 
 # crystal, elements, plane, nearest distance and number of nearest neighbours, layer distance in Å
 HCP_C = 3.2 * np.sqrt(8 / 3)

@@ -7,13 +7,21 @@ import itertools
 import math
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field, fields, replace
 from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any
 
 from .. import _limits
 from .._limits import at_most
+from .._material.potential import (
+    ATOM_STYLES,
+    ForceField,
+    PotentialTable,
+    read_force_field,
+    with_elements,
+)
+from .._reasons import Problem
 from ..checks import at_least, duration_s, expect, one_of
 from ..errors import QuorumError
 from ..files import read_json, sha256_of
@@ -24,6 +32,7 @@ from ..order_parameters.pinned import PlumedVariable
 from ..runs.lammps.script import NOISE, POTENTIALS, after
 from ..runs.lammps.script import Script as Settings
 from ..toml_input import InputFile, read_file
+from ..units import LAMMPS_UNITS
 from ..values import Element, FilePath, either, path
 from .ladders import SCHEMES, _check_size, geometric
 
@@ -89,7 +98,8 @@ class Lammps:
     """LAMMPS scripts and options, the same for every state."""
 
     structure: FilePath  # script that is run once: units, box, atoms, masses, velocities
-    script: FilePath  # script with all other commands: potential, thermostat, swaps; without `run`
+    # script with thermostat and swaps, without `run`; and the pair style, unless [potential] has it
+    script: FilePath
     elements: tuple[Element, ...]  # element of each atom type, in order
     ranks_per_replica: int = 1  # MPI ranks for each state
     variables: dict[str, float | str] = field(default_factory=dict)  # variables of both scripts
@@ -103,6 +113,27 @@ class Lammps:
             check_variable(name)
             if isinstance(value, str) and value.startswith("~"):  # LAMMPS knows no ~
                 self.variables[name] = path(value)
+
+
+@dataclass(frozen=True)
+class _PotentialTable:
+    """The potential. Without `model` and `script`, the script of [lammps] has the pair style."""
+
+    model: FilePath = ""  # model, as for pair_style quorum
+    script: FilePath = ""  # or a LAMMPS script with the pair style; no box and no fixes
+    masses_Da: tuple[float, ...] = ()  # mass of each element; by default those of the structure
+    # units of the potential, which the structure must have too: metal or real
+    units: Annotated[str, either(LAMMPS_UNITS)] = "metal"
+    # atom style that it needs, which the structure must have too: atomic or charge
+    atom_style: Annotated[str, either(ATOM_STYLES)] = "atomic"
+
+    def __post_init__(self) -> None:
+        if self._is_given:
+            PotentialTable(**vars(self))  # this checks the keys
+
+    @property
+    def _is_given(self) -> bool:
+        return any(getattr(self, key.name) != key.default for key in fields(self))
 
 
 @dataclass(frozen=True)
@@ -161,6 +192,7 @@ class RemdInput:
     exchange: Exchanges
     output: RemdOutput = field(default_factory=RemdOutput)
     checkpoint: Checkpoints = field(default_factory=Checkpoints)
+    potential: _PotentialTable = field(default_factory=_PotentialTable)
 
     def __post_init__(self) -> None:
         n = len(self.states.temperatures_K)
@@ -284,9 +316,36 @@ def _rising(file: RemdFile) -> States:
 
 
 def script_lines(file: RemdFile, key: str = "script") -> list[scripts.Line]:
-    """Commands of a script of [lammps], including those of files that it includes."""
+    """Commands of a script of [lammps], including those of files that it includes.
+
+    Those of [potential] come before the commands of `script`.
+    """
     name = getattr(file.settings.lammps, key)
-    return scripts.read_script(file.place, name, f"{file.path}: [lammps]: {key}")
+    lines = scripts.read_script(file.place, name, f"{file.path}: [lammps]: {key}")
+    if key != "script" or (potential := _potential_of(file)) is None:
+        return lines
+    for line in lines:
+        if line.words[0] == "pair_style":
+            text = f"`pair_style` would replace {potential.name} of [potential]; give one of them"
+            raise file.error("lammps", f"script: {line.file}: line {line.number}: {text}")
+    return [*potential.lines, *lines]
+
+
+def _potential_of(file: RemdFile) -> ForceField | None:
+    """The potential of [potential], if that table has one; raises `QuorumError`."""
+    own, elements = file.settings.potential, file.settings.lammps.elements
+    if not own._is_given:
+        return None
+    if len(set(elements)) < len(elements):
+        advice = "for several types of one element give the pair style in the script of [lammps]"
+        raise file.error("lammps", Problem("has an element twice", advice, "elements"))
+    table = with_elements(file, PotentialTable(**vars(own), elements=elements), elements)
+    for line in script_lines(file, "structure"):
+        key, value = line.words[0], line.words[-1]
+        if key in ("units", "atom_style") and "$" not in value and value != getattr(table, key):
+            text = f"got {getattr(table, key)}, but {line.file} has {value}; give both the same"
+            raise file.error("potential", f"{key}: {text}")
+    return read_force_field(file, table, "remd")
 
 
 def script_identity(file: RemdFile) -> dict[str, str]:

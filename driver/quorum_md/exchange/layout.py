@@ -19,7 +19,7 @@ from ..errors import QuorumError
 from ..files import CONTINUE, reading, writing
 from ..lammps.replica import Configuration, F, Replica, Sample, SystemFacts, check_masses
 from ..units import thermal_energy_eV
-from .input import RemdFile, members_of, script_lines
+from .input import RemdFile, _potential_of, members_of, script_lines
 from .records import _LOG
 
 
@@ -120,6 +120,7 @@ class LammpsStates:
         self.replicas: dict[int, Replica] = {}  # instances of this rank, by state
         self._displaced: dict[int, Configuration] = {}  # only for the former method `crossed`
         commands = [line.words for line in script_lines(file)]
+        potential = _potential_of(file)
         self._dynamic = any(words[:1] == ["group"] and "dynamic" in words for words in commands)
         for s in self.layout.own:
             kelvin = self.states.temperatures_K[s]
@@ -141,6 +142,8 @@ class LammpsStates:
                 pressure_GPa=self.states.pressures_GPa[s],
                 members=members_of(lammps.members, commands),
                 columns=self.settings.output.columns,
+                before=tuple(potential.early if potential else ()),
+                _potential=potential.text if potential else "",
             )
 
     def begin(self, folder: Path) -> None:

@@ -19,6 +19,7 @@ import numpy as np
 import numpy.typing as npt
 
 from .. import files
+from .._formats import Format
 from ..arrays import Array
 from ..checks import duration_s
 from ..errors import QuorumError, progress
@@ -63,7 +64,7 @@ def frame_text(
 # A checkpoint is written under another name, and renamed when every file is on the disk.
 
 MAGIC = b"LammpS RestartT\0"  # first and last bytes of a restart file of LAMMPS
-_KIND = {"format": "quorum-md checkpoint", "version": 1}
+_FORMAT = Format("quorum-md checkpoint", 1)
 
 
 class CheckpointFolder:
@@ -104,7 +105,7 @@ class CheckpointFolder:
             for path in part.glob("*.restart"):
                 if not path.read_bytes().endswith(MAGIC):
                     raise OSError(errno.EIO, f"{path.name} is not complete")
-            manifest = {**_KIND, "attempt": attempt, **content, "sha256": hashes}
+            manifest = _FORMAT.stamped({"attempt": attempt, **content, "sha256": hashes})
             files.write_json(part / "manifest.json", manifest)
             if place.exists():  # the run was continued from an earlier checkpoint
                 shutil.rmtree(place)
@@ -127,7 +128,7 @@ class CheckpointFolder:
         place = self.place(attempts[-1])
         try:
             content = files.from_json((place / "manifest.json").read_text(encoding="utf-8"))
-            known = {**_KIND, "attempt": attempts[-1]}
+            known = _FORMAT.stamped({"attempt": attempts[-1]})
             if {key: content[key] for key in known} != known:
                 raise ValueError("manifest.json is of another version or attempt")
             for name, digest in content["sha256"].items():

@@ -9,13 +9,10 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from ase.data import atomic_masses, atomic_numbers
-
 from .._programs import ProcessGroup, environment
 from ..errors import progress
 from ..files import CONTINUE, writing
 from .plugin import _announce
-from .scripts import path_word
 
 WATCH_S = 3.0  # time between two looks at the output of a program
 # failures that say nothing about the dynamics: of the disk, and by a signal from outside
@@ -88,16 +85,3 @@ def first_error(path: Path) -> str:
     lines = path.read_text(errors="replace").splitlines()
     errors = (line.removeprefix("error: ") for line in lines if re.match("ERROR|error: ", line))
     return next(errors, f"see {path.name}")
-
-
-def lammps_potential(model: Path, folder: Path, elements: Sequence[str], timestep_fs: float) -> str:
-    """Commands of LAMMPS, in a script in `folder`, for a committee, masses and time step."""
-    masses = (atomic_masses[atomic_numbers[element]] for element in elements)
-    lines = [
-        f"pair_style      quorum {path_word(model, folder)}",
-        f"pair_coeff      * * {' '.join(elements)}",
-        *(f"mass            {k} {mass:.6g}" for k, mass in enumerate(masses, 1)),
-        "neighbor        1.0 bin",
-        f"timestep        {timestep_fs / 1e3:g}",
-    ]
-    return "\n".join(lines)

@@ -124,6 +124,7 @@ class Replica:
     members: str = ""
     columns: tuple[str, ...] = ()  # further quantities, as in thermo_style
     before: tuple[str, ...] = ()  # commands that come before the box of a restart file
+    _potential: str = ""  # commands that come between that box and the script of the dynamics
     _vector: str = field(default="", init=False)  # compute with the member energies
     _lmp: Any = field(default=None, init=False)
     _failed: bool = field(default=False, init=False)
@@ -153,6 +154,8 @@ class Replica:
         if self.pressure_GPa is not None:
             unit = LAMMPS_UNITS[self._lmp.extract_global("units")].pressure_GPa
             self._set("pressure", self.pressure_GPa / unit)
+        if self._potential:
+            self._get(lambda: self._lmp.commands_string(self._potential), "[potential]")
         self._get(lambda: self._lmp.file(script), script)
         self._check(script)
         self._find_members()

@@ -26,12 +26,6 @@ _REPORTS = (
 )
 # commands that LAMMPS refuses once there is a box
 BEFORE_BOX = ("newton", "processors", "atom_modify", "dimension", "package")
-# commands that `quorum pin` and `quorum phases` issue: for the box, the atoms and their motion
-_RESERVED = (
-    *("run", "minimize", "rerun", "velocity", "displace_atoms", "create_atoms", "create_box"),
-    *("read_data", "read_restart", "read_dump", "reset_timestep", "clear", "units", "boundary"),
-    *("atom_style", "fix", "thermo_style", "lattice", "region", "change_box", "quit", "unfix"),
-)
 # file names that certainly belong to a potential
 _FILE = re.compile(r"[\w./+-]*\.(eam|alloy|fs|adp|meam|sw|tersoff|pt|pth|pb|yace)")
 Place = Callable[[str], Path]  # resolves a file name of a script to its path
@@ -135,34 +129,6 @@ def check_folder(file: InputFile[Any]) -> None:
         path_word(file.place(file.settings.output.folder), file.root)
     except QuorumError as error:
         raise file.error("output", f"folder: {error}") from error
-
-
-def _checked_potential(file: InputFile[Any], command: str, needed: Sequence[str]) -> list[Line]:
-    """The commands of [potential] script, which `quorum COMMAND` completes with box and fixes.
-
-    Raises `QuorumError` if one of the `needed` commands is missing, or a reserved one is there.
-    """
-    name, elements = file.settings.potential.script, file.settings.potential.elements
-    where = f"{file.path}: [potential]: script"
-    lines = read_script(file.place, name, where)
-    early, _ = before_box(read_text(file.place, name, where))
-    for line in lines:
-        word = line.words[0]
-        problem = order_problem(line, elements) or name_problem(line, file.place)
-        if word in _RESERVED:
-            problem = f"`{word}` is done by quorum {command}; leave it out"
-            if word in ("units", "atom_style"):
-                problem += f', and write {word} = "{line.words[-1]}" in this table'
-        elif word in BEFORE_BOX and " ".join(line.words) not in early:
-            problem = f"`{word}` must come before the box; write it on a line of its own in {name}"
-        if problem:
-            raise QuorumError(f"{where}: {line.file}, line {line.number}: {problem}")
-    words = {line.words[0] for line in lines}
-    hidden = any(line.words[0] == "include" and "$" in line.text for line in lines)
-    for word in needed:  # unless it may be in a part that cannot be read
-        if word not in words and not hidden and not words & {"jump", "python"}:
-            raise QuorumError(f"{where}: {name}: has no `{word}`; add it")
-    return lines
 
 
 def name_problem(line: Line, place: Place) -> str:

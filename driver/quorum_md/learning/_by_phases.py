@@ -6,7 +6,6 @@ import math
 import shutil
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -18,8 +17,11 @@ import numpy as np
 from ase import Atoms
 from ase.geometry.dimensionality import analyze_dimensionality
 
+from .. import _limits
+from .._material.cells import sites_of
+from .._material.symmetry import is_disordered
 from .._programs import environment, search_path
-from .._reasons import Kind, Reason, problem_in
+from .._reasons import Kind, Reason
 from .._stored_reasons import with_details, with_reasons
 from ..errors import QuorumError
 from ..files import CONTINUE, STOPPED, write_atomically, write_json, writing
@@ -30,7 +32,6 @@ from ..phases._plan import first_jobs
 from ..phases._report import why_none
 from ..phases._surface import TEMPERATURE
 from ..phases._survey import Survey
-from ..phases._system import read_system
 from ..structures._write import write_frames
 from ._formats import PHASES_PART_FORMAT
 from ._round import Value, _values_of, with_brief_departures_allowed
@@ -176,7 +177,7 @@ class PhasesRun:
         lines, held = [], ", hold_shape = true" if self.settings.transition.hold_shape else ""
         for name, cell in self.crystals.items():
             if not (path := self.folder / f"{name}.xyz").exists():
-                write_frames(path, [Atoms(cell.numbers, cell.positions, cell=cell.cell, pbc=True)])
+                write_frames(path, [sites_of(cell)])
             lines.append(f'{name} = {{ file = "{path.name}"{held} }}')
         if len(self.crystals) == 1:
             lines.append(f'{MELT} = {{ melt = "{cell.get_chemical_formula(empirical=True)}" }}')
@@ -285,14 +286,17 @@ def first_obstacle(settings: LearnInput, crystals: Mapping[str, Atoms]) -> str:
         return "free energies need fix gjf, which LAMMPS has since 22 Jul 2025"
     if len(crystals) == 1 and any(map(_has_molecules, crystals.values())):
         return "the free energies of this loop are for melts of atoms, not of molecules"
-    with tempfile.TemporaryDirectory() as name:
-        state = Conditions(settings.average.temperatures_K[0], settings.average.pressure_GPa, 1, 1)
-        run = PhasesRun(Path(name), Path("model.pt"), crystals, state, settings)
-        run.prepare(state.temperature_K, 1.0)
-        try:
-            read_system(str(run.folder / FILE))
-        except QuorumError as error:
-            return problem_in(error).fact
+    if settings.average.temperatures_K[0] * _WIDTH > _limits.PHASE_K:
+        return f"free energies are for temperatures up to {_limits.PHASE_K} K"
+    if abs(settings.average.pressure_GPa) > _limits.PHASE_GPA:
+        return f"free energies are for pressures up to {_limits.PHASE_GPA} GPa"
+    if settings.structure.atoms > _limits.PHASE_ATOMS:
+        return f"free energies are for boxes of {_limits.PHASE_ATOMS} atoms at most"
+    for name, cell in crystals.items():
+        if len(cell) > _limits.CELL_ATOMS:
+            return f"the cell of {name} has more than {_limits.CELL_ATOMS} atoms"
+        if is_disordered(cell):
+            return f"{name} is disordered, and the dynamics keep this one arrangement"
     return ""
 
 

@@ -2,6 +2,6 @@
 
 from .._formats import Format
 
-ROUNDS_FORMAT = Format("quorum-md rounds", 5)
+ROUNDS, ROUNDS_FORMAT = "rounds.json", Format("quorum-md rounds", 5)
 PART_FORMAT = Format("quorum-md melting part", 3)
 PHASES_PART_FORMAT = Format("quorum-md transition part", 2)

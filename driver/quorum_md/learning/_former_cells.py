@@ -7,8 +7,8 @@ import numpy as np
 from ase import Atoms
 
 from .._dft.inputs import bare
+from .._material.cells import nearest_distance
 from ..neighbours import NeighborList
-from ..pinning.crystal import nearest_distance
 from .cells import MELT_STRAINS, scaled
 
 _FREE_A = 10.0  # distance of a free atom from its images

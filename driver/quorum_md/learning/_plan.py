@@ -13,6 +13,7 @@ import numpy as np
 from ase import Atoms
 
 from .._dft.inputs import K_POINTS, mesh_of
+from .._material.cells import sites_of
 from .._programs import how_to_install_lammps, search_path
 from .._reasons import problem_in
 from ..errors import QuorumError
@@ -75,9 +76,9 @@ def make_plan(file: LearnFile) -> Plan:
     if file.settings.transition.file:
         return _of_two_crystals(file, cell, read_cell(file, "transition"))
     cells, checked = _for_dft(file, cell, "dft")
-    plain = Atoms(cell.numbers, cell.positions, cell=cell.cell, pbc=True)
+    plain = sites_of(cell)
     crystal, goal = large_cell(plain, structure.atoms or RUN_ATOMS), file.settings._goal
-    barostat, alloy = "iso" if structure.phase == "melt" else barostat_of(crystal), None
+    barostat, alloy = "iso" if structure.phase == "melt" else barostat_of(crystal, cell), None
     if goal not in ("crystal", "alloy") and len(cells[0]) < _MELT_ATOMS:
         problem = f"atoms: got {dft.atoms}, but a melt needs cells of {_MELT_ATOMS} atoms or more"
         raise file.error("dft", problem)
@@ -120,12 +121,12 @@ def _of_two_crystals(file: LearnFile, first: Atoms, second: Atoms) -> Plan:
         raise file.error("transition", problem)
     plans = []
     for cell, name in ((first, "dft"), (second, "transition")):
-        crystal = large_cell(
-            Atoms(cell.numbers, cell.positions, cell=cell.cell, pbc=True), RUN_ATOMS
-        )
+        crystal = large_cell(sites_of(cell), RUN_ATOMS)
         cells, checked = _for_dft(file, cell, name)
         observables = {_TRANSITION: _TRANSITION}
-        plans.append(Plan(cell, cells, checked, crystal, observables, barostat_of(crystal), None))
+        plans.append(
+            Plan(cell, cells, checked, crystal, observables, barostat_of(crystal, cell), None)
+        )
     if obstacle := first_obstacle(
         file.settings, dict(zip(table.names, (first, second), strict=True))
     ):
@@ -157,7 +158,7 @@ def _alloy_in(file: LearnFile, cell: Atoms, small: Atoms, large: Atoms) -> tuple
             f"atoms: a run of {len(large)} atoms cannot have the composition {structure.formula}; "
             f"give more than {len(large)}",
         )
-    return alloy, Atoms(large.numbers, large.positions, cell=large.cell, pbc=True)
+    return alloy, sites_of(large)
 
 
 def _sampled(file: LearnFile, table: str, cell: Atoms, supercells: list[Atoms]) -> list[Atoms]:

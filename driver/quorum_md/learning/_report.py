@@ -12,6 +12,7 @@ import numpy as np
 from .._dft import moments
 from .._dft.inputs import K_POINTS, MOMENTS, mesh_of, stated
 from .._dft.labeller import NeedsPerson
+from .._material.symmetry import symmetry_of
 from .._reasons import without_advice
 from .._remedies import worded
 from ..errors import QuorumError, few
@@ -135,7 +136,8 @@ def _cell(plan: Plan) -> str:
     arrays = stated(plan.cell)
     for name, by_element in plan.alloy.stated.items() if plan.alloy else ():
         arrays[name] = np.array([*by_element.values()])
-    parts = [plan.cell.get_chemical_formula()]
+    name = "the sites of the alloy" if plan.alloy else plan.cell.get_chemical_formula()
+    parts = [name, f"space group {symmetry_of(plan.cell)}"]
     parts += [f"{name} {few(f'{x:g}' for x in xs.ravel())}" for name, xs in arrays.items()]
     return ", ".join(parts if MOMENTS in arrays else [*parts, "no magnetic moments"])
 

@@ -24,6 +24,7 @@ import ase.io
 import numpy as np
 from ase import Atoms
 
+from .._material.potential import force_field_of_model
 from .._reasons import Kind, Reason, problem_in
 from .._stored_reasons import restored
 from ..analysis import average
@@ -31,16 +32,7 @@ from ..analysis._trajectories import needs_positions
 from ..averages import Result
 from ..errors import QuorumError, progress
 from ..files import CONTINUE, write_atomically, writing
-from ..lammps._running import (
-    WATCH_S,
-    end,
-    first_error,
-    is_from_outside,
-    lammps_potential,
-    start,
-    steps_in,
-    watch,
-)
+from ..lammps._running import WATCH_S, end, first_error, is_from_outside, start, steps_in, watch
 from ..observables import RECIPES, Trajectory
 from ..runs import ipi, lammps
 from ..runs._departures import Outside
@@ -219,7 +211,9 @@ class AveragedRun(ABC):
 
     @property
     def _shape(self) -> str:
-        """Changes that the cell may make, in LAMMPS's words."""
+        """The barostat in LAMMPS's words; a run keeps the one that it began with."""
+        for path in self.parts[:1]:
+            return self._shape_in(path)
         return self._setup.barostat or barostat_of(self.crystal)
 
     @property
@@ -239,6 +233,10 @@ class AveragedRun(ABC):
     @abstractmethod
     def _run(self, part: Path, steps: int) -> bool:
         """Run a part, and leave its last state in PART.state; False if it was halted."""
+
+    @abstractmethod
+    def _shape_in(self, part: Path) -> str:
+        """The barostat in the input of a part."""
 
     @abstractmethod
     def _read(self) -> list[Run]:
@@ -280,9 +278,9 @@ class LammpsRun(AveragedRun):
         script = _scripts.LAMMPS.format(
             swaps=self._swaps(elements),
             start=f"read_restart {done[-1].name}.restart" if done else "read_data start.data",
-            potential=lammps_potential(
+            potential=force_field_of_model(
                 self.model, self.folder, elements, self.dynamics.timestep_fs
-            ),
+            ).text,
             velocities="" if done else f"velocity all create {self._first_K:g} {seed} mom yes",
             elements=" ".join(elements),
             squares="+".join(f"(c_members[{k}]-pe)^2" for k in members),
@@ -319,6 +317,10 @@ class LammpsRun(AveragedRun):
             if found := re.search(r"all custom (\d+)", part.with_suffix(".in").read_text()):
                 return int(found[1])
         return 10 * max(1, round(_FRAME_FS / 10 / self.dynamics.timestep_fs))
+
+    def _shape_in(self, part: Path) -> str:
+        words = part.with_suffix(".in").read_text().split()
+        return words[words.index("nph") + 1]
 
     def _read(self) -> list[Run]:
         return [lammps.load_run([part.with_suffix(".log") for part in self.parts])]
@@ -388,6 +390,10 @@ class IpiRun(AveragedRun):
             barostat="isotropic" if self._shape == "iso" else "flexible",
             fixed="<hfix> [ offdiagonal ] </hfix>" if self._shape == "aniso" else "",
         )
+
+    def _shape_in(self, part: Path) -> str:
+        text = part.with_suffix(".xml").read_text()
+        return "iso" if "'isotropic'" in text else "aniso" if "<hfix>" in text else "tri"
 
     def _has_moved(self, part: Path) -> bool:
         """True if i-PI has written a frame after the first, so that its input is sound."""

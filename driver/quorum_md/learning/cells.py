@@ -11,6 +11,7 @@ from ase.geometry import minkowski_reduce
 from numpy.typing import NDArray
 
 from ..arrays import Array
+from ..structures._supercells import nearly_cubic
 
 _MOST_SHAPES = 16
 _LONGEST = 2.0  # longest over shortest edge: atoms of thinner cells move in step with their images
@@ -52,13 +53,7 @@ def small_cells(cell: Atoms, n_atoms: int) -> list[Atoms]:
 
 def large_cell(cell: Atoms, n_atoms: int) -> Atoms:
     """The supercell with at least `n_atoms` atoms that is nearly a cube."""
-    inverse = np.linalg.inv(cell.cell.array)
-    edge_A = (n_atoms / len(cell) * cell.get_volume()) ** (1 / 3) * 0.8
-    while True:
-        matrix = np.round(edge_A * inverse).astype(int)
-        if round(abs(np.linalg.det(matrix))) * len(cell) >= n_atoms:
-            return make_supercell(cell, matrix * round(np.sign(np.linalg.det(matrix))))
-        edge_A *= 1.01
+    return nearly_cubic(cell, n_atoms)
 
 
 def k_points(cell: Atoms, mesh: Sequence[int], supercell: Atoms) -> Array | None:

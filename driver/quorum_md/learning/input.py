@@ -10,10 +10,10 @@ from typing import Annotated
 
 from .. import _limits
 from .._limits import at_most
+from .._material.cells import PHASE_NAME
 from .._remedies import IN_THE_FILE, Remedy
 from ..checks import at_least, duration_s, expect, one_of
 from ..errors import QuorumError
-from ..phases._input import PHASE_NAME
 from ..toml_input import InputFile, read_file
 from ..values import FilePath, either
 from ..verification._results import USUAL_POINTS

@@ -13,12 +13,13 @@ from typing import TYPE_CHECKING
 import numpy as np
 from ase import Atoms
 
+from .._material.potential import force_field_of_model
 from .._reasons import Kind, Reason, doubted
 from .._stored_reasons import with_details, with_reasons
 from ..averages.free_energy import BEYOND
 from ..errors import QuorumError
 from ..files import CONTINUE, STOPPED, write_atomically, write_json, writing
-from ..lammps._running import first_error, lammps_potential, start, watch
+from ..lammps._running import first_error, start, watch
 from ..phases._order import BOILS, COLLAPSES, FREEZES, MELTS
 from ..pinning import analyse
 from ..pinning.crystal import build_box
@@ -261,9 +262,9 @@ class MeltingRun:
         if dynamics.engine == "i-pi":
             potential = f'engine = "i-pi"\nmodel = "../../{self.model.name}"\n'
             potential += f"timestep_fs = {dynamics.timestep_fs:g}"
-        else:
-            script = lammps_potential(self.model, folder, elements, dynamics.timestep_fs)
-            write_atomically(folder / "in.model", f"{script}\n")
+        elif not (folder / "in.model").exists():
+            commands = force_field_of_model(self.model, folder, elements, dynamics.timestep_fs)
+            write_atomically(folder / "in.model", commands.text)
         text = _PIN.format(
             interface=self.interface,
             n_atoms=self.n_atoms,

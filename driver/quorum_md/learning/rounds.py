@@ -16,9 +16,9 @@ from ..errors import QuorumError
 from ..files import write_json
 from . import _verified
 from ._alloy import fractions_of
-from ._crystal import digest_of_crystal, read_cell
+from ._crystal import digest_of_crystal, frame_of_cells, read_cell
 from ._figure import draw_errors
-from ._formats import ROUNDS_FORMAT
+from ._formats import ROUNDS, ROUNDS_FORMAT
 from ._observable import digests_of
 from ._round import Round, Value
 from ._verified import BEGUN, ENDED, OUTDATED, UNPAID, DftValue, Record, settings_of_verification
@@ -26,7 +26,7 @@ from .input import _MIXING_ENTHALPY, MELTING_POINT, LearnFile
 
 __all__ = ["CHECK_MAX", "FIGURE", "ROUNDS", "Round", "Rounds", "Value", "model_of", "read_rounds"]
 
-ROUNDS, FIGURE = "rounds.json", "errors.png"
+FIGURE = "errors.png"
 CHECK_MAX = _verified.CHECK_MAX  # rms error of the last check over the spread of the members
 _MOST_TOLD = 6  # values in the last line
 # The model error is flat if so many rounds, with so many times the data, leave this part of it.
@@ -146,6 +146,7 @@ class Rounds:
         content |= {"crystal": self._crystal, "moments": self._moments, "meshes": self._meshes}
         content |= {"verifies": not self._is_former, "committee": self._committee}
         content |= {"n_other_fits": self._n_other_fits, "was_pinning": self._was_pinning}
+        content["frame"] = frame_of_cells(self.file)
         content |= {"n_earlier": self._n_earlier, "rounds": rounds}
         write_json(self.path, ROUNDS_FORMAT.stamped(content))
 

@@ -19,6 +19,7 @@ from ase.data import chemical_symbols, covalent_radii
 from ..arrays import Array
 from ..errors import QuorumError, progress
 from ..neighbours import NeighborList, periodic_box
+from ..structures._supercells import barely_repeated
 from ..units import ATOMIC_TIME_FS, BOHR_A, BOLTZMANN_EV_K, DALTON_ELECTRON_MASSES, HARTREE_EV
 from .potential import Potential
 
@@ -102,7 +103,9 @@ def hot_run(
         QuorumError: the potential refuses the structure at the start.
     """
     deadline = time.monotonic() + seconds
-    atoms = _repeated(atoms)
+    atoms = atoms.copy()
+    atoms.set_constraint()
+    atoms = barely_repeated(atoms, ATOMS_LEAST)
     first_A, first_contact = nearest_A(atoms)
     first_bonds = _bonds(atoms, UNBONDED) if molecular else set()
     melting_eV = MELTING * stiffness_eV
@@ -156,16 +159,6 @@ def hot_run(
             rows.append((energy_eV - first_eV, block[-1][2]))
             failure = look(rows[-1][0], heat_eV, rows[-1][1])
     return result(rows, failure)
-
-
-def _repeated(atoms: Atoms) -> Atoms:
-    """A copy without constraints, repeated along its shortest periodic edges to `ATOMS_LEAST`."""
-    repeats = np.ones(3, dtype=int)
-    while atoms.pbc.any() and len(atoms) * repeats.prod() < ATOMS_LEAST:
-        repeats[np.where(atoms.pbc, repeats * atoms.cell.lengths(), np.inf).argmin()] += 1
-    atoms = atoms.copy()
-    atoms.set_constraint()
-    return atoms.repeat(repeats) if atoms.pbc.any() else atoms
 
 
 def _dynamics(

@@ -161,9 +161,9 @@ def lattice_or_file(text: str) -> str:
 
 def structure_in(file: PathLike) -> Frames:
     """The first structure in a file, which may be typed by hand."""
-    from ..structures.read import _read_without_options
+    from ..structures.read import _read_sites
 
-    return frames_of(_read_without_options(file, "0"), np.zeros(1, dtype=np.int64))
+    return frames_of(_read_sites(file, "0", may_mix=True), np.zeros(1, dtype=np.int64))
 
 
 def crystal_named(name: str) -> Crystal:

@@ -14,14 +14,15 @@ import numpy as np
 from ase import Atoms
 from ase.neighborlist import neighbor_list
 
+from .._material.box import Frame
 from .._reasons import Kind, kind_of
 from ..arrays import Array
 from ..errors import QuorumError
 from ..units import thermal_energy_eV
-from ._box import Bench, Box, Frame, seed_of
+from ._box import Bench, Box, seed_of
 from ._grid import State
 from ._order import LEAVES_SITES, STICKS, Watch, change_by
-from ._potential import COUPLING, REST
+from ._potential import COUPLING, REST, scaled_commands
 from ._reference import FLUID_REACH, FLUID_STRENGTH, fluid_sigma_A
 from ._store import Block
 
@@ -36,10 +37,10 @@ def scaled_box(bench: Bench, label: str, log: object, frame: Frame, kelvin: floa
     """A box whose potential is scaled by λ; that of a melt has the reference fluid too."""
     commands = [f"variable {COUPLING} equal 1", f"variable {REST} equal 1-v_{COUPLING}"]
     if not bench.store.phase.is_melt:
-        return Box(bench, label, log, frame, [*commands, *bench.potential.scaled()])
+        return Box(bench, label, log, frame, [*commands, *scaled_commands(bench.potential)])
     sigma_A = fluid_sigma_A(float(np.linalg.det(frame.cell_A)) / len(frame.types))
     unit_eV = bench.system.energy_unit_eV
-    commands += bench.potential.scaled(f"ufm {FLUID_REACH * sigma_A!r}")
+    commands += scaled_commands(bench.potential, f"ufm {FLUID_REACH * sigma_A!r}")
     strength = FLUID_STRENGTH * thermal_energy_eV(kelvin) / unit_eV
     commands += [
         f"pair_coeff * * ufm {strength!r} {sigma_A!r}",

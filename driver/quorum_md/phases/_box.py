@@ -9,34 +9,22 @@ from __future__ import annotations
 import zlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple, Self
+from typing import Any
 
 import numpy as np
 
+from .._material.box import FilledBox, Frame
+from .._material.potential import ForceField
 from ..arrays import Array, Integers
 from ..elements import mass_Da
-from ..lammps.replica import Replica
 from ..runs._departures import Outside, of_looks
-from ..units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV, LAMMPS_UNITS
+from ..units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV
 from ._grid import State
-from ._potential import Potential
-from ._store import Block, Store
+from ._store import Store
 from ._system import System
 
 _FS = ATOMIC_TIME_FS / BOHR_A * (DALTON_ELECTRON_MASSES * HARTREE_EV) ** 0.5  # in √(Da Å²/eV)
 _FORCES = "quorum_forces"
-
-
-class Frame(NamedTuple):
-    """A configuration, with the atoms in the order of their IDs."""
-
-    cell_A: Array  # (3, 3) rows, a lower triangle
-    scaled: Array  # (N, 3) positions in that cell
-    types: Integers  # (N,) from 1
-
-    @classmethod
-    def last_of(cls, block: Block) -> Frame:
-        return cls(block["cell_A"], block["scaled"], block["types"])
 
 
 class StoppedError(Exception):
@@ -48,7 +36,7 @@ class Bench:
     """The things that every job of a phase works with."""
 
     system: System
-    potential: Potential
+    potential: ForceField
     store: Store
     comm: Any  # the ranks of the job
     after_steps: Callable[[int], None] = lambda _: None  # may raise `StoppedError`
@@ -74,63 +62,23 @@ def seed_of(generator: np.random.Generator) -> int:
     return int(generator.integers(1, 800_000_000))
 
 
-class Box(Replica):
-    """A LAMMPS instance with one frame and a potential; use it in a `with` statement.
-
-    Args:
-        commands: those of the potential; by default as the user gave them.
-        log: the file that gets the log, which is emptied first.
-    """
+class Box(FilledBox):
+    """The box of a job, with the potential and on the ranks of its bench."""
 
     def __init__(
         self, bench: Bench, label: str, log: Any, frame: Frame, commands: Sequence[str] = ()
     ) -> None:
-        table = bench.system.file.settings.potential
-        super().__init__(bench.comm, label, log, {}, table.arguments)
-        self.bench, self.n_atoms = bench, len(frame.types)
-        self.units = LAMMPS_UNITS[table.units]
-        self._frame, self._commands = frame, commands or bench.potential.commands
-
-    def __enter__(self) -> Self:
-        if self.comm.rank == 0:
-            self.log.parent.mkdir(parents=True, exist_ok=True)
-            self.log.unlink(missing_ok=True)
-        self._open()
-        try:
-            self._fill()
-        except BaseException:
-            self.close()
-            raise
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
+        super().__init__(bench.comm, bench.potential, label, log, frame, commands)
+        self.bench, self.may_shear = bench, bench.store.phase.freedom == "all"
 
     def _fill(self) -> None:
-        table, frame = self.bench.system.file.settings.potential, self._frame
-        (x, _, _), (xy, y, _), (xz, yz, z) = frame.cell_A.tolist()
-        region = f"block 0 {x!r} 0 {y!r} 0 {z!r}"
-        if xy or xz or yz or self.bench.store.phase.freedom == "all":
-            region = f"prism 0 {x!r} 0 {y!r} 0 {z!r} {xy!r} {xz!r} {yz!r}"
-        self.do(f"units {table.units}", f"atom_style {table.atom_style}", "boundary p p p")
-        self.do(*self.bench.potential.early, f"region quorum_box {region} units box")
-        self.do(f"create_box {len(table.elements)} quorum_box")
-        positions = ((frame.scaled + 1e-9) % 1.0 @ frame.cell_A).ravel().tolist()
-        ids, types = list(range(1, self.n_atoms + 1)), frame.types.tolist()
-        self._get(lambda: self._lmp.create_atoms(self.n_atoms, ids, types, positions))
-        self.do(*(f"mass {k} {mass_Da(name)!r}" for k, name in enumerate(table.elements, 1)))
-        self.do("neighbor 1.0 bin", "neigh_modify one 10000")  # the search for a volume compresses
-        self.do(*self._commands, "neigh_modify every 1 delay 0 check yes")
-        self._check(self.bench.potential.name)
-        self.masses_Da = self._lmp.numpy.extract_atom("mass")[1 : len(table.elements) + 1].copy()
+        super()._fill()
+        n_types = len(self.potential.table.elements)
+        self.masses_Da = self._lmp.numpy.extract_atom("mass")[1 : n_types + 1].copy()
         self.mass_Da = float(np.mean([mass_Da(name) for name in self.bench.store.phase.counts]))
         self.do(f"mass * {self.mass_Da!r}", f"fix {_FORCES} all store/force")
         self._find_members()
         self.do("thermo_style custom step pe vol pxx pyy pzz", "thermo_modify norm no", "thermo 0")
-
-    def do(self, *commands: str) -> None:
-        for command in commands:
-            self._do(command)
 
     def has_fix(self, style: str) -> bool:
         return bool(self._lmp.has_style("fix", style))
@@ -139,11 +87,6 @@ class Box(Replica):
         """Go on with the dynamics that `set_up` has begun."""
         self.advance(n)
         self.bench.after_steps(n)
-
-    def set_up(self) -> float:
-        """Take in all commands so far, and return the potential energy in eV."""
-        self.do("run 0 post no")
-        return self.energy_eV()
 
     def set_timestep(self, stiffness_eV_A2: float, angle: float) -> None:
         """Take the `timestep_fs` of these atoms, times the factor of the run file."""
@@ -160,23 +103,6 @@ class Box(Replica):
         steps = 20 * self.bench.store.phase.slowness("state")
         bath = f"langevin {kelvin} {kelvin} $({steps}*dt) {seed_of(generator)} zero yes"
         self.do(f"fix quorum_move all {move}", f"fix quorum_bath all {bath}")
-
-    def scale(self, factor: float) -> None:
-        """Scale the box and the positions."""
-        self.set_cell(factor * self.cell_A)
-
-    def set_cell(self, cell_A: Array) -> None:
-        """Change the box to a cell (3, 3), with the same scaled positions."""
-        (x, _, _), (xy, y, _), (xz, yz, z) = cell_A.tolist()
-        words = f"x final 0 {x!r} y final 0 {y!r} z final 0 {z!r}"
-        if self._lmp.extract_setting("triclinic"):
-            words += f" xy final {xy!r} xz final {xz!r} yz final {yz!r}"
-        self.do(f"change_box all {words} remap units box")
-
-    @property
-    def cell_A(self) -> Array:
-        x, y, z, xy, xz, yz = *self.lengths, *self.box()[6:]
-        return np.array([[x, 0, 0], [xy, y, 0], [xz, yz, z]])
 
     def look(self) -> tuple[Frame, Array]:
         """The current frame, and the forces (N, 3) of the potential in eV/Å."""

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import tempfile
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
-from .._reasons import problem_in
+from .._material.box import Frame, trial_log
 from ..errors import QuorumError
-from ..lammps.replica import _LammpsError, check_masses
-from ..toml_input import _TableError
+from ..lammps.replica import check_masses
 from ..units import thermal_energy_eV
 from ._anchor_run import energy_at, scaled_box
-from ._box import Bench, Box, Frame
+from ._box import Bench, Box
 from ._grid import State
 from ._start import ideal_frame, relax_volume
 
@@ -31,22 +29,14 @@ def checked_facts(bench: Bench) -> dict[str, Any]:
         system.temperatures_K[0], system.pressures_GPa[0], float(np.mean(phase.fractions))
     )
     generator = np.random.default_rng(0)
-    with tempfile.TemporaryDirectory(prefix="quorum-phases-") as folder:
-        log = Path(folder) / "log.lammps"
-        try:
-            with Box(bench, phase.name, log, ideal_frame(bench, state, generator)) as box:
-                facts = _facts(box, state)
-                frame = box.look()[0]
-            spacing_A = facts["volume_at_rest_A3"] ** (1 / 3)
-            noise_A = generator.normal(0, _RATTLE * spacing_A, (phase.n_atoms, 3))
-            frame = frame._replace(scaled=frame.scaled + noise_A @ np.linalg.inv(frame.cell_A))
-            _check_scaling(bench, log, frame, state)
-        except _TableError:
-            raise
-        except _LammpsError as error:  # its log is removed
-            raise system.file.error("potential", problem_in(error).fact) from error
-        except QuorumError as error:
-            raise system.file.error("potential", str(error)) from error
+    with trial_log(system.file) as log:
+        with Box(bench, phase.name, log, ideal_frame(bench, state, generator)) as box:
+            facts = _facts(box, state)
+            frame = box.look()[0]
+        spacing_A = facts["volume_at_rest_A3"] ** (1 / 3)
+        noise_A = generator.normal(0, _RATTLE * spacing_A, (phase.n_atoms, 3))
+        frame = frame._replace(scaled=frame.scaled + noise_A @ np.linalg.inv(frame.cell_A))
+        _check_scaling(bench, log, frame, state)
     return facts
 
 

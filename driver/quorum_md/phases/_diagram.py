@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import copy
-import hashlib
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import cached_property
@@ -11,14 +9,16 @@ from typing import Any
 
 import numpy as np
 
+from .._material.potential import ForceField
 from ..averages._origin import Origin
 from ..averages._result import Result
 from ..checks import nearest
 from ..errors import QuorumError
+from ..files import _fingerprint
 from ._balance import Balance
 from ._binary import Binary, TieLine
 from ._free_energy import FreeEnergy, free_energy_of
-from ._potential import Potential, read_potential
+from ._potential import read_potential
 from ._store import Store
 from ._surface import states_of, value_at
 from ._survey import Survey
@@ -31,33 +31,21 @@ class Diagram:
     """Free energies of phases and the transitions between them. `analyse` makes one."""
 
     def __init__(
-        self, system: System, potential: Potential, surveys: list[Survey], is_rough: bool = False
+        self, system: System, potential: ForceField, surveys: list[Survey], is_rough: bool = False
     ) -> None:
         self._system, self._potential, self._surveys = system, potential, surveys
         self._is_rough = is_rough  # for planning: members of a T–x diagram to first order
         self._phases: list[FreeEnergy] = []
         for survey in surveys:
-            facts = survey.store.facts(potential.fixed(system.file, survey.phase))
+            facts = survey.store.facts(system.fixed(potential, survey.phase))
             if facts.get("mass_commands", potential.mass_commands) != potential.mass_commands:
                 advice = f"run `quorum phases {system.file.path}`, which keeps the classical runs"
                 raise QuorumError(f"{survey.store.path}: was run with other masses; {advice}")
             if facts and (phase := free_energy_of(survey, facts["masses_Da"])):
                 self._phases.append(phase)
-        run = hashlib.sha256(
-            repr([potential.fixed(system.file, x) for x in system.phases]).encode()
-        )
+        run = _fingerprint([system.fixed(potential, x) for x in system.phases], 16)
         names = () if potential.models else (potential.name,)
-        self._origin = Origin(
-            models=potential.models, potentials=names, runs=(run.hexdigest()[:16],)
-        )
-
-    def _with(self, phases: list[FreeEnergy]) -> Diagram:
-        """The diagram of other free energies of the same phases."""
-        other = copy.copy(self)
-        for name in ("_binary", "_vacancies", "transitions", "triple_points"):
-            vars(other).pop(name, None)
-        other._phases = phases
-        return other
+        self._origin = Origin(models=potential.models, potentials=names, runs=(run,))
 
     @property
     def phases(self) -> tuple[str, ...]:
@@ -170,11 +158,11 @@ class Diagram:
         return balance.result(origin, balance.value.reshape(states.shape[:-1]))
 
 
-def surveys_of(system: System, potential: Potential) -> list[Survey]:
+def surveys_of(system: System, potential: ForceField) -> list[Survey]:
     """Read the folders of all phases; raises `QuorumError` for those of other input."""
     stores = [Store(system, phase) for phase in system.phases]
     for store in stores:
-        store.facts(potential.fixed(system.file, store.phase))
+        store.facts(system.fixed(potential, store.phase))
     return [Survey(system, store) for store in stores]
 
 

@@ -2,25 +2,22 @@
 
 from __future__ import annotations
 
-import json
 import re
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Annotated
 
 from .. import _limits
 from .._limits import at_most
+from .._material.cells import COMPOUNDS, PHASE_NAME
+from .._material.potential import PotentialTable
 from ..checks import at_least, duration_s, expect, one_of
-from ..elements import _counts_of, atomic_number, formula
+from ..elements import _counts_of, formula
 from ..errors import QuorumError
-from ..lammps.scripts import read_script
-from ..pinning.input import ATOM_STYLES, COMPOUNDS
 from ..toml_input import InputFile, read_file
-from ..units import LAMMPS_UNITS
-from ..values import Element, FilePath, either
+from ..values import FilePath, either
 
 ICES = {"ice-ih": "Ih", "ice-ic": "Ic"}
 NUCLEI = ("classical", "first-order", "path-integrals")
-PHASE_NAME = r"[A-Za-z0-9][\w-]{0,39}"  # it names a folder too
 
 
 @dataclass(frozen=True)
@@ -125,35 +122,6 @@ class PhaseTable:
 _FORMULA = "one with structure, or with file and fractions, and else none"
 _OF_ICE = "H2O or none; for heavy ice give [potential] masses_Da"
 _LENGTH = "a length in Å, with structure"
-
-
-@dataclass(frozen=True)
-class PotentialTable:
-    """The potential: a model, or any pair style of LAMMPS."""
-
-    model: FilePath = ""  # model, as for pair_style quorum
-    script: FilePath = ""  # or a LAMMPS script with pair style and masses; no box and no fixes
-    # element of each atom type of the script, in order; needed if there are several
-    elements: tuple[Element, ...] = ()
-    # mass of each of these elements, for isotopes; by default the script's, or the natural one
-    masses_Da: tuple[float, ...] = ()
-    units: Annotated[str, either(LAMMPS_UNITS)] = "metal"  # units of the script: metal or real
-    # atom style of LAMMPS: atomic, or charge if the script sets charges (set type 1 charge 1.0)
-    atom_style: Annotated[str, either(ATOM_STYLES)] = "atomic"
-    arguments: tuple[str, ...] = ()  # options of LAMMPS's command line, ["-sf", "opt"]
-    ranks_per_job: int = 1  # MPI ranks for each job
-
-    def __post_init__(self) -> None:
-        if bool(self.model) == bool(self.script):
-            got = "both" if self.model else "none"
-            raise QuorumError(f"got {got} of the keys model and script; give one")
-        one_of("units", self.units, LAMMPS_UNITS)
-        one_of("atom_style", self.atom_style, ATOM_STYLES)
-        good = len(self.elements) == len(set(self.elements))
-        expect(good, "elements", self.elements, "different ones")
-        at_least("ranks_per_job", self.ranks_per_job)
-        good = all(0.1 <= mass <= 1e4 for mass in self.masses_Da)
-        expect(good, "masses_Da", self.masses_Da, "0.1 to 10000 Da")
 
 
 @dataclass(frozen=True)
@@ -265,40 +233,3 @@ PhasesFile = InputFile[PhasesInput]
 def read_phases(path: str) -> PhasesFile:
     """Read and check phases.toml; raises `QuorumError`."""
     return read_file(path, PhasesInput)
-
-
-def _check_element(file: PhasesFile, element: str) -> None:
-    """Refuse a script whose table is that of another element than the phases have."""
-    for line in read_script(
-        file.place, file.settings.potential.script, f"{file.path}: [potential]: script"
-    ):
-        named = line.words[-1]
-        if line.words[0] == "pair_coeff" and atomic_number(named) and named != element:
-            raise file.error(
-                "potential",
-                f"script: {line.file}, line {line.number}: is for {named}, but the phases are of "
-                f'{element}; correct one, or add elements = ["{element}"] if that is meant',
-            )
-
-
-def with_elements(file: PhasesFile, of_phases: list[str]) -> PhasesFile:
-    """The file with [potential] elements, which by default are those of the phases."""
-    table = file.settings.potential
-    if table.script and not table.elements and len(of_phases) > 1:
-        text = (
-            f"elements: this key is missing; give {' and '.join(of_phases)} in the script's order"
-        )
-        raise file.error("potential", text)
-    elements = table.elements or tuple(of_phases)
-    if table.script and not table.elements:
-        _check_element(file, elements[0])
-    if unknown := [element for element in of_phases if element not in elements]:
-        text = (
-            f"elements: got {' '.join(elements)}, but the phases have {' '.join(unknown)}; add it"
-        )
-        raise file.error("potential", text)
-    if table.masses_Da and not len(table.masses_Da) == len(elements) == (len(table.elements) or 1):
-        text = f"masses_Da: got {len(table.masses_Da)}, expected one for each of elements"
-        raise file.error("potential", f"{text}; give elements = {json.dumps(elements)} and theirs")
-    settings = replace(file.settings, potential=replace(table, elements=elements))
-    return replace(file, settings=settings)

@@ -12,12 +12,13 @@ from typing import Any
 
 import numpy as np
 
+from .._material.box import Frame
 from .._reasons import Kind, kind_of
 from ..arrays import Array
 from ..errors import QuorumError
 from ..units import thermal_energy_eV
 from ._anchor_run import ANGLE, CHUNK, OF_START, SETTLING_STEPS, anchor_start
-from ._box import Bench, Frame
+from ._box import Bench
 from ._evaluator import Evaluator
 from ._grid import State
 from ._molecule_reference import (
@@ -30,6 +31,7 @@ from ._molecule_reference import (
 from ._molecule_watch import watch_of
 from ._molecules import Molecule
 from ._order import LEAVES_SITES, PhaseChanged, change_by
+from ._potential import without_alarm
 from ._store import Block
 
 _DAMPING_STEPS = {False: 20, True: 50}  # of a crystal and of a melt
@@ -69,7 +71,7 @@ def run_molecular_anchor(
     block: dict[str, Any] = {key: start[key] for key in keys if key in start}
     positions_A = _first_frame_A(_molecule_of(bench), start, number)
     frame = Frame(start["cell_A"], positions_A @ np.linalg.inv(start["cell_A"]), start["types"])
-    with Evaluator(bench, label, log, frame, bench.potential.without_alarm) as box:
+    with Evaluator(bench, label, log, frame, without_alarm(bench.potential)) as box:
         period = Period(bench, start, positions_A, generator)
         try:
             works_eV = period.works_eV(lambda x: box.evaluate(frame.cell_A, x), leg_steps)

@@ -5,6 +5,7 @@ The amplitude of a wave is |Σ exp(i k·r)| / N, in scaled coordinates, and S = 
 
 from __future__ import annotations
 
+import itertools
 from functools import partial
 from typing import Any, Literal
 
@@ -15,7 +16,6 @@ from .._reasons import Kind, Reason, as_reason
 from ..arrays import Array
 from ..errors import QuorumError
 from ._input import PhaseTable
-from ._symmetry import wave_numbers
 from ._system import Phase
 
 _REACH = 9.0  # of the wave vectors, in ρ^(1/3)
@@ -160,3 +160,11 @@ class Watch:
         """`travelled` (N, 3) are the scaled displacements of a melt's atoms over the run."""
         square_A2 = ((travelled @ cell_A).var(axis=0)).sum()
         return DOES_NOT_FLOW if square_A2 < _FLOW * self._spacing_A(cell_A) ** 2 else ""
+
+
+def wave_numbers(atoms: Atoms, reach: float) -> Array:
+    """Miller indices (n, 3) of all wave vectors up to |k| = reach ρ^(1/3), one of each pair ±k."""
+    largest = reach * (len(atoms) / atoms.get_volume()) ** (1 / 3) / (2 * np.pi)
+    spans = [range(-int(n), int(n) + 1) for n in largest * atoms.cell.lengths()]
+    numbers = np.array([n for n in itertools.product(*spans) if n > (0, 0, 0)]).reshape(-1, 3)
+    return numbers[np.linalg.norm(numbers @ atoms.cell.reciprocal(), axis=1) < largest]

@@ -11,10 +11,11 @@ from typing import Any
 
 import numpy as np
 
+from .._material.box import Frame
 from .._reasons import Kind, kind_of
 from ..arrays import Array
 from ..errors import QuorumError
-from ._box import Bench, Frame
+from ._box import Bench
 from ._evaluator import Evaluator
 from ._grid import State
 from ._molecule_watch import watch_of

@@ -10,6 +10,7 @@ from typing import Any
 
 import numpy as np
 
+from .._material.symmetry import symmetry_of
 from .._reasons import Kind, Reason
 from .._text_table import aligned
 from ..averages._result import Result
@@ -48,7 +49,7 @@ _FREEDOMS = {
 
 def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str]:
     """Lines on the boxes and states of a run, from the facts of `check`."""
-    rows = [["phase", "atoms", "Å³ at rest", "cell", "states", "from … to / K"]]
+    rows = [["phase", "space group", "atoms", "Å³ at rest", "cell", "states", "from … to / K"]]
     for phase in system.phases:
         columns = [*first_columns(phase, system).values()]
         volume, kelvins = phase.size * facts[phase.name]["volume_at_rest_A3"], columns[0]
@@ -56,6 +57,7 @@ def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str
         rows.append(
             [
                 phase.name,
+                "–" if phase.is_melt else str(symmetry_of(phase.lattice)),
                 str(phase.n_atoms),
                 f"{volume:.2f}",
                 _FREEDOMS[phase.freedom],

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import numpy as np
 
+from .._material.box import Frame, no_volume
 from .._reasons import Kind, Reason
 from ..arrays import Array, Integers
-from ..units import EV_A3_GPA, thermal_energy_eV
-from ._box import Bench, Box, Frame, seed_of
+from ..units import thermal_energy_eV
+from ._box import Bench, Box, seed_of
 from ._grid import State
 from ._molecule_watch import watch_of
 from ._order import PhaseChanged
 
 ANGLE = 0.2  # ω Δt of the runs at constant pressure
-_SCAN, _MOST_SCANS = 1.02, 60  # factor on lengths, and how often it is applied
-_LEAP = _SCAN**5
 _RATTLE_A = 0.03
 _HOTTER, _MOST_HEATINGS = 1.5, 8
 _HOTTER_MOLECULES = 1.3  # in every heating, as more would break them
@@ -40,30 +39,9 @@ def relax_volume(box: Box, state: State) -> None:
     if phase.freedom == "fixed" or phase.molecule:  # scaling would stretch its bonds
         return
 
-    def enthalpy_eV(factor: float) -> float:
-        box.scale(factor)
-        return float(box.set_up() + state.pressure_GPa / EV_A3_GPA * np.linalg.det(box.cell_A))
-
-    here = enthalpy_eV(1.0)
-    # the radii of some metals are so large that a model's energy falls outwards from there
-    if not (phase.table.lattice_A or phase.table.file):
-        tried = [here, enthalpy_eV(1 / _LEAP), enthalpy_eV(1 / _LEAP)]
-        here = enthalpy_eV(_LEAP ** (2 - int(np.argmin(tried))))
-    step = 1 / _SCAN
-    for number in range(_MOST_SCANS):
-        if (there := enthalpy_eV(step)) < here:
-            here = there
-            continue
-        box.scale(1 / step)
-        if number and there > here:
-            return
-        step = _SCAN
-    raise box.bench.system.file.error(
-        "phases",
-        f"{phase.name}: has no volume of lowest enthalpy at {state.pressure_GPa:g} GPa near "
-        f"{phase.atoms.get_volume() / phase.n_atoms:.3g} Å³ per atom; check the potential and its "
-        "units, or give a crystal its lattice_A, or a higher pressure",
-    )
+    if not box.relax_volume(state.pressure_GPa, not (phase.table.lattice_A or phase.table.file)):
+        text = f"{phase.name}: {no_volume(phase.atoms, state.pressure_GPa)}"
+        raise box.bench.system.file.error("phases", text)
 
 
 def square_forces(forces: Array, types: Integers, n_types: int) -> Array:

@@ -7,10 +7,11 @@ from typing import Any
 
 import numpy as np
 
+from .._material.box import Frame
 from .._reasons import Kind, Reason, kind_of
 from ..errors import QuorumError
 from ..units import EV_A3_GPA, thermal_energy_eV
-from ._box import Bench, Box, Frame
+from ._box import Bench, Box
 from ._grid import State
 from ._molecule_watch import watch_of
 from ._order import PhaseChanged, change_by

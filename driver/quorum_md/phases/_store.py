@@ -14,16 +14,13 @@ from typing import Any
 import numpy as np
 
 from .. import files
-from .._formats import Format
 from .._reasons import kind_of
 from .._stored_reasons import restored
 from ..errors import QuorumError
 from ..runs._departures import Outside
 from ._grid import State
-from ._system import Phase, System
+from ._system import FACTS, FORMAT, Phase, System
 
-# Blocks of version 1 lack the kind of their change, and the fraction of steps outside the data.
-FORMAT = Format("quorum-md phases", 2)
 Block = Mapping[str, Any]  # arrays and numbers by name; "change" says how the phase was left, or ""
 
 
@@ -82,7 +79,7 @@ class Store:
 
     def facts(self, fixed: Mapping[str, Any]) -> dict[str, Any]:
         """Content of phase.json, if any; `QuorumError` if the runs had other `fixed` input."""
-        path, cure = self.path / "phase.json", "give another [output] folder"
+        path, cure = self.path / FACTS, "give another [output] folder"
         if not path.exists():
             if any(self.path.glob("*/*.npz")):
                 raise QuorumError(f"{path}: is missing; put it back from a copy, or {cure}")
@@ -100,7 +97,8 @@ class Store:
         return stored
 
     def write_facts(self, facts: Mapping[str, Any]) -> None:
-        files.write_json(self.path / "phase.json", FORMAT.stamped(facts))
+        content = {**facts, "hold_shape": self.phase.table.hold_shape}
+        files.write_json(self.path / FACTS, FORMAT.stamped(content))
 
 
 def _restored(block: dict[str, Any]) -> Block:

@@ -2,31 +2,34 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from typing import Any
 
 import numpy as np
 from ase import Atoms
 from ase.build import bulk
-from ase.data import covalent_radii, vdw_radii
 from ase.geometry import minkowski_reduce
 
 from .. import _limits
+from .._formats import Format
+from .._material.cells import named_cell, nearest_distance, on_grid, read_cell, with_loose_bonds
+from .._material.potential import ForceField, with_elements
+from .._material.symmetry import FREEDOMS, freedom_of, has_one_kind_of_site, is_disordered
+from .._remedies import Remedy, worded
 from ..arrays import Array
 from ..elements import _counts_of
 from ..errors import QuorumError
-from ..neighbours import NeighborList, periodic_box
-from ..pinning.crystal import nearest_distance
+from ..files import _fingerprint
 from ..structures import _ice
+from ..structures._supercells import repeated
 from ..units import LAMMPS_UNITS
-from ._input import ICES, PhasesFile, PhaseTable, read_phases, with_elements
+from ._input import ICES, PhasesFile, PhaseTable, read_phases
 from ._molecules import Molecule, known_molecule, molecules_on, scaled_to, sorted_into_molecules
-from ._symmetry import freedom_of, is_disordered
-from ._vacancy_sites import check_sites
 
-_NOBLE_GASES = (2, 10, 18, 36, 54)  # they touch at their van der Waals radii
-_LOOSE = 1.1  # first guess of a bond, in sums of covalent radii: the search comes from outside
+# Blocks of version 1 lack the kind of their change, and the fraction of steps outside the data.
+FACTS, FORMAT = "phase.json", Format("quorum-md phases", 2)
+_LOOSEST_A = 0.1  # tolerance that finds all symmetry which 0.2.0 found
 _FULL = 1.3  # sites per atom with which a melt may begin
 _SLOWNESS = {False: {"state": 2, "anchor": 2}, True: {"state": 10, "anchor": 4}}  # by `is_melt`
 _LEAST_MOLECULES = 8
@@ -41,7 +44,7 @@ class Phase:
     table: PhaseTable
     atoms: Atoms  # the box with its ideal sites, in LAMMPS's orientation; a melt begins as this
     unit: Atoms  # the cell that a crystal repeats: atom i is on its site i % len(unit)
-    freedom: str  # a key of `BAROSTATS`
+    freedom: str  # a key of `FREEDOMS`
     counts: Mapping[str, int]  # atoms of each element in the formula
     axis: tuple[str, ...] = ()  # the two elements of a T–x diagram; x is the fraction of the second
     molecule: Molecule | None = None  # of a molecular phase
@@ -106,13 +109,16 @@ class Phase:
 
     def identity(self) -> str:
         """A digest of sites and elements, and of what the runs may do to them."""
-        # the odd offset keeps the simple fractions of a lattice away from rounding boundaries
-        places = np.rint(1e4 * self.atoms.get_scaled_positions(wrap=False) + 0.2137).astype(int)
+        places = on_grid(self.atoms.get_scaled_positions(wrap=False), 1e4)
         shape = self.atoms.cell.array / self.atoms.get_volume() ** (1 / 3)
         held = np.round(shape + 1e-6, 3).tolist() if self.freedom in ("fixed", "volume") else None
         symbols = self.axis if self.is_solution else self.atoms.get_chemical_symbols()
-        facts = self.is_melt, symbols, places.tolist(), self.freedom, held
-        return hashlib.sha256(repr(facts).encode()).hexdigest()[:12]
+        return _fingerprint((self.is_melt, symbols, places, self.freedom, held), 12)
+
+    @property
+    def lattice(self) -> Atoms:
+        """The atoms that give a crystal its symmetry: its cell, or the oxygens of ice."""
+        return self.unit[::3] if self.table.structure in ICES else self.unit
 
 
 @dataclass(frozen=True)
@@ -151,10 +157,36 @@ class System:
         ends = self.file.settings.state.pressure_GPa
         return ends[0], ends[-1]
 
+    def fixed(self, potential: ForceField, phase: Phase) -> dict[str, Any]:
+        """The input that must stay the same in all runs of a phase."""
+        settings = self.file.settings
+        return {
+            "atoms": phase.n_atoms,
+            "volume_A3": settings.state.volume_A3,  # before the structure, which changes with it
+            "structure": phase.identity(),
+            "potential": potential.fingerprint(without=("timestep", "mass")),
+            "seed": settings.run.seed,
+            "timestep_factor": settings.run.timestep_factor,
+        }
+
 
 def read_system(path: str) -> System:
     """Read phases.toml and build its phases; raises `QuorumError`."""
-    return system_of(read_phases(path))
+    system = system_of(read_phases(path))
+    return replace(system, phases=tuple(_as_begun(system.file, x) for x in system.phases))
+
+
+def _as_begun(file: PhasesFile, phase: Phase) -> Phase:
+    """A crystal with the barostat of its folder, whose symmetry had another tolerance in 0.2.0."""
+    path = file.folder / phase.name / FACTS
+    if phase.is_melt or phase.table.hold_shape or phase.freedom == "fixed" or not path.is_file():
+        return phase
+    stored = FORMAT.read(path, "put it back from a copy, or give another [output] folder")
+    if stored.get("hold_shape") or stored.get("structure") == phase.identity():
+        return phase
+    least = FREEDOMS[freedom_of(phase.lattice, tolerance_A=_LOOSEST_A)]
+    others = (replace(phase, freedom=key) for key, n in FREEDOMS.items() if n >= least)
+    return next((x for x in others if x.identity() == stored.get("structure")), phase)
 
 
 def system_of(file: PhasesFile) -> System:
@@ -165,7 +197,8 @@ def system_of(file: PhasesFile) -> System:
     phases = sorted([*crystals, *melts], key=lambda phase: [*tables].index(phase.name))
     _check_molecules(file, phases)
     elements = list(dict.fromkeys(element for phase in phases for element in phase.counts))
-    file = with_elements(file, elements)
+    potential = with_elements(file, file.settings.potential, elements)
+    file = replace(file, settings=replace(file.settings, potential=potential))
     axis = _axis(file, phases, elements)
     return System(file, tuple(replace(phase, axis=axis) for phase in phases))
 
@@ -207,14 +240,14 @@ def _crystal(file: PhasesFile, name: str, table: PhaseTable) -> Phase:
     try:
         unit = _unit_of_file(file, table) if table.file else _named_unit(table)
         if table.vacancy:
-            check_sites(unit)
+            _check_vacancy(unit)
         molecule, unit = sorted_into_molecules(unit) if table.molecular else (None, unit)
     except QuorumError as error:
         raise file.error("phases", f"{name}: {error}") from error
     unit.set_cell(np.round(unit.cell.standard_form()[0].array, 10), scale_atoms=True)
     freedom = "volume" if table.hold_shape else freedom_of(unit)
     counts = _counts_of(table.formula or unit.get_chemical_formula())
-    atoms = _repeated(unit, table.atoms or file.settings.run.atoms)
+    atoms = repeated(unit, table.atoms or file.settings.run.atoms)
     return _at_its_volume(file, Phase(name, table, atoms, unit, freedom, counts, (), molecule))
 
 
@@ -230,31 +263,44 @@ def _disordered_ice(file: PhasesFile, name: str, table: PhaseTable) -> Phase:
     """Ice whose unit is the whole box, and whose cell has the symmetry of its oxygens."""
     kind, run = ICES[table.structure], file.settings.run
     cell = _ice.ice(kind, repeats=(1, 1, 1))
-    repeats = _repeated(cell, table.atoms or run.atoms).cell.lengths() / cell.cell.lengths()
+    repeats = repeated(cell, table.atoms or run.atoms).cell.lengths() / cell.cell.lengths()
     atoms = _ice.ice(kind, repeats=[round(n) for n in repeats], seed=run.seed)
     freedom = "volume" if table.hold_shape else freedom_of(cell[::3])
     counts, water = _counts_of(table.formula), Molecule(("O", "H", "H"), atoms.positions[:3])
     return _at_its_volume(file, Phase(name, table, atoms, atoms, freedom, counts, (), water))
 
 
-def _unit_of_file(file: PhasesFile, table: PhaseTable) -> Atoms:
-    from ..structures.read import _read_without_options
+def _check_vacancy(unit: Atoms) -> None:
+    """Raise `QuorumError` unless all atoms of a cell have the same element and surroundings."""
+    if len(set(unit.numbers)) > 1:
+        raise QuorumError(
+            f"vacancy: in the compound {unit.get_chemical_formula(empirical=True)} it depends on "
+            "a chemical potential, which is not covered; leave the key out"
+        )
+    if not has_one_kind_of_site(unit):
+        raise QuorumError(
+            "vacancy: the cell has several kinds of site, which is not covered; leave the key out"
+        )
 
-    atoms = _read_without_options(file.place(table.file), "-1")[0]
-    where = f"file: {table.file}"
-    if atoms.cell.rank < 3:
-        raise QuorumError(f"{where}: has no cell of three vectors; give a format that has one")
-    shares = [x for site in atoms.info.get("occupancy", {}).values() for x in site.values()]
-    if any(share < 0.999 for share in shares):
-        raise QuorumError(f"{where}: has sites that are partly occupied; give an ordered cell")
+
+def _named_unit(table: PhaseTable) -> Atoms:
+    formula = next(iter(_counts_of(table.formula))) if table.fractions else table.formula
+    return named_cell(
+        table.structure, formula, table.lattice_A, table.c_A, ("cubic", "orthorhombic")
+    )
+
+
+def _unit_of_file(file: PhasesFile, table: PhaseTable) -> Atoms:
+    with worded(
+        {Remedy.MIXED_SITES: "give an ordered cell, or formula and fractions of a solution"}
+    ):
+        atoms, where = read_cell(file, table.file, bool(table.fractions)), f"file: {table.file}"
     _limits.at_most(where, len(atoms), _limits.CELL_ATOMS, "atoms", "give one cell")
     # the box of a skew cell would be a thin slab, and its edges no measure of its shape
     cell, _ = minkowski_reduce(atoms.cell.array)
     if atoms.cell.lengths().sum() < (1 + 1e-6) * np.linalg.norm(cell, axis=1).sum():
         cell = atoms.cell.array  # with the user's order of the axes
     unit = Atoms(atoms.symbols, atoms.positions, cell=cell * np.sign(np.linalg.det(cell)), pbc=True)
-    if (distance_A := nearest_distance(unit)) < 0.5:
-        raise QuorumError(f"{where}: got atoms at {distance_A:.2f} Å, expected lengths in Å")
     if table.fractions:
         if len(set(unit.numbers)) > 1:
             text = f"{where}: got {unit.get_chemical_formula()}, but a solution mixes on all sites"
@@ -268,43 +314,6 @@ def _unit_of_file(file: PhasesFile, table: PhaseTable) -> Atoms:
     return unit
 
 
-def _named_unit(table: PhaseTable) -> Atoms:
-    formula = next(iter(_counts_of(table.formula))) if table.fractions else table.formula
-    lengths = {"a": table.lattice_A or 4.0, "c": table.c_A or None}
-    for shape in ({"cubic": True}, {"orthorhombic": True}, {}):
-        try:
-            unit = bulk(formula, table.structure, **lengths, **shape)
-            break
-        except Exception as error:  # noqa: BLE001  # ase raises several kinds
-            reason = error
-    else:
-        text = f'structure: "{table.structure}" of "{formula}" cannot be built ({reason})'
-        raise QuorumError(f"{text}; correct it, or give a file")
-    return unit if table.lattice_A else _with_loose_bonds(unit)
-
-
-def _with_loose_bonds(atoms: Atoms) -> Atoms:
-    """Scale a structure so that its tightest bond is a little longer than its atoms' radii."""
-    finder = NeighborList(cutoff=1.5 * nearest_distance(atoms), full_list=False)
-    first, second, lengths_A = finder.compute(
-        atoms.positions, periodic_box(atoms), atoms.pbc, "ijd"
-    )
-    is_noble = np.isin(atoms.numbers, _NOBLE_GASES)
-    radii_A = np.where(is_noble, vdw_radii[atoms.numbers * is_noble], covalent_radii[atoms.numbers])
-    factor = _LOOSE * ((radii_A[first] + radii_A[second]) / lengths_A).max()
-    atoms.set_cell(atoms.cell * factor, scale_atoms=True)
-    return atoms
-
-
-def _repeated(unit: Atoms, n_atoms: int) -> Atoms:
-    """The smallest box of about equal widths that has so many atoms or more."""
-    widths_A = 1 / np.linalg.norm(unit.cell.reciprocal(), axis=1)
-    edge_A = widths_A.min()
-    while len(unit) * (repeats := np.maximum(1, np.rint(edge_A / widths_A))).prod() < n_atoms:
-        edge_A *= 1.01
-    return unit * repeats.astype(int)
-
-
 def _melt(file: PhasesFile, name: str, table: PhaseTable, crystals: list[Phase]) -> Phase:
     """A melt, which begins as a crystal of its composition, or else as a random alloy."""
     counts, n_atoms = _counts_of(table.melt), table.atoms or file.settings.run.atoms
@@ -315,7 +324,7 @@ def _melt(file: PhasesFile, name: str, table: PhaseTable, crystals: list[Phase])
     alike = (x for x in crystals if x.composition == melt.composition and not x.is_solution)
     # like ions must not begin side by side; one element needs no crystal
     crystal = next(alike, None) if len(counts) > 1 and not table.fractions else None
-    atoms = _repeated(crystal.unit, n_atoms) if crystal else _random_alloy(counts, n_atoms)
+    atoms = repeated(crystal.unit, n_atoms) if crystal else _random_alloy(counts, n_atoms)
     atoms.set_cell(atoms.cell * _MELT_EDGES, scale_atoms=True)
     return replace(melt, atoms=atoms)
 
@@ -352,11 +361,11 @@ def _random_alloy(counts: Mapping[str, int], n_atoms: int) -> Atoms:
     n_formulas = -(-n_atoms // sum(counts.values()))
     symbols = np.repeat([*counts], [n * n_formulas for n in counts.values()])
     cell = bulk("H", "bcc", a=3.0, cubic=True)
-    sites = _repeated(cell, len(symbols))
+    sites = repeated(cell, len(symbols))
     edge = round((len(sites) / 2) ** (1 / 3))
     for repeats in ((edge, edge, edge - 1), (edge, edge - 1, edge - 1)):
         if len(sites) > _FULL * len(symbols) and 2 * np.prod(repeats) >= len(symbols):
             sites = cell * repeats
     chosen = np.random.default_rng(0).permutation(len(sites))[: len(symbols)]
     atoms = Atoms(symbols.tolist(), sites.positions[chosen], cell=sites.cell, pbc=True)
-    return _with_loose_bonds(atoms)
+    return with_loose_bonds(atoms)

@@ -14,11 +14,12 @@ from typing import Any
 
 import numpy as np
 
+from .._material.box import Frame
 from .._reasons import Kind, kind_of
 from ..arrays import Array
 from ..errors import QuorumError
 from ..units import EV_A3_GPA, thermal_energy_eV
-from ._box import Bench, Frame
+from ._box import Bench
 from ._evaluator import Evaluator
 from ._grid import State
 from ._order import LEAVES_SITES, PhaseChanged, change_by

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from .._groups import Groups
+from .._material.potential import ForceField
 from ..checks import nearest
 from ..errors import QuorumError, progress
 from ..files import STOPPED, sha256_of
@@ -24,7 +25,7 @@ from ._checks import checked_facts
 from ._diagram import Diagram, surveys_of
 from ._molecule_anchor import molecular_start, run_molecular_anchor
 from ._plan import Job, aims_of, first_jobs, further_jobs
-from ._potential import Potential, read_potential
+from ._potential import read_potential
 from ._quantum import Nuclei
 from ._report import standing
 from ._state_run import run_state
@@ -44,7 +45,7 @@ class _Workflow(Groups):
     def __init__(
         self,
         system: System,
-        potential: Potential,
+        potential: ForceField,
         facts: dict[str, dict[str, Any]],
         world: Any,
         tell: Tell,
@@ -73,7 +74,7 @@ class _Workflow(Groups):
                 for name in names:
                     store = self.benches[name].store
                     store.write_facts(
-                        self.potential.fixed(self.system.file, store.phase) | self.facts[name]
+                        self.system.fixed(self.potential, store.phase) | self.facts[name]
                     )
             while jobs := self.world.bcast(
                 self._plan(surveys, only) if self.world.rank == 0 else None
@@ -185,7 +186,7 @@ def run(
         return _Workflow(system, potential, facts, world, report, began).run(only)
 
 
-def check(system: System, potential: Potential, world: Any) -> dict[str, dict[str, Any]]:
+def check(system: System, potential: ForceField, world: Any) -> dict[str, dict[str, Any]]:
     """Try every phase in LAMMPS, in the folder of the run file; returns their facts by name.
 
     The first rank does this alone. Raises `QuorumError` there.
@@ -193,6 +194,6 @@ def check(system: System, potential: Potential, world: Any) -> dict[str, dict[st
     alone, facts = world.Split(world.rank) if world.size > 1 else world, {}
     for phase in system.phases if world.rank == 0 else ():
         store = Store(system, phase)
-        store.facts(potential.fixed(system.file, phase))
+        store.facts(system.fixed(potential, phase))
         facts[phase.name] = checked_facts(Bench(system, potential, store, alone))
     return dict(world.bcast(facts))

@@ -55,6 +55,8 @@ def check_job(run: Job, other: Job) -> Refusal | None:
         return Refusal("short", sentence, {"rows": rows})
     for key in _SHARED:
         value, theirs = getattr(run, key), getattr(other, key)
+        if key == "potential" and run._force_field and run._force_field == other._force_field:
+            continue  # their scripts differ in comments at most
         if value != theirs:
             return Refusal("mixed", f"{key} is {value} in {run.name} and {theirs} in {other.name}")
     kelvin = mean_of(run["temperature_K"])

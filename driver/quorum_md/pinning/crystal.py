@@ -5,21 +5,26 @@ z is the normal of the interface. Atoms of the half that stays solid come first.
 
 from __future__ import annotations
 
-import hashlib
 import itertools
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from contextlib import chdir
+from dataclasses import dataclass, replace
 
 import numpy as np
 from ase import Atoms
-from ase.build import bulk, make_supercell
+from ase.build import make_supercell
 from scipy.spatial.transform import Rotation
 
 from .._limits import BOX_ATOMS
+from .._material.box import FilledBox, Frame, no_volume, trial_log
+from .._material.cells import named_cell, on_grid
+from .._material.symmetry import freedom_of
 from ..arrays import Array
-from ..neighbours import NeighborList, periodic_box
-from .input import PinFile
+from ..files import _fingerprint, read_json
+from ..lammps.scripts import path_word
+from .input import PinFile, _force_field, _unit_of
+from .jobs import JOB
 
 
 def _substitute(file: PinFile, atoms: Atoms) -> None:
@@ -63,6 +68,7 @@ def with_composition(
 
 _REACH = 6  # largest multiple of a primitive vector that is tried for an edge
 _TINY = 1e-6
+_EXPANSION = 1.02  # of the lengths of a crystal, from rest to its melting point
 
 
 @dataclass(frozen=True)
@@ -103,21 +109,48 @@ def build_box(file: PinFile) -> Box:
     lower = z < gaps[np.argmin(np.abs(gaps - 0.5) + (widths <= widths.max() - 1e-6))]
     atoms = atoms[np.argsort(~lower, kind="stable")]  # atoms of a layer keep their order
     atoms.info.clear()
-    # a cell from a file, or of an alloy, may have equal edges by chance
-    named = not (crystal.file or crystal.composition)
-    cubic = named and unit.cell.get_bravais_lattice().lattice_system == "cubic"
+    cubic = _is_cubic(file, unit)
     return Box(atoms, lengths, repeats, int(lower.sum()), cubic, angles)
+
+
+def _is_cubic(file: PinFile, unit: Atoms) -> bool:
+    """True if the solid keeps its shape. A folder that was begun keeps its own choice."""
+    crystal = file.settings.crystal
+    if crystal.composition:  # one arrangement of an alloy has no symmetry
+        return False
+    # up to 0.2.0, no cell from a file was taken for cubic
+    for path in sorted(file.folder.glob(f"*/{JOB}"))[:1] if crystal.file else ():
+        return bool(read_json(path, f"remove {path.parent} to run the job again").get("cubic"))
+    return freedom_of(unit) == "volume"
 
 
 def identity_of(file: PinFile, atoms: Atoms) -> str:
     """Identify a crystal: lattice or file, interface, and a digest of elements and positions."""
     crystal = file.settings.crystal
     name = crystal.file or f"{crystal.structure} {crystal.formula}"
-    # the odd offset keeps the simple fractions of a lattice away from rounding boundaries
-    places = np.rint(1e6 * atoms.get_scaled_positions(wrap=False) + 0.2137).astype(np.int64)
-    text = f"{atoms.get_chemical_formula()} {list(atoms.numbers)} {places.tolist()}"
-    digest = hashlib.sha256(text.encode()).hexdigest()[:12]
+    places = on_grid(atoms.get_scaled_positions(wrap=False), 1e6)
+    digest = _fingerprint(f"{atoms.get_chemical_formula()} {list(atoms.numbers)} {places}", 12)
     return f"{name}, interface ({crystal.interface}), {digest}"
+
+
+def _with_found_lattice(file: PinFile, box: Box) -> Box:
+    """A box whose lengths are a guess, scaled to those that its potential gives a warm crystal."""
+    if file.settings.potential.engine != "lammps":
+        raise file.error("crystal", "lattice_A: this key is missing; i-PI needs a guess of it")
+    from mpi4py import MPI
+
+    atoms, potential = box.atoms, _force_field(file)
+    types = np.array([potential.table.elements.index(x) + 1 for x in atoms.symbols])
+    frame = Frame(atoms.cell.array, atoms.get_scaled_positions(), types)
+    pressure_GPa = file.settings.state.pressure_GPa
+    with chdir(file.root), trial_log(file) as log:
+        (script := log.with_name("in.potential")).write_text(potential.text, encoding="utf-8")
+        commands = [f"include {path_word(script)}"]
+        with FilledBox(MPI.COMM_SELF, potential, "the crystal", log, frame, commands) as filled:
+            if not filled.relax_volume(pressure_GPa, is_guess=True):
+                raise file.error("crystal", no_volume(atoms, pressure_GPa))
+            factor = _EXPANSION * filled.cell_A[0, 0] / atoms.cell[0, 0]
+    return replace(box, atoms=scaled(box, factor * atoms.cell.lengths()), cell=factor * box.cell)
 
 
 def scaled(box: Box, lengths_A: Sequence[float] | Array, stretch: float = 1.0) -> Atoms:
@@ -133,35 +166,13 @@ def scaled(box: Box, lengths_A: Sequence[float] | Array, stretch: float = 1.0) -
     return atoms
 
 
-def nearest_distance(atoms: Atoms) -> float:
-    """Shortest distance of two atoms in Å, images included."""
-    reach = 2.0 * (atoms.get_volume() / len(atoms)) ** (1 / 3)
-    finder = NeighborList(cutoff=reach, full_list=False)
-    (distances,) = finder.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "d")
-    return float(distances.min())
-
-
 def _unit(file: PinFile) -> tuple[Atoms, Array]:
     """The smallest cell, and the vectors to which Miller indices refer."""
-    crystal = file.settings.crystal
+    crystal, unit = file.settings.crystal, _unit_of(file)
     if crystal.file:
-        from ..structures.read import _read_without_options
-
-        atoms = _read_without_options(file.place(crystal.file), "-1")[0]
-        if atoms.cell.rank < 3:
-            raise file.error("crystal", f"file: {crystal.file}: has no cell of three vectors")
-        return Atoms(atoms.symbols, atoms.positions, cell=atoms.cell, pbc=True), atoms.cell.array
-    constants = {"a": crystal.lattice_A, "c": crystal.c_A or None}
-    try:
-        primitive = bulk(crystal.formula, crystal.structure, **constants)
-    except Exception as error:  # ase raises several kinds
-        text = f'structure: "{crystal.structure}" of "{crystal.formula}" cannot be built ({error})'
-        raise file.error("crystal", text) from error
-    try:
-        conventional = bulk(crystal.formula, crystal.structure, cubic=True, **constants).cell.array
-    except Exception:  # noqa: BLE001  # it has no cubic cell
-        conventional = primitive.cell.array
-    return primitive, conventional
+        return unit, unit.cell.array
+    lattice = crystal.structure, crystal.formula, crystal.lattice_A, crystal.c_A
+    return unit, named_cell(*lattice, ["cubic"]).cell.array
 
 
 def _oriented(file: PinFile, unit: Atoms, conventional: Array) -> tuple[Atoms, tuple[float, ...]]:

@@ -26,7 +26,7 @@ from ..lammps import scripts
 from ..lammps.replica import F, Replica, X, check_masses
 from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, Restraint
 from ..runs._departures import Departure, of_looks
-from .input import PinFile
+from .input import PinFile, _force_field
 from .jobs import _LOG, Stage
 
 # --- LAMMPS ---------------------------------------------------------------------------------------
@@ -52,27 +52,17 @@ class LammpsEngine:
             comm, label, variables={}, arguments=self.potential.arguments, columns=tuple(columns),
             log=folder / _LOG, pressure_GPa=file.settings.state.pressure_GPa,
         )  # fmt: skip
-        text = scripts.read_text(file.place, self.potential.script, label)
-        early, rest = scripts.before_box(text)
-        self._replica.before = tuple(early)
-        self._script_path = Path(self.potential.script)
-        if early:
-            self._script_path = folder / "in.potential"
-            self._write("in.potential", rest)
+        self._force_field = _force_field(file)
+        self._replica.before = tuple(self._force_field.early)
+        self._script_path = self._write("in.potential", self._force_field.text)
 
     def begin(self, atoms: Atoms, temperature_K: float, seed: int, path: Path) -> None:
         """Write a configuration to start from, with velocities."""
-        table, data = self.potential, self.folder / "start.data"
+        data = self.folder / "start.data"
         if self.comm.rank == 0:
-            options = {"units": table.units, "atom_style": table.atom_style, "masses": True}
-            options |= {"specorder": list(table.elements), "format": "lammps-data"}
-            # in parallel mode ASE would write on world rank 0 only, not on rank 0 of this group
-            write(data, atoms, parallel=False, **options)
+            self._force_field.write_data(data, atoms)
         script = [
-            f"units {table.units}",
-            f"atom_style {table.atom_style}",
-            "boundary p p p",
-            *self._replica.before,
+            *self._force_field.head,
             f"read_data {scripts.path_word(data)}",
             f"include {scripts.path_word(self._script_path)}",
             f"velocity all create {temperature_K:.17g} {seed} mom yes dist gaussian",
@@ -191,7 +181,7 @@ class LammpsEngine:
 
 def check_script(file: PinFile) -> None:
     """Raise `QuorumError` if the potential's script lacks a command or has a reserved one."""
-    scripts._checked_potential(file, "pin", ("pair_style", "timestep"))
+    _force_field(file)
 
 
 # --- i-PI -----------------------------------------------------------------------------------------
@@ -220,6 +210,7 @@ class IpiEngine:
         self._model = os.path.relpath(file.place(name)) if file.place(name).exists() else name
 
     def begin(self, atoms: Atoms, temperature_K: float, seed: int, path: Path) -> None:
+        atoms = self.file.settings.potential._with_masses(atoms)
         write(self._template, atoms, format="extxyz", parallel=False)
         positions, cell = (x / units.BOHR_A for x in (atoms.positions, atoms.cell.array))
         _save(path, positions, cell, _momenta(atoms, temperature_K, seed), np.zeros((3, 3)))
@@ -304,7 +295,7 @@ class IpiEngine:
             model += f", extensions: {settings.potential.extensions}"
         pin = bias = barostat = pressure = ""
         if stage.kappa_eV:
-            pin = _force_field("pin", *self._bias(stage, folder))
+            pin = _ffdirect("pin", *self._bias(stage, folder))
             bias = "<bias><force forcefield='pin'></force></bias>"
         heat, press = (
             f"<tau units='femtosecond'>{step_fs * steps:.17g}</tau>"
@@ -331,7 +322,7 @@ class IpiEngine:
  <output prefix='{folder / "i-pi"}'></output>
  <total_steps>1000000000</total_steps>
  <prng><seed>{seed}</seed></prng>
- {_force_field("model", "quorum_ipi_pes.py", model)}
+ {_ffdirect("model", "quorum_ipi_pes.py", model)}
  {pin}
  <system>
   <beads natoms='{n}' nbeads='1'>
@@ -370,7 +361,7 @@ def _fail(error: QuorumError) -> NoReturn:
     raise error
 
 
-def _force_field(name: str, driver: str, parameters: str) -> str:
+def _ffdirect(name: str, driver: str, parameters: str) -> str:
     path = Path(__file__).resolve().parents[1] / "ipi" / driver
     return (
         f"<ffdirect name='{name}' threaded='false'><pes>custom</pes><pes_path>{path}</pes_path>"

@@ -4,23 +4,29 @@ from __future__ import annotations
 
 import math
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields, replace
 from typing import Annotated, Literal
+
+from ase import Atoms
 
 from .. import _limits
 from .._limits import at_most
+from .._material import cells
+from .._material import potential as shared
+from .._reasons import problem_in
+from .._remedies import Remedy, worded
 from ..checks import at_least, duration_s, expect, one_of
 from ..elements import formula
 from ..errors import QuorumError
+from ..models.potential import find_model
 from ..order_parameters import BACKENDS
 from ..toml_input import InputFile, read_file
 from ..units import LAMMPS_UNITS
 from ..values import Element, FilePath, either
 
-# lattices of two elements
-COMPOUNDS = ("zincblende", "rocksalt", "cesiumchloride", "fluorite", "wurtzite")
+COMPOUNDS = cells.COMPOUNDS
 ENGINES = ("lammps", "i-pi")
-ATOM_STYLES = ("atomic", "charge")
+ATOM_STYLES = shared.ATOM_STYLES
 THERMOSTATS = ("langevin", "nose-hoover")
 
 
@@ -31,7 +37,7 @@ class Crystal:
     # name of the lattice, as in ase.build.bulk: fcc, bcc, hcp, diamond, zincblende, rocksalt, …
     structure: Annotated[str, str.lower] = ""
     formula: str = ""  # chemical formula: "Ar", "GaAs"
-    lattice_A: float = 0.0  # lattice parameter; a guess is enough
+    lattice_A: float = 0.0  # guess of the lattice parameter; by default LAMMPS finds it
     c_A: float = 0.0  # second lattice parameter, of hcp or wurtzite
     file: FilePath = ""  # file of the cell in any format of ASE, in place of a named lattice
     interface: str = "100"  # Miller indices of the plane that touches the melt; four for hcp
@@ -46,8 +52,9 @@ class Crystal:
             object.__setattr__(self, "formula", formula(self.formula, single))
         # single digits only: ASE would expand Ar99999999999
         known = re.fullmatch("([A-Z][a-z]?[0-9]?)+", self.formula)
-        good = self.file or (known and self.lattice_A > 0)
-        expect(good, "lattice_A", self.lattice_A, f'a length and a formula, not "{self.formula}"')
+        expect(self.file or known, "formula", self.formula, 'one such as "Cu" or "GaAs"')
+        good: object = self.lattice_A >= 0 and (self.lattice_A or self.file or not self.c_A)
+        expect(good, "lattice_A", self.lattice_A, "a length in Å")
         expect(self.c_A >= 0, "c_A", self.c_A, "a length in Å")
         parts = self.composition.values() or [1.0]
         good = abs(sum(parts) - 1) <= 1e-6 and min(parts) >= 0
@@ -156,30 +163,41 @@ def _check_temperatures(kelvin: tuple[float, ...]) -> None:
 class PotentialTable:
     """The potential, and the program that moves the atoms."""
 
-    elements: tuple[Element, ...]  # element of each atom type, in order
+    # element of each atom type, in order; by default those of the crystal, if no order is in doubt
+    elements: tuple[Element, ...] = ()
     engine: Annotated[str, either(ENGINES)] = "lammps"  # program: lammps or i-pi
     script: FilePath = ""  # LAMMPS script: pair style, masses, time step; no box and no fixes
     units: Annotated[str, either(LAMMPS_UNITS)] = "metal"  # units of the script: metal or real
     # atom style of LAMMPS: atomic, or charge if the script sets charges (set type 1 charge 1.0)
     atom_style: Annotated[str, either(ATOM_STYLES)] = "atomic"
-    model: FilePath = ""  # model file, for i-PI
-    extensions: FilePath = ""  # folder of native code that the model needs, loaded only if given
-    timestep_fs: float = 0.0  # time step, for i-PI
+    model: FilePath = ""  # or a model, as for pair_style quorum; i-PI needs one
+    extensions: FilePath = ""  # for i-PI, the folder of native code that the model needs
+    timestep_fs: float = 0.0  # time step, unless the script has one
     arguments: tuple[str, ...] = ()  # options of LAMMPS's command line, ["-sf", "omp"]
     ranks_per_job: int = 1  # MPI ranks for each job
+    # mass of each of the elements, for isotopes; by default the script's, or the natural one
+    masses_Da: tuple[float, ...] = ()
 
     def __post_init__(self) -> None:
         one_of("engine", self.engine, ENGINES)
-        needed = "script" if self.engine == "lammps" else "model"
-        if not getattr(self, needed):
-            raise QuorumError(f'{needed}: this key is missing; engine "{self.engine}" needs it')
-        good = self.engine != "i-pi" or self.timestep_fs > 0
-        expect(good, "timestep_fs", self.timestep_fs, "a time step in fs for i-PI")
-        one_of("units", self.units, LAMMPS_UNITS)
-        one_of("atom_style", self.atom_style, ATOM_STYLES)
-        good = 0 < len(self.elements) == len(set(self.elements))
-        expect(good, "elements", self.elements, "different ones")
-        at_least("ranks_per_job", self.ranks_per_job)
+        if self.engine == "i-pi" and not self.model:
+            raise QuorumError('model: this key is missing; engine "i-pi" needs it')
+        has_script = bool(self._shared().script)  # this checks the other keys
+        good = 0 < self.timestep_fs < math.inf or (has_script and not self.timestep_fs)
+        expect(good, "timestep_fs", self.timestep_fs, "a time step in fs, such as 2")
+
+    def _shared(self) -> shared.PotentialTable:
+        """The keys that all run files have. Of a script and a model, LAMMPS runs the script."""
+        keys = {x.name: getattr(self, x.name) for x in fields(shared.PotentialTable)}
+        keys["model" if self.script and self.engine == "lammps" else "script"] = ""
+        return shared.PotentialTable(**keys)
+
+    def _with_masses(self, atoms: Atoms) -> Atoms:
+        """A copy of some atoms with the masses of this table, if it has any."""
+        atoms = atoms.copy()
+        if self.masses_Da:
+            atoms.set_masses([self.masses_Da[self.elements.index(x)] for x in atoms.symbols])
+        return atoms
 
 
 @dataclass(frozen=True)
@@ -296,4 +314,60 @@ PinFile = InputFile[PinInput]
 
 def read_pin(path: str) -> PinFile:
     """Read and check pin.toml; raises `QuorumError`."""
-    return read_file(path, PinInput)
+    file = read_file(path, PinInput)
+    table, crystal = file.settings.potential, file.settings.crystal
+    present = table.elements or crystal.composition or dict.fromkeys(_unit_of(file).symbols)
+    elements = shared.with_elements(file, table._shared(), [*present]).elements
+    return replace(
+        file, settings=replace(file.settings, potential=replace(table, elements=elements))
+    )
+
+
+def _unit_of(file: PinFile) -> Atoms:
+    """The cell of the crystal's file, or the primitive one of its lattice; raises `QuorumError`."""
+    crystal = file.settings.crystal
+    try:
+        if not crystal.file:
+            return cells.named_cell(
+                crystal.structure, crystal.formula, crystal.lattice_A, crystal.c_A
+            )
+        with worded({Remedy.MIXED_SITES: "give the random alloy as `composition`"}):
+            return cells.sites_of(cells.read_cell(file, crystal.file, bool(crystal.composition)))
+    except QuorumError as error:
+        raise file.error("crystal", problem_in(error)) from error
+
+
+def _force_field(file: PinFile) -> shared.ForceField:
+    """The potential as commands of LAMMPS, with its time step; raises `QuorumError`."""
+    table = file.settings.potential
+    if table.engine == "lammps":
+        return shared.read_force_field(file, table._shared(), "pin", table.timestep_fs)
+    path = file.place(table.model)
+    model = path if path.is_file() else find_model(table.model)
+    return shared.force_field_of_model(
+        model, file.root, table.elements, table.timestep_fs, table.masses_Da
+    )
+
+
+def _warn_of_unused_keys(file: PinFile) -> None:
+    """Warn of each key of pin.toml that another one leaves without effect."""
+    settings, potential, warn_if_given = file.settings, file.settings.potential, file._warn_if_given
+    if potential.engine == "i-pi":
+        warn_if_given(
+            "potential", ("script", "units", "atom_style", "arguments"), "i-PI runs the model"
+        )
+    else:
+        warn_if_given("potential", ("extensions",), "it is for i-PI")
+    if potential.engine == "lammps" and potential.script:
+        warn_if_given("potential", ("model",), f"LAMMPS runs the script {potential.script}")
+        if shared.read_force_field(file, potential._shared(), "pin").has("timestep"):
+            warn_if_given("potential", ("timestep_fs",), f"{potential.script} has a `timestep`")
+    if settings.crystal.file:
+        warn_if_given("crystal", ("formula", "lattice_A", "c_A"), "the file has the cell")
+    if settings.box.repeats:
+        warn_if_given("box", ("atoms", "aspect"), "repeats gives the box")
+    if settings.state.temperatures_K != "find":
+        keys = "guess_K", "spread", "tolerance_K", "at_most"
+        warn_if_given("state", keys, 'temperatures_K is not "find"')
+    if settings.pin.kappa_eV is not None:
+        warn_if_given("pin", ("window",), "kappa_eV is given")

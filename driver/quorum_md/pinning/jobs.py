@@ -147,6 +147,7 @@ class Job:
     potential_files: dict[str, str] = field(default_factory=dict)  # digests, by file name
     _departures: tuple[Departure, ...] = ()  # from the data of the model, in steps of the series
     _interval_steps: int = 1
+    _force_field: str = ""  # fingerprint of the commands of LAMMPS, if the job has one
 
     def __getitem__(self, column: str) -> Array:
         return self.columns[column]
@@ -228,7 +229,12 @@ def read_job(folder: str | Path) -> Job:
     columns = {name: numbers[:, names.index(name)] for name in COLUMNS}
     members = numbers[:, [k for k, name in enumerate(names) if name not in COLUMNS]]
     departures = tuple(_departures_in(place, saved))
-    job = replace(job, _departures=departures, _interval_steps=content.get("interval_steps", 1))
+    job = replace(
+        job,
+        _departures=departures,
+        _interval_steps=content.get("interval_steps", 1),
+        _force_field=content.get("force_field", ""),
+    )
     return replace(job, folder=str(folder), columns=columns, members_eV=members)
 
 

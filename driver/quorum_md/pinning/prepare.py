@@ -17,18 +17,20 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
+from .._material.cells import nearest_distance
+from .._material.symmetry import symmetry_of
 from ..arrays import Array
 from ..errors import QuorumError, QuorumWarning, warn
 from ..files import sha256_of
 from ..lammps.plugin import is_built
-from ..lammps.scripts import check_folder, named_files, read_script
+from ..lammps.scripts import named_files, read_script
 from ..models.potential import DATA
 from ..order_parameters import PlumedInput
 from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, density_of, named
 from ..units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV, thermal_energy_eV
-from .crystal import Box, build_box, identity_of, nearest_distance, scaled
+from .crystal import Box, _with_found_lattice, build_box, identity_of, scaled
 from .engines import ENGINES, check_script
-from .input import PinFile
+from .input import PinFile, _force_field, _unit_of, _warn_of_unused_keys
 from .jobs import Job, JobFolder, Planned, Stage, planned_jobs, words
 
 
@@ -56,6 +58,8 @@ class Ready:
 def make_ready(file: PinFile) -> Ready:
     """Run all checks that need no simulation; raises `QuorumError`."""
     settings, order, box = file.settings, file.settings.order_parameter, build_box(file)
+    if not (settings.crystal.file or settings.crystal.lattice_A):
+        box = _with_found_lattice(file, box)
     distance = nearest_distance(box.atoms)
     if distance < 0.7:  # a lattice constant in another unit, or a doubled cell
         raise file.error("crystal", f"lattice_A: got atoms at {distance:.2f} Å, expected it in Å")
@@ -70,7 +74,6 @@ def make_ready(file: PinFile) -> Ready:
     if len(settings.potential.elements) < 2 and settings.liquid.fractions:
         raise file.error("liquid", "fractions: got a melt of other composition of one element")
     if settings.potential.engine == "lammps":
-        check_folder(file)
         check_script(file)
         if isinstance(variable, FourierMode) and variable.waves[2]:
             text = f"rhok: got a wave along z, {list(order.rhok)}, which LAMMPS cannot scale with"
@@ -78,6 +81,7 @@ def make_ready(file: PinFile) -> Ready:
     elif "." in settings.potential.model and not file.place(settings.potential.model).exists():
         raise file.error("potential", f"model: {settings.potential.model}: there is no such file")
     values = check_variable(file, box, variable)
+    _warn_of_unused_keys(file)
     return Ready(file, box, variable, values, _fixed(file, box, variable))
 
 
@@ -107,6 +111,7 @@ def _fixed(file: PinFile, box: Box, variable: PinnedVariable) -> dict[str, Any]:
         "order_parameter": variable.text,
         "elements": list(potential.elements),
         "engine": potential.engine,
+        "masses_Da": list(potential.masses_Da),
         "potential": f"{name} {sha256_of(place)[:16]}" if place.is_file() else name,
         "interval_steps": settings.run.interval_steps,
         "crystal": identity_of(file, box.atoms),
@@ -114,9 +119,13 @@ def _fixed(file: PinFile, box: Box, variable: PinnedVariable) -> dict[str, Any]:
     if isinstance(variable, PlumedVariable):
         fixed["plumed"] = variable.digests()
     if potential.engine == "lammps":
-        lines = read_script(file.place, name, f"{file.path}: [potential]: script")
+        force_field = _force_field(file)
+        lines = [*force_field.lines]
+        if potential.script:  # with the scripts that it includes
+            lines = read_script(file.place, name, f"{file.path}: [potential]: script")
         files = named_files(file.place, lines)
         fixed["potential_files"] = {path: digest[:16] for path, digest in files.items()}
+        fixed["force_field"] = force_field.fingerprint()
     else:
         fixed["timestep_fs"] = potential.timestep_fs
         if shipped.is_file() and not file.place(potential.model).is_file():
@@ -269,6 +278,7 @@ def choose_bias(ready: Ready, bulk: list[Job], factor: float = 1.0) -> tuple[flo
     # Σ |∇Q|²/m of two phases, roughly
     parts = np.where(np.arange(len(ready.box.atoms)) < ready.box.n_held, _WARM, _DISORDERED)
     atoms = _shaken(scaled(ready.box, mean_edges(solid)), parts)
+    atoms = file.settings.potential._with_masses(atoms)
     gradient = ready.variable.evaluate(atoms)[1]
     inverse_mass = float(((gradient**2).sum(axis=1) / atoms.get_masses()).sum())
     timestep_fs = solid.interval_fs / file.settings.run.interval_steps
@@ -397,6 +407,8 @@ def describe(ready: Ready) -> str:
     return "\n".join([
         f"crystal    {crystal.file or crystal.structure + ' ' + crystal.formula}, interface "
         f"({crystal.interface}), {len(atoms)} atoms ({counts})",
+        f"symmetry   space group {symmetry_of(_unit_of(ready.file))}; the solid "
+        + ("keeps its shape" if box.cubic else "has three free edges"),
         f"box        {words(atoms.cell.lengths())} Å, {words(box.repeats)} cells of "
         f"{words(box.cell)} Å; atoms at {nearest_distance(atoms):.3f} Å; {box.n_held} stay solid",
         f"variable   {ready.variable.text}: {ready.values[0]:.4g} in the crystal, "

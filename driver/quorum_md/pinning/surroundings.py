@@ -7,10 +7,10 @@ from pathlib import Path
 import numpy as np
 from ase import Atoms
 
+from .._material.cells import nearest_distance
 from ..arrays import Array
 from ..files import write_atomically
 from ..neighbours import NeighborList, periodic_box
-from .crystal import nearest_distance
 
 INPUT = "crystal.dat"
 _SHELL = 1.2  # neighbours of a site lie within this multiple of its shortest distance

@@ -70,6 +70,7 @@ class _JobRun:
         symbols = np.array(self.atoms.symbols)
         self.about = {  # content of job.json, except for what the engine reports
             **workflow.fixed(job),
+            "cubic": workflow.ready.box.cubic,
             "kind": job.kind,
             "temperature_K": job.temperature_K,
             "counts": {e: int((symbols == e).sum()) for e in settings.potential.elements},
@@ -223,16 +224,7 @@ class Workflow(Groups):
 
     def _look(self, folder: JobFolder) -> tuple[str, Checkpoint | None]:
         """Status and checkpoint of a job. A finished job continues if more steps are requested."""
-        content = folder.content()
-        for key, current in self.fixed(folder.job).items():
-            stored = content.get(key, current)
-            if isinstance(stored, dict) and isinstance(current, dict):
-                current = {name: current.get(name) for name in stored}  # job.json may list fewer
-            if stored != current:
-                raise QuorumError(
-                    f"{folder.path}: was run with {key} {stored}, but {self.file.path} says "
-                    f"{current}; change it back, or give another folder in [output]"
-                )
+        self._check_unchanged(folder)
         at, plan = folder.checkpoint(), stages(self.ready, folder.job)
         # trust the checkpoint, not the status: an extension may have been killed in its first block
         if at is not None and at.stage == len(plan):
@@ -241,6 +233,30 @@ class Workflow(Groups):
                 at.stage, at.done = at.stage - 1, done
                 return "running", at
         return folder.status(), at
+
+    def _check_unchanged(self, folder: JobFolder) -> None:
+        """Raise `QuorumError` if a job was begun with other input.
+
+        A job of 0.2.0 or earlier has only digests of whole scripts. If they match, it gets the
+        fingerprint of their commands, which a comment does not change.
+        """
+        content, fixed = folder.content(), self.fixed(folder.job)
+        has_same_commands = content.get("force_field", "") == fixed.get("force_field")
+        for key, current in fixed.items() if content else ():
+            stored = content.get(key, [] if key == "masses_Da" else current)
+            if isinstance(stored, dict) and isinstance(current, dict):
+                current = {name: current.get(name) for name in stored}  # job.json may list fewer
+            if stored == current or (has_same_commands and key in ("potential", "potential_files")):
+                continue
+            was = f"{key} {stored}, but {self.file.path} says {current}"
+            if key == "force_field":
+                was = f"another time step or other units than [potential] of {self.file.path} has"
+            raise QuorumError(
+                f"{folder.path}: was run with {was}; change it back, or give another folder in "
+                "[output]"
+            )
+        if content and "force_field" in fixed.keys() - content.keys():
+            folder.write(content | {"force_field": fixed["force_field"]})
 
     def fixed(self, job: Planned) -> dict[str, Any]:
         """Settings that must not change during a job."""

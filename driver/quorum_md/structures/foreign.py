@@ -40,6 +40,16 @@ def read_with_ase(
     Raises:
         QuorumError: ASE cannot read the file, or the elements of its atoms are not known.
     """
+    frames = _read_unchecked(path, elements, units)
+    for atoms in frames:
+        _check_sites(atoms, path)
+    return frames
+
+
+def _read_unchecked(
+    path: PathLike, elements: Sequence[str] | None, units: str | None
+) -> list[Atoms]:
+    """As `read_with_ase`, whatever the occupancies of the sites are."""
     head = ""
     with suppress(QuorumError), open_text(path, "") as text:  # a binary file, or a folder
         head = text.read(_HEAD_CHARACTERS)
@@ -66,8 +76,6 @@ def read_with_ase(
             ) from error
         reason = str(error).splitlines()[0] if str(error) else type(error).__name__
         raise QuorumError(f"{path}: ASE cannot read it ({reason})") from error
-    for atoms in frames:
-        _check_sites(atoms, path)
     return frames
 
 
@@ -144,17 +152,20 @@ def _read_n2p2(plain: str, path: PathLike, units: str | None) -> list[Atoms]:
     return frames
 
 
-def _check_sites(atoms: Atoms, path: PathLike) -> None:
-    """Raise QuorumError if a site has several elements, or is partly empty.
+def _check_sites(atoms: Atoms, path: PathLike, may_mix: bool = False) -> None:
+    """Raise QuorumError if a site is partly empty, or has several elements unless they `may_mix`.
 
-    ASE would put the last element there.
+    ASE puts one of the elements there.
     """
-    for parts in atoms.info.get("occupancy", {}).values():
-        if len(parts) > 1 or abs(sum(parts.values()) - 1) > 0.01:
+    sites = atoms.info.get("occupancy")
+    for parts in sites.values() if isinstance(sites, dict) else ():
+        is_full = abs(sum(parts.values()) - 1) <= 0.0101
+        if not is_full or (len(parts) > 1 and not may_mix):
             shares = ", ".join(f"{name} {share:g}" for name, share in parts.items())
+            advice = Remedy.MIXED_SITES if is_full else "give a cell with its vacancies in place"
             raise QuorumError(
                 f"{path}: a site has the occupancy {shares}, expected one element at each site; "
-                f"{Remedy.MIXED_SITES}"
+                f"{advice}"
             )
 
 

@@ -3,6 +3,7 @@
 from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import islice
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -15,7 +16,7 @@ from ..arrays import VOIGT
 from ..elements import symbols
 from ..errors import QuorumError, warn
 from ..text import PathLike
-from .foreign import read_with_ase
+from .foreign import _check_sites, _read_unchecked, read_with_ase
 from .formats import Unusable, value_of
 from .scan import RawFrame, frame_format
 from .trajectory import FrameReader, Trajectory
@@ -38,11 +39,7 @@ def read_frames(path: PathLike, index: str = ":", **stated: Any) -> list[Atoms]:
     raw = _frames(trajectory)
     if index == "0":
         raw = islice(raw, 1)
-    frames = list(deque(raw, maxlen=1 if index == "-1" else None))
-    first, *others = [int(word) if word else None for word in index.split(":")]
-    frames = frames[slice(first, *others)] if others else frames[first:][:1]
-    if not frames:
-        raise QuorumError(f"{path}: no structures in it")
+    frames = _chosen(list(deque(raw, maxlen=1 if index == "-1" else None)), index, path)
     structures = [_atoms_of(trajectory, frame) for frame in frames]
     for note in trajectory.notes:
         warn(note)
@@ -53,6 +50,27 @@ def _read_without_options(path: PathLike, index: str = ":", **stated: Any) -> li
     """Like `read_frames`, where the user has no options for elements, units or cell."""
     with worded(IN_THE_FILE):
         return read_frames(path, index, **stated)
+
+
+def _read_sites(path: PathLike, index: str, may_mix: bool) -> list[Atoms]:
+    """Like `_read_without_options`. With `may_mix`, a site that elements share gets one of them."""
+    if not may_mix or not Path(path).is_file() or frame_format(path):
+        frames = _read_without_options(path, index)
+    else:
+        with worded(IN_THE_FILE):
+            frames = _chosen(_read_unchecked(path, None, None), index, path)
+    for atoms in frames:
+        _check_sites(atoms, path, may_mix)
+    return frames
+
+
+def _chosen(frames: list[Any], index: str, path: PathLike) -> list[Any]:
+    """The frames of an index such as "-1" or "::10"; raises `QuorumError` if there are none."""
+    first, *others = [int(word) if word else None for word in index.split(":")]
+    frames = frames[slice(first, *others)] if others else frames[first:][:1]
+    if not frames:
+        raise QuorumError(f"{path}: no structures in it")
+    return frames
 
 
 def iter_frames(

@@ -4,25 +4,23 @@ A small melt freezes within some 10 ps at its melting point. So each cell has se
 and those that leave their phase are dropped.
 """
 
-import hashlib
-import io
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import ase.io
 import numpy as np
 from ase import Atoms
 
 from .. import _limits
 from .._formats import Format
+from .._material.potential import ForceField
 from .._reasons import Problem
 from ..analysis import load_runs
 from ..arrays import Array
 from ..averages.timeseries import block_means
 from ..checks import at_least
 from ..errors import QuorumError
-from ..files import CONTINUE, write_atomically, write_json, writing
+from ..files import CONTINUE, _fingerprint, write_atomically, write_json, writing
 from ..lammps import scripts
 from ..lammps._running import finish, first_error, is_from_outside, start
 from ..observables import Trajectory
@@ -35,7 +33,7 @@ from ._model import Model, ModelResult
 from ._sample import Sample, driving_energies_eV
 
 Tell = Callable[[str], None]
-CELLS, CELLS_FORMAT = "cells.json", Format("quorum-md verify cells", 1)
+CELLS, CELLS_FORMAT = "cells.json", Format("quorum-md verify cells", 2)
 _STEPS, _SETTLING, _STRIDE = 2400, 1000, 20
 _N_RUNS, MOST_RUNS = 8, 24  # of each cell: those that are needed, and those that are tried
 PATIENT_RUNS = 64  # a melt of 32 copper atoms lasts in one run of four
@@ -75,18 +73,6 @@ class UselessCells(QuorumError):
     """Small cells explode, or leave their phase."""
 
 
-class Engine(NamedTuple):
-    """LAMMPS with a potential."""
-
-    root: Path  # the folder from which the paths of the potential lead
-    early: Sequence[str]  # commands that come before the box
-    potential: str  # the others, with masses and time step
-    elements: Sequence[str]  # of the atom types
-    units: str
-    atom_style: str
-    arguments: Sequence[str]
-
-
 class Cell(NamedTuple):
     """A phase at one state."""
 
@@ -117,18 +103,23 @@ def with_volume(atoms: Atoms, volume_A3: float, is_melt: bool) -> Atoms:
     return atoms
 
 
-def kept_temperature(folder: Path, facts: Any, kelvin: float, **more: float) -> float:
+def kept_temperature(
+    folder: Path, facts: Any, kelvin: float, former_facts: Any = None, **more: float
+) -> float:
     """The temperature of the cells in a folder, which is made for these facts if it is not there.
 
-    Raises `QuorumError` if the cells are of other facts, or far from `kelvin`.
+    `former_facts` are those that 0.2.0 stored in their place. Raises `QuorumError` if the cells are
+    of other facts, or far from `kelvin`.
     """
-    path, digest = folder / CELLS, hashlib.sha256(repr(facts).encode()).hexdigest()[:16]
+    path, digest = folder / CELLS, _fingerprint(facts, 16)
     if not path.exists():
         with writing(folder, CONTINUE):
             folder.mkdir(parents=True, exist_ok=True)
         content = {"input": digest, "temperature_K": float(f"{kelvin:.4g}"), **more}
         write_json(path, CELLS_FORMAT.stamped(content))
     kept = read_cells(path)
+    if kept["input"] == _fingerprint(former_facts, 16):
+        write_json(path, CELLS_FORMAT.stamped(kept := kept | {"input": digest}))
     if kept["input"] != digest or abs(kept["temperature_K"] - kelvin) > NEAR * kelvin:
         raise QuorumError(
             f"{folder}: has cells of another potential, crystal, pressure or melting point "
@@ -146,7 +137,7 @@ def read_cells(path: Path) -> dict[str, Any]:
     return kept
 
 
-def sample_of(engine: Engine, cell: Cell, tell: Tell, most_runs: int) -> Sample:
+def sample_of(engine: ForceField, cell: Cell, tell: Tell, most_runs: int) -> Sample:
     """Frames of a cell. Its runs are made unless they are there; raises `UselessCells`."""
     kept, n_atoms = dict[Path, Run](), len(cell.atoms)
     for seed in range(1, most_runs + 1):
@@ -180,11 +171,11 @@ def _has_ended(stem: Path) -> bool:
     return log.exists() and "Total wall time" in log.read_text(errors="replace")[-300:]
 
 
-def _run(engine: Engine, stem: Path, script: str) -> None:
+def _run(engine: ForceField, stem: Path, script: str) -> None:
     """Run a script as STEM.in, in the folder from which the paths of the potential lead."""
     source, log, output = (stem.with_suffix(suffix) for suffix in (".in", ".log", ".txt"))
     write_atomically(source, script)
-    words = ["lmp", "-in", str(source), "-log", str(log), *engine.arguments]
+    words = ["lmp", "-in", str(source), "-log", str(log), *engine.table.arguments]
     if code := finish(start(words, engine.root, str(output))):
         kind = QuorumError if is_from_outside(code, output) else UselessCells
         raise kind(f"{source}: LAMMPS failed: {first_error(output)}")
@@ -232,39 +223,31 @@ def _enthalpies_eV(run: Run) -> Array:
     return block_means(enthalpies_eV[-(_STEPS // _STRIDE) :], _STEPS // _STRIDE // _N_BLOCKS)
 
 
-def _script(engine: Engine, cell: Cell, stem: Path, seed: int) -> str:
+def _script(engine: ForceField, cell: Cell, stem: Path, seed: int) -> str:
     """The input of LAMMPS for one run. Its data file is written too."""
-    atoms, kelvin, data, swaps = cell.atoms.copy(), cell.temperature_K, io.StringIO(), ""
-    types = [str(k) for k, element in enumerate(engine.elements, 1) if element in atoms.symbols]
+    atoms, kelvin, swaps = cell.atoms.copy(), cell.temperature_K, ""
+    types = [
+        str(k) for k, element in enumerate(engine.table.elements, 1) if element in atoms.symbols
+    ]
     if cell.is_solution and len(types) > 1:
         atoms.numbers = np.random.default_rng(seed).permutation(atoms.numbers)
         swaps = f"fix swaps all atom/swap 20 3 {seed} {kelvin:.10g} ke no types {' '.join(types)}"
-    ase.io.write(
-        data,
-        atoms,
-        format="lammps-data",
-        masses=True,
-        force_skew=cell.barostat.startswith("tri"),
-        units=engine.units,
-        atom_style=engine.atom_style,
-        specorder=list(engine.elements),
-    )
-    write_atomically(stem.with_suffix(".data"), data.getvalue())
-    pressure = cell.pressure_GPa / LAMMPS_UNITS[engine.units].pressure_GPa
+    engine.write_data(stem.with_suffix(".data"), atoms, cell.barostat.startswith("tri"))
+    pressure = cell.pressure_GPa / LAMMPS_UNITS[engine.table.units].pressure_GPa
     barostat = cell.barostat.format(f"{pressure:.10g} {pressure:.10g} $(200*dt)")
     return _SCRIPT.format(
-        units=engine.units,
-        atom_style=engine.atom_style,
+        units=engine.table.units,
+        atom_style=engine.table.atom_style,
         early="\n".join(engine.early),
         data=scripts.path_word(stem.with_suffix(".data"), engine.root),
         dump=scripts.path_word(stem.with_suffix(".dump"), engine.root),
-        potential=engine.potential,
+        potential=engine.text,
         start_K=cell.melt_K or kelvin,
         kelvin=kelvin,
         move=f"nph {barostat} ptemp {kelvin:.10g} pchain 1" if barostat else "nve",
         swaps=swaps,
         seed=seed,
-        elements=" ".join(engine.elements),
+        elements=" ".join(engine.table.elements),
         stride=_STRIDE,
         settling=_SETTLING,
         steps=_STEPS,

@@ -11,6 +11,7 @@ from typing import NamedTuple
 import numpy as np
 from ase import Atoms
 
+from .._material.potential import SKIN, ForceField
 from ..elements import mass_Da
 from ..phases import Diagram
 from ..phases._box import timestep_fs
@@ -20,14 +21,13 @@ from ..phases._store import Block
 from ..phases._surface import enthalpy_at
 from ..phases._symmetry import BAROSTATS
 from ..phases._system import Phase, System, system_of
-from ..units import LAMMPS_UNITS, thermal_energy_eV
+from ..units import thermal_energy_eV
 from ._cells import (
     CELLS,
     HOT,
     NEAR,
     PATIENT_RUNS,
     Cell,
-    Engine,
     Tell,
     kept_temperature,
     read_cells,
@@ -63,7 +63,8 @@ def small_starts(system: System, n_atoms: int) -> dict[str, Start]:
     crystals, starts = [x for x in small if not x.is_melt], {}
     for phase in crystals:
         repeats = np.rint(phase.atoms.cell.array @ np.linalg.inv(phase.unit.cell.array))
-        starts[phase.name] = Start(phase.atoms, phase.freedom, repeats)
+        freedom = next(x.freedom for x in system.phases if x.name == phase.name)
+        starts[phase.name] = Start(phase.atoms, freedom, repeats)
     for phase in (x for x in small if x.is_melt):
         alike = (x for x in crystals if phase.is_solution or x.fractions == phase.fractions)
         starts[phase.name] = Start(next(alike, phase).atoms, phase.freedom)
@@ -139,7 +140,7 @@ class SmallCells:
         block = _nearest_block(own, state)
         atoms = _like_block(phase, start, block, x)
         folder = self.folder_of(place)
-        fixed = self.diagram._potential.fixed(self.system.file, phase)
+        fixed = self.system.fixed(self.diagram._potential, phase)
         facts = [fixed[key] for key in ("potential", "structure", "volume_A3")], len(atoms)
         kept_temperature(folder, facts, kelvin, pressure_GPa=pressure_GPa)
         name = f"{phase.name} {atoms.get_chemical_formula()}" if phase.is_solution else phase.name
@@ -160,22 +161,14 @@ class SmallCells:
         sample = sample_of(self._engine(phase, block), cell, self.tell, PATIENT_RUNS)
         return replace(sample, is_of_diagram=True)
 
-    def _engine(self, phase: Phase, block: Block) -> Engine:
-        """LAMMPS with one mass for all atoms, as in the large runs."""
-        file, potential = self.system.file, self.diagram._potential
-        table, angle = file.settings.potential, _ANGLE * file.settings.run.timestep_factor
+    def _engine(self, phase: Phase, block: Block) -> ForceField:
+        """The potential with one mass for all atoms, as in the large runs."""
+        angle = _ANGLE * self.system.file.settings.run.timestep_factor
         mass = float(np.mean([mass_Da(element) for element in phase.counts]))
-        step = (
-            timestep_fs(mass, block["stiffness_eV_A2"], angle) / LAMMPS_UNITS[table.units].time_fs
-        )
-        commands = [
-            "neighbor 1.0 bin",
-            *potential.commands,
-            "neigh_modify every 1 delay 0 check yes",
-        ]
-        commands += [f"mass * {mass:.6g}", f"timestep {step:.3g}"]
-        options = table.elements, table.units, table.atom_style, table.arguments
-        return Engine(file.root, potential.early, "\n".join(commands), *options)
+        potential = self.diagram._potential.followed_by(
+            "neigh_modify every 1 delay 0 check yes", f"mass * {mass:.6g}"
+        ).with_timestep(timestep_fs(mass, block["stiffness_eV_A2"], angle), digits=3)
+        return replace(potential, text=f"{SKIN}\n{potential.text}")
 
 
 def _nearest_block(phase: FreeEnergy, state: State) -> Block:

@@ -8,15 +8,12 @@ import numpy as np
 from ase import Atoms
 
 from ..errors import QuorumError
-from ..lammps import scripts
-from ..lammps._running import lammps_potential
-from ..models.potential import find_model
 from ..pinning.crystal import build_box
-from ..pinning.input import BoxTable, PinFile
+from ..pinning.input import BoxTable, PinFile, _force_field
 from ..pinning.jobs import read_jobs
 from ..pinning.prepare import make_ready
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
-from ._cells import HOT, Cell, Engine, Tell, kept_temperature, sample_of, with_volume
+from ._cells import HOT, Cell, Tell, kept_temperature, sample_of, with_volume
 from ._sample import Sample
 
 
@@ -38,8 +35,10 @@ def samples_of(
 ) -> list[Sample]:
     """Frames of a small crystal, whose barostat is "iso", "aniso" or "tri", and of its melt."""
     pressure_GPa, samples = file.settings.state.pressure_GPa, []
-    facts = make_ready(file).files(), pressure_GPa, crystal.numbers.tolist()
-    kelvin = kept_temperature(folder, facts, melting_K)
+    ready, potential = make_ready(file), _force_field(file)
+    state = pressure_GPa, crystal.numbers.tolist()
+    facts = potential.fingerprint(), ready.fixed["crystal"], file.settings.run.melt_K, *state
+    kelvin = kept_temperature(folder, facts, melting_K, (ready.files(), *state))
     bulks = {phase: _bulk(file, phase, kelvin) for phase in ("crystal", "melt")}
     for phase, bulk in bulks.items():
         is_melt = phase == "melt"
@@ -53,7 +52,7 @@ def samples_of(
             melt_K=(file.settings.run.melt_K or HOT * kelvin) if is_melt else 0.0,
             limit_eV=float(np.mean([x.enthalpy_eV for x in bulks.values()])),
         )
-        samples.append(sample_of(_engine(file), cell, tell, most_runs))
+        samples.append(sample_of(potential, cell, tell, most_runs))
     return samples
 
 
@@ -77,17 +76,3 @@ def _bulk(file: PinFile, phase: str, kelvin: float) -> _Bulk:
     volume_A3, energy_eV = (job[x].mean() / job.n_atoms for x in ("volume_A3", "potential_eV"))
     energy_eV += 1.5 * BOLTZMANN_EV_K * (kelvin - job.temperature_K)  # as in a harmonic crystal
     return _Bulk(volume_A3, energy_eV + job.pressure_GPa / EV_A3_GPA * volume_A3)
-
-
-def _engine(file: PinFile) -> Engine:
-    table = file.settings.potential
-    if table.engine == "lammps":
-        text, units = scripts.read_text(file.place, table.script, file.path), table.units
-        early, potential = scripts.before_box(text)
-    else:
-        path, early, units = file.place(table.model), [], "metal"
-        model = path if path.is_file() else find_model(table.model)
-        potential = lammps_potential(model, file.root, table.elements, table.timestep_fs)
-    return Engine(
-        file.root, early, potential, table.elements, units, table.atom_style, table.arguments
-    )

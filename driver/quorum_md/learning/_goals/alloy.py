@@ -11,6 +11,7 @@ import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
+from ..._material.cells import sites_of
 from ...units import EV_A3_GPA
 from ...verification._small_run import Judged, SmallRun, added
 from .._folder import Folder
@@ -142,7 +143,7 @@ class SolidAlloy(Crystal):
     def small_crystal(self) -> Atoms:
         rng = np.random.default_rng([self.settings.run.seed, 5000])
         atoms = self.alloy.arranged(super().small_crystal(), rng)
-        return Atoms(atoms.numbers, atoms.positions, cell=atoms.cell, pbc=True)
+        return sites_of(atoms)
 
     def for_dft(self, frame: Atoms, kind: str) -> Atoms:
         atoms = super().for_dft(frame, kind)

@@ -1,0 +1,167 @@
+"""A periodic box of atoms in a LAMMPS instance of this process, and its volume at rest."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, NamedTuple, Self
+
+import numpy as np
+from ase import Atoms
+
+from .._reasons import problem_in
+from ..arrays import Array, Integers
+from ..elements import mass_Da
+from ..errors import QuorumError
+from ..lammps.replica import Replica, _LammpsError
+from ..toml_input import InputFile, _TableError
+from ..units import EV_A3_GPA, LAMMPS_UNITS
+from .potential import SKIN, ForceField
+
+_SCAN, _MOST_SCANS = 1.02, 60  # factor on lengths, and how often it is applied
+_LEAP = _SCAN**5
+
+
+class Frame(NamedTuple):
+    """A configuration, with the atoms in the order of their IDs."""
+
+    cell_A: Array  # (3, 3) rows, a lower triangle
+    scaled: Array  # (N, 3) positions in that cell
+    types: Integers  # (N,) from 1
+
+    @classmethod
+    def last_of(cls, block: Mapping[str, Any]) -> Frame:
+        return cls(block["cell_A"], block["scaled"], block["types"])
+
+
+class FilledBox(Replica):
+    """A LAMMPS instance with one frame and a potential; use it in a `with` statement.
+
+    Args:
+        log: the file that gets the log, which is emptied first.
+        commands: those of the potential; by default as the user gave them.
+    """
+
+    may_shear = False  # a box with right angles is triclinic all the same
+
+    def __init__(
+        self,
+        comm: Any,
+        potential: ForceField,
+        label: str,
+        log: Any,
+        frame: Frame,
+        commands: Sequence[str] = (),
+    ) -> None:
+        super().__init__(comm, label, log, {}, potential.table.arguments)
+        self.potential, self.n_atoms = potential, len(frame.types)
+        self.units = LAMMPS_UNITS[potential.table.units]
+        self._frame, self._commands = frame, commands or potential.commands
+
+    def __enter__(self) -> Self:
+        if self.comm.rank == 0:
+            self.log.parent.mkdir(parents=True, exist_ok=True)
+            self.log.unlink(missing_ok=True)
+        self._open()
+        try:
+            self._fill()
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _fill(self) -> None:
+        table, frame = self.potential.table, self._frame
+        (x, _, _), (xy, y, _), (xz, yz, z) = frame.cell_A.tolist()
+        region = f"block 0 {x!r} 0 {y!r} 0 {z!r}"
+        if xy or xz or yz or self.may_shear:
+            region = f"prism 0 {x!r} 0 {y!r} 0 {z!r} {xy!r} {xz!r} {yz!r}"
+        self.do(*self.potential.head, f"region quorum_box {region} units box")
+        self.do(f"create_box {len(table.elements)} quorum_box")
+        positions = ((frame.scaled + 1e-9) % 1.0 @ frame.cell_A).ravel().tolist()
+        ids, types = list(range(1, self.n_atoms + 1)), frame.types.tolist()
+        self._get(lambda: self._lmp.create_atoms(self.n_atoms, ids, types, positions))
+        self.do(*(f"mass {k} {mass_Da(name)!r}" for k, name in enumerate(table.elements, 1)))
+        self.do(SKIN, "neigh_modify one 10000")  # the search for a volume compresses
+        self.do(*self._commands, "neigh_modify every 1 delay 0 check yes")
+        self._check(self.potential.name)
+
+    def do(self, *commands: str) -> None:
+        for command in commands:
+            self._do(command)
+
+    def set_up(self) -> float:
+        """Take in all commands so far, and return the potential energy in eV."""
+        self.do("run 0 post no")
+        return self.energy_eV()
+
+    def scale(self, factor: float) -> None:
+        """Scale the box and the positions."""
+        self.set_cell(factor * self.cell_A)
+
+    def set_cell(self, cell_A: Array) -> None:
+        """Change the box to a cell (3, 3), with the same scaled positions."""
+        (x, _, _), (xy, y, _), (xz, yz, z) = cell_A.tolist()
+        words = f"x final 0 {x!r} y final 0 {y!r} z final 0 {z!r}"
+        if self._lmp.extract_setting("triclinic"):
+            words += f" xy final {xy!r} xz final {xz!r} yz final {yz!r}"
+        self.do(f"change_box all {words} remap units box")
+
+    @property
+    def cell_A(self) -> Array:
+        x, y, z, xy, xz, yz = *self.lengths, *self.box()[6:]
+        return np.array([[x, 0, 0], [xy, y, 0], [xz, yz, z]])
+
+    def relax_volume(self, pressure_GPa: float, is_guess: bool) -> bool:
+        """Scale the box downhill to the nearest minimum of U + PV; False if there is none.
+
+        With `is_guess`, its lengths come from the radii of the atoms.
+        """
+
+        def enthalpy_eV(factor: float) -> float:
+            self.scale(factor)
+            return float(self.set_up() + pressure_GPa / EV_A3_GPA * np.linalg.det(self.cell_A))
+
+        here = enthalpy_eV(1.0)
+        # the radii of some metals are so large that a model's energy falls outwards from there
+        if is_guess:
+            tried = [here, enthalpy_eV(1 / _LEAP), enthalpy_eV(1 / _LEAP)]
+            here = enthalpy_eV(_LEAP ** (2 - int(np.argmin(tried))))
+        step = 1 / _SCAN
+        for number in range(_MOST_SCANS):
+            if (there := enthalpy_eV(step)) < here:
+                here = there
+                continue
+            self.scale(1 / step)
+            if number and there > here:
+                return True
+            step = _SCAN
+        return False
+
+
+def no_volume(atoms: Atoms, pressure_GPa: float) -> str:
+    """The message for atoms whose box has no minimum of the enthalpy."""
+    return (
+        f"has no volume of lowest enthalpy at {pressure_GPa:g} GPa near "
+        f"{atoms.get_volume() / len(atoms):.3g} Å³ per atom; check the potential and its units, or "
+        "give a crystal its lattice_A, or a higher pressure"
+    )
+
+
+@contextmanager
+def trial_log(file: InputFile[Any]) -> Iterator[Path]:
+    """A temporary log for boxes that try the potential of a run file, whose errors then name it."""
+    with tempfile.TemporaryDirectory(prefix="quorum-") as folder:
+        try:
+            yield Path(folder) / "log.lammps"
+        except _TableError:
+            raise
+        except _LammpsError as error:  # without the advice to read that log
+            raise file.error("potential", problem_in(error).fact) from error
+        except QuorumError as error:
+            raise file.error("potential", str(error)) from error

@@ -1,0 +1,108 @@
+"""The cell of a crystal: read from a file or built from a lattice, checked, and fingerprinted."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+from ase import Atoms
+from ase.build import bulk
+from ase.data import covalent_radii, vdw_radii
+
+from .. import elements
+from .._reasons import Problem
+from ..elements import _counts_of
+from ..errors import QuorumError
+from ..neighbours import NeighborList, periodic_box
+from ..structures.read import _read_sites
+from ..toml_input import InputFile
+
+# lattices of two elements
+COMPOUNDS = ("zincblende", "rocksalt", "cesiumchloride", "fluorite", "wurtzite")
+PHASE_NAME = r"[A-Za-z0-9][\w-]{0,39}"  # it names a folder too
+_CLOSEST_A = 0.5  # less than any bond
+_NOBLE_GASES = (2, 10, 18, 36, 54)  # they touch at their van der Waals radii
+_LOOSE = 1.1  # first guess of a bond, in sums of covalent radii: the search comes from outside
+
+
+def read_cell(file: InputFile[Any], name: str, is_alloy: bool = False, index: str = "-1") -> Atoms:
+    """The crystal in a file that a run file names; raises `QuorumError` about the key `file`.
+
+    Args:
+        is_alloy: the run file says who occupies the sites, so that elements may share them.
+        index: the frame; by default the last, which is the end of a relaxation.
+    """
+    (atoms,) = _read_sites(file.place(name), index, is_alloy)
+    atoms.pbc = True
+    if atoms.cell.rank < 3 or not abs(np.linalg.det(atoms.cell.array)) > 1e-3:
+        fact, advice = "has no cell of three vectors", "give one, as Lattice= in extended XYZ"
+    elif atoms.get_volume() / len(atoms) < _CLOSEST_A**3 or nearest_distance(atoms) < _CLOSEST_A:
+        fact = f"has atoms that are less than {_CLOSEST_A} Å apart"
+        advice = "give each once, with lengths in Å"
+    else:
+        return atoms
+    raise QuorumError(Problem(f"{name}: {fact}", advice, "file"))
+
+
+def named_cell(
+    structure: str, formula: str, a_A: float = 0.0, c_A: float = 0.0, shapes: Sequence[str] = ()
+) -> Atoms:
+    """The cell of a lattice of `ase.build.bulk`; raises `QuorumError` about the key `structure`.
+
+    Args:
+        a_A, c_A: lattice parameters. Without them the bonds are a little longer than the radii of
+            their atoms, and c/a is ideal.
+        shapes: "cubic" or "orthorhombic"; the first that the lattice has, or else it is primitive.
+    """
+    for shape in [*({name: True} for name in shapes), {}]:
+        try:
+            unit = bulk(formula, structure, a=a_A or 4.0, c=c_A or None, **shape)
+        except Exception as error:  # noqa: BLE001  # ase raises several kinds
+            reason = error
+        else:
+            return unit if a_A else with_loose_bonds(unit)
+    fact = f'"{structure}" of "{formula}" cannot be built ({reason})'
+    raise QuorumError(Problem(fact, "correct it, or give a file", "structure"))
+
+
+def sites_of(atoms: Atoms) -> Atoms:
+    """A periodic copy with nothing but elements, positions and cell."""
+    return Atoms(atoms.numbers, atoms.positions, cell=atoms.cell, pbc=True)
+
+
+def with_loose_bonds(atoms: Atoms) -> Atoms:
+    """Scale a structure so that its tightest bond is a little longer than its atoms' radii."""
+    finder = NeighborList(cutoff=1.5 * nearest_distance(atoms), full_list=False)
+    first, second, lengths_A = finder.compute(
+        atoms.positions, periodic_box(atoms), atoms.pbc, "ijd"
+    )
+    is_noble = np.isin(atoms.numbers, _NOBLE_GASES)
+    radii_A = np.where(is_noble, vdw_radii[atoms.numbers * is_noble], covalent_radii[atoms.numbers])
+    factor = _LOOSE * ((radii_A[first] + radii_A[second]) / lengths_A).max()
+    atoms.set_cell(atoms.cell * factor, scale_atoms=True)
+    return atoms
+
+
+def nearest_distance(atoms: Atoms) -> float:
+    """Shortest distance of two atoms in Å, images included."""
+    reach = 2.0 * (atoms.get_volume() / len(atoms)) ** (1 / 3)
+    finder = NeighborList(cutoff=reach, full_list=False)
+    (distances,) = finder.compute(atoms.positions, periodic_box(atoms), atoms.pbc, "d")
+    return float(distances.min())
+
+
+def on_grid(values: Any, n_per_unit: float) -> list[Any]:
+    """Coordinates as whole numbers for a fingerprint, which rounding errors do not change."""
+    # the odd offset keeps the simple fractions of a lattice away from rounding boundaries
+    return [*np.rint(n_per_unit * np.array(values) + 0.2137).astype(np.int64).tolist()]
+
+
+def check_melt_of(formula: str, crystal: Atoms) -> None:
+    """Raise `QuorumError` unless a melt has the composition of its crystal, within one atom."""
+    counts, own = _counts_of(elements.formula(formula, False)), Counter(crystal.symbols)
+    wanted = {element: len(crystal) * n / sum(counts.values()) for element, n in counts.items()}
+    if own.keys() != wanted.keys() or any(abs(own[x] - wanted[x]) >= 1 for x in own):
+        expected = crystal.get_chemical_formula(empirical=True)
+        raise QuorumError(f'got "{formula}", expected {expected} as in the crystal')

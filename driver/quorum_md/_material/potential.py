@@ -1,0 +1,285 @@
+"""The table [potential] of a run file, as commands of LAMMPS and as a fingerprint."""
+
+from __future__ import annotations
+
+import io
+import json
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Annotated, Any
+
+from ase import Atoms
+
+from .._lammps_words import unquoted
+from ..checks import at_least, expect, one_of
+from ..elements import atomic_number, mass_Da
+from ..errors import QuorumError
+from ..files import _fingerprint, write_atomically
+from ..lammps import scripts
+from ..lammps.scripts import Line
+from ..models.compiled import _needs_kspace
+from ..models.potential import find_model
+from ..toml_input import InputFile
+from ..units import LAMMPS_UNITS
+from ..values import Element, FilePath, either
+
+ATOM_STYLES = ("atomic", "charge")
+SKIN = "neighbor 1.0 bin"
+# commands that the workflows issue: for the box, the atoms and their motion
+_RESERVED = (
+    *("run", "minimize", "rerun", "velocity", "displace_atoms", "create_atoms", "create_box"),
+    *("read_data", "read_restart", "read_dump", "reset_timestep", "clear", "units", "boundary"),
+    *("atom_style", "fix", "thermo_style", "lattice", "region", "change_box", "quit", "unfix"),
+)
+
+
+@dataclass(frozen=True)
+class PotentialTable:
+    """The potential: a model, or any pair style of LAMMPS."""
+
+    model: FilePath = ""  # model, as for pair_style quorum
+    script: FilePath = ""  # or a LAMMPS script with pair style and masses; no box and no fixes
+    # element of each atom type of the script, in order; needed if there are several
+    elements: tuple[Element, ...] = ()
+    # mass of each of these elements, for isotopes; by default the script's, or the natural one
+    masses_Da: tuple[float, ...] = ()
+    units: Annotated[str, either(LAMMPS_UNITS)] = "metal"  # units of the script: metal or real
+    # atom style of LAMMPS: atomic, or charge if the script sets charges (set type 1 charge 1.0)
+    atom_style: Annotated[str, either(ATOM_STYLES)] = "atomic"
+    arguments: tuple[str, ...] = ()  # options of LAMMPS's command line, ["-sf", "opt"]
+    ranks_per_job: int = 1  # MPI ranks for each job
+
+    def __post_init__(self) -> None:
+        if bool(self.model) == bool(self.script):
+            got = "both" if self.model else "none"
+            raise QuorumError(f"got {got} of the keys model and script; give one")
+        one_of("units", self.units, LAMMPS_UNITS)
+        one_of("atom_style", self.atom_style, ATOM_STYLES)
+        good = len(self.elements) == len(set(self.elements))
+        expect(good, "elements", self.elements, "different ones")
+        at_least("ranks_per_job", self.ranks_per_job)
+        good = all(0.1 <= mass <= 1e4 for mass in self.masses_Da)
+        expect(good, "masses_Da", self.masses_Da, "0.1 to 10000 Da")
+
+
+@dataclass(frozen=True)
+class ForceField:
+    """A potential as commands of LAMMPS, whose paths lead from the folder `root`."""
+
+    table: PotentialTable  # with its elements
+    root: Path
+    lines: tuple[Line, ...]  # with included files written out
+    text: str  # the script that follows the box; unlike `lines`, it keeps loops and branches
+    files: dict[str, str]  # SHA-256 of the files that the commands name
+
+    @property
+    def name(self) -> str:
+        """The name of the script or of the model."""
+        return self.table.script or self.table.model
+
+    @property
+    def early(self) -> list[str]:
+        """Commands that come before the box."""
+        return [line.text for line in self.lines if line.words[0] in scripts.BEFORE_BOX]
+
+    @property
+    def head(self) -> list[str]:
+        """All commands before a new periodic box."""
+        units, atom_style = self.table.units, self.table.atom_style
+        return [f"units {units}", f"atom_style {atom_style}", "boundary p p p", *self.early]
+
+    @property
+    def commands(self) -> list[str]:
+        """Commands that come after the box."""
+        return [line.text for line in self.lines if line.words[0] not in scripts.BEFORE_BOX]
+
+    def has(self, command: str) -> bool:
+        """True if one of the commands has this name."""
+        return any(line.words[0] == command for line in self.lines)
+
+    @property
+    def has_model(self) -> bool:
+        """True if `pair_style quorum` is a part of the potential."""
+        return any(x.words[0] == "pair_style" and "quorum" in x.words for x in self.lines)
+
+    @property
+    def is_model_alone(self) -> bool:
+        """True if the energy is that of pair_style quorum, and nothing else."""
+        styles = [line.words[:2] for line in self.lines if line.words[0].endswith("_style")]
+        return styles == [["pair_style", "quorum"]]
+
+    @property
+    def mass_commands(self) -> list[str]:
+        """The commands that set masses, with single spaces."""
+        return [" ".join(line.words) for line in self.lines if line.words[0] == "mass"]
+
+    @property
+    def has_tail(self) -> bool:
+        """True if the energy has a tail correction."""
+        return any(re.search(r"^pair_modify\b.*\btail\s+yes", x.text) for x in self.lines)
+
+    @property
+    def models(self) -> dict[str, str]:
+        """Names of the model files by their SHA-256."""
+        return {digest: name for name, digest in self.files.items() if name.endswith(".pt")}
+
+    def followed_by(self, *commands: str) -> ForceField:
+        """The same potential with further commands, which name no file."""
+        lines = (Line(self.name, 0, command) for command in commands)
+        text = "".join(f"{command}\n" for command in commands)
+        return replace(self, lines=(*self.lines, *lines), text=self.text + text)
+
+    def with_timestep(self, timestep_fs: float, digits: int = 6) -> ForceField:
+        """The same potential with a time step, which is rounded in the unit of LAMMPS."""
+        step = timestep_fs / LAMMPS_UNITS[self.table.units].time_fs
+        return self.followed_by(f"timestep {step:.{digits}g}")
+
+    def write_data(self, path: Path, atoms: Atoms, is_skew: bool = False) -> None:
+        """Write atoms as a data file for this potential; `is_skew` lets any box shear."""
+        table, text = self.table, io.StringIO()
+        options = {"units": table.units, "atom_style": table.atom_style, "force_skew": is_skew}
+        # in parallel mode ASE would write on rank 0 of the world only
+        atoms.write(
+            text, "lammps-data", parallel=False, masses=True, specorder=[*table.elements], **options
+        )
+        write_atomically(path, text.getvalue())
+
+    def fingerprint(self, without: Sequence[str] = ()) -> str:
+        """A digest of the commands, but for those named in `without`, and of their files.
+
+        Comments, blanks and commands that only report are not in it. Folders store it.
+        """
+        law = scripts.law_of(line for line in self.lines if line.words[0] not in without)
+        facts = law, sorted(self.files.values()), self.table.units, self.table.elements
+        return _fingerprint(facts, 16)
+
+
+def with_elements(
+    file: InputFile[Any], table: PotentialTable, of_phases: Sequence[str]
+) -> PotentialTable:
+    """A table with its elements, by default those of the phases; raises `QuorumError`."""
+    if table.script and not table.elements:
+        if len(of_phases) > 1:
+            advice = f"give {' and '.join(of_phases)} in the script's order"
+            raise file.error("potential", f"elements: this key is missing; {advice}")
+        _check_element(file, table.script, of_phases[0])
+    elements = table.elements or tuple(of_phases)
+    if unknown := [element for element in of_phases if element not in elements]:
+        text = f"got {' '.join(elements)}, but the phases have {' '.join(unknown)}"
+        raise file.error("potential", f"elements: {text}; add it")
+    if table.masses_Da and not len(table.masses_Da) == len(elements) == (len(table.elements) or 1):
+        text = f"masses_Da: got {len(table.masses_Da)}, expected one for each of elements"
+        raise file.error("potential", f"{text}; give elements = {json.dumps(elements)} and theirs")
+    return replace(table, elements=elements)
+
+
+def _check_element(file: InputFile[Any], script: str, element: str) -> None:
+    """Refuse a script whose table is that of another element than the phases have."""
+    for line in scripts.read_script(file.place, script, f"{file.path}: [potential]: script"):
+        named = line.words[-1]
+        if line.words[0] == "pair_coeff" and atomic_number(named) and named != element:
+            raise line_error(
+                file,
+                line,
+                f"is for {named}, but the phases are of {element}; correct one, or add "
+                f'elements = ["{element}"] if that is meant',
+            )
+
+
+def line_error(file: InputFile[Any], line: Line, text: str) -> QuorumError:
+    """An error about a line of the script in [potential]."""
+    return file.error("potential", f"script: {line.file}, line {line.number}: {text}")
+
+
+def read_force_field(
+    file: InputFile[Any], table: PotentialTable, command: str, timestep_fs: float | None = None
+) -> ForceField:
+    """Read and check the potential of a run file of `quorum COMMAND`; raises `QuorumError`.
+
+    Args:
+        table: its [potential], with the elements.
+        timestep_fs: the time step, unless the script has one; 0 if the script must have one, and
+            None if the command sets it.
+    """
+    scripts.check_folder(file)
+    if table.script:
+        potential = _of_script(file, table, command)
+    else:
+        try:
+            potential = _of_model(file.root, table)
+        except QuorumError as error:
+            raise file.error("potential", f"model: {error}") from error
+    # these commands lead to others that cannot be read here
+    is_hidden = any(map(potential.has, ("jump", "python"))) or any(
+        line.words[0] == "include" and "$" in line.text for line in potential.lines
+    )
+    if not (potential.has("pair_style") or is_hidden):
+        raise file.error("potential", f"script: {table.script}: has no `pair_style`; add it")
+    if timestep_fs is None or potential.has("timestep") or (is_hidden and not timestep_fs):
+        return potential
+    if not timestep_fs:
+        advice = "add it, or give timestep_fs in this table"
+        raise file.error("potential", f"script: {table.script}: has no `timestep`; {advice}")
+    return potential.with_timestep(timestep_fs)
+
+
+def force_field_of_model(
+    model: Path,
+    root: Path,
+    elements: Sequence[str],
+    timestep_fs: float,
+    masses_Da: tuple[float, ...] = (),
+) -> ForceField:
+    """A model with masses and a time step, for a LAMMPS that runs in the folder `root`."""
+    masses_Da = masses_Da or tuple(float(f"{mass_Da(element):.6g}") for element in elements)
+    style = "charge" if _needs_kspace(model) else "atomic"
+    table = PotentialTable(str(model.absolute()), "", (*elements,), masses_Da, atom_style=style)
+    return _of_model(root, table).with_timestep(timestep_fs)
+
+
+def _of_script(file: InputFile[Any], table: PotentialTable, command: str) -> ForceField:
+    name, where = table.script, f"{file.path}: [potential]: script"
+    lines = scripts.read_script(file.place, name, where)
+    early, rest = scripts.before_box(scripts.read_text(file.place, name, where))
+    for line in lines:
+        word = line.words[0]
+        problem = scripts.order_problem(line, table.elements)
+        problem = problem or scripts.name_problem(line, file.place)
+        if word in _RESERVED:
+            problem = f"`{word}` is done by quorum {command}; leave it out"
+            if word in ("units", "atom_style"):
+                problem += f', and write {word} = "{line.words[-1]}" in this table'
+        elif word in scripts.BEFORE_BOX and " ".join(line.words) not in early:
+            problem = f"`{word}` must come before the box; write it on a line of its own in {name}"
+        elif word == "set" and "charge" in line.words and table.atom_style != "charge":
+            problem = 'sets charges; add atom_style = "charge" to this table'
+        if problem:
+            raise line_error(file, line, problem)
+
+    def is_written_out(line: Line) -> bool:
+        return line.words[0] == "include" and file.place(unquoted(line.words[-1])).is_file()
+
+    return _completed(table, file.root, [x for x in lines if not is_written_out(x)], rest)
+
+
+def _of_model(root: Path, table: PotentialTable) -> ForceField:
+    path, word = root / table.model, f'"{table.model}"'  # several files, or a pattern
+    if path.is_file():
+        word = scripts.path_word(path, root)
+    elif not set(" *") & set(table.model):
+        find_model(table.model)
+    commands = [f"pair_style quorum {word}", f"pair_coeff * * {' '.join(table.elements)}"]
+    if _needs_kspace(path):
+        if table.atom_style != "charge":
+            raise QuorumError('has charges; add atom_style = "charge" to this table')
+        commands.append("kspace_style pppm 1e-5")
+    lines = [Line(table.model, number, text) for number, text in enumerate(commands, 1)]
+    return _completed(table, root, lines, "\n".join([*commands, SKIN, ""]))
+
+
+def _completed(table: PotentialTable, root: Path, lines: list[Line], text: str) -> ForceField:
+    """The potential of some commands, with the digests of their files and the table's masses."""
+    potential = ForceField(table, root, (*lines,), text, scripts.named_files(root.joinpath, lines))
+    return potential.followed_by(*(f"mass {k} {x!r}" for k, x in enumerate(table.masses_Da, 1)))

@@ -1,0 +1,98 @@
+"""The symmetry of a crystal, by spglib: its space group, free strains and kinds of sites."""
+
+from __future__ import annotations
+
+import warnings
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+import numpy as np
+from ase import Atoms
+
+from ..arrays import Array
+
+# The degrees of freedom of a box, from the fewest to the most, each with its number of variables.
+# "axis" has one for the edges along x and y, and one for that along z.
+FREEDOMS = {"fixed": 0, "volume": 1, "axis": 2, "edges": 3, "all": 6}
+_TOLERANCE_A = 0.01  # covers sites of three digits, and the noise of a relaxation
+_ALIKE_SITES_A = 0.05
+_FIRST_CUBIC = 195  # number of a space group
+# a strain without any symmetry; what is left of its components after averaging is 0, or far more
+_ANY_STRAIN, _ZERO = np.array([[1.0, 0.31, 0.57], [0.31, 2.3, 0.83], [0.57, 0.83, 4.1]]), 0.02
+_SAME_SITE_A = 0.3
+_DISORDERED = 8  # ratio of the numbers of translations; L1_2, DO_22 and Heusler alloys have 4
+
+
+class Symmetry(NamedTuple):
+    """The space group of a crystal."""
+
+    symbol: str  # of Hermann and Mauguin
+    number: int
+    rotations: Array  # (n, 3, 3) in the Cartesian axes of the cell
+    n_sites: int  # kinds of equivalent sites
+
+    def __str__(self) -> str:
+        return f"{self.symbol} ({self.number})"
+
+
+def symmetry_of(unit: Atoms, tolerance_A: float = _TOLERANCE_A) -> Symmetry:
+    """The symmetry of the crystal that a cell repeats; P1 if none can be found."""
+    import spglib
+
+    given: Any = unit.cell.array, unit.get_scaled_positions(), unit.numbers
+    # spglib returns None on failure, and warns that later releases will raise an error instead
+    with warnings.catch_warnings(), suppress(spglib.SpglibError):
+        warnings.simplefilter("ignore", DeprecationWarning)
+        # a cell that is not primitive may lack rotations of its crystal
+        primitive = spglib.standardize_cell(given, True, no_idealize=True, symprec=tolerance_A)
+        if primitive and (data := spglib.get_symmetry_dataset(primitive, tolerance_A)):
+            axes = np.transpose(primitive[0])
+            rotations = axes @ data.rotations @ np.linalg.inv(axes)
+            return Symmetry(
+                data.international, data.number, rotations, len({*data.equivalent_atoms})
+            )
+    return Symmetry("P1", 1, np.eye(3)[None], len(unit))
+
+
+def freedom_of(unit: Atoms, box: Atoms | None = None, tolerance_A: float = _TOLERANCE_A) -> str:
+    """The key of `FREEDOMS` that leaves free all strains which the symmetry of a crystal allows.
+
+    `box` is the supercell that LAMMPS gets, if its edges are not along those of the cell.
+    """
+    symmetry = symmetry_of(unit, tolerance_A)
+    if symmetry.number >= _FIRST_CUBIC:
+        return "volume"
+    upright, turn = (unit if box is None else box).cell.standard_form()
+    rotations, is_tilted = turn @ symmetry.rotations @ turn.T, np.abs(np.tril(upright, -1)) > 1e-8
+    strain = np.mean(rotations @ _ANY_STRAIN @ rotations.transpose(0, 2, 1), axis=0)
+    if np.abs(np.tril(strain, -1)).max() > _ZERO:
+        return "all"
+    # fix nph scales a tilt with the edge that it tilts, which is right only if both scale alike
+    if abs(strain[0, 0] - strain[1, 1]) < _ZERO and not is_tilted[2].any():
+        return "axis"
+    return "all" if is_tilted.any() else "edges"
+
+
+def has_one_kind_of_site(unit: Atoms) -> bool:
+    """True if the symmetry of a crystal turns each of its atoms into any other."""
+    return symmetry_of(unit, _ALIKE_SITES_A).n_sites == 1
+
+
+def is_disordered(unit: Atoms) -> bool:
+    """True if a part of the atoms, or the sites without their elements, repeat far more often than
+    the whole: as in a random alloy, or in ice."""
+    everything = np.ones(len(unit), dtype=bool)
+    parts = [everything, *(unit.numbers == z for z in np.unique(unit.numbers))]
+    most = max(_n_translations(unit[part], False) for part in parts)
+    return most >= _DISORDERED * _n_translations(unit, True)
+
+
+def _n_translations(atoms: Atoms, by_element: bool) -> int:
+    fractions, numbers = atoms.get_scaled_positions(), atoms.numbers * by_element
+    unlike = np.where(numbers[:, None] == numbers, 0.0, np.inf)
+    count = 0
+    for shift in fractions[numbers == numbers[0]] - fractions[0]:
+        gaps = (fractions + shift)[:, None] - fractions
+        distances_A = np.linalg.norm((gaps - gaps.round()) @ atoms.cell.array, axis=2) + unlike
+        count += distances_A.min(axis=1).max() < _SAME_SITE_A
+    return int(count)
