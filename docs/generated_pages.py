@@ -5,10 +5,11 @@ import inspect
 import json
 import os
 import re
-from dataclasses import MISSING, Field, fields, is_dataclass
+from dataclasses import MISSING, Field, fields
 from typing import Any, get_args, get_type_hints
 from unittest.mock import patch
 
+from quorum_md._spellings import Spellings
 from quorum_md.averages._elasticity import SYMMETRIES, names_of
 from quorum_md.cli import COMMANDS, parser_of
 from quorum_md.exchange.input import RemdInput
@@ -35,6 +36,10 @@ in any letter case. A number that can be read in two ways, such as `"1,000"`, is
 
 A default of – means that the key is not set. So does 0 for a length, a temperature, an error or a
 count, unless the meaning says otherwise.
+
+The same thing has the same key in all four files. An entry of `[phases]` may be one line,
+`fcc = { file = "cell.cif" }`, or a table `[phases.fcc]`. An unknown key is refused, and a key that
+another one leaves without effect gets a warning.
 """
 
 
@@ -84,21 +89,47 @@ def default_of(key: Field[Any]) -> str:
     return "–" if default in (None, "", (), {}) else f"`{json.dumps(default, ensure_ascii=False)}`"
 
 
-def run_file(title: str, kind: type) -> str:
-    """Tables and keys of a run file from its dataclasses."""
-    parts = [f"## {title}\n"]
+def tables_of(kind: type) -> dict[str, dict[str, tuple[type, Field[Any]]]]:
+    """The keys of a run file by their tables, as templates spell them, each with its field."""
+    common = {own: key for key, own in spellings_of(kind).moved.items()}
+    tables = {}
     for table in fields(kind):
         section = get_type_hints(kind)[table.name]
         section = (get_args(section) or [section])[-1]  # tables under names of the user's
-        assert is_dataclass(section)
-        meanings, hints = comments(section), get_type_hints(section, include_extras=True)
-        parts.append(f"### `[{table.name}]`\n\n{inspect.getdoc(section)}\n")
+        title = common.get((table.name, ""), (table.name,))[0]
+        for key in (key for key in fields(section) if not key.name.startswith("_")):
+            place, name = common.get((table.name, key.name), (title, key.name))
+            if place == "transition" and name != "method":  # the second crystal of `learn`
+                place = "phases"
+            if name != "names":
+                tables.setdefault(place, {}).setdefault(name, (section, key))
+    return tables
+
+
+def spellings_of(kind: type) -> Spellings:
+    """The common spellings of a run file; phases.toml has no others."""
+    return getattr(kind, "_SPELLINGS", Spellings({}))
+
+
+def run_file(title: str, kind: type) -> str:
+    """Tables and keys of a run file from its dataclasses."""
+    parts, (moved, of_phases) = [f"## {title}\n"], spellings_of(kind)
+    for table, keys in tables_of(kind).items():
+        section = get_type_hints(kind).get(moved.get((table, ""), (table,))[0])
+        described = (table == "phases" and of_phases) or (get_args(section) or [section])[-1]
+        parts.append(f"### `[{table}]`\n\n{inspect.getdoc(described) if described else ''}\n")
         parts.append("| key | value | default | meaning |\n|---|---|---|---|")
-        for key in fields(section):
-            value = describe(hints[key.name], unit_in(key.name)).replace(" in quotes", "")
-            text = meanings[key.name].replace("|", "\\|")
-            parts.append(f"| `{key.name}` | {value} | {default_of(key)} | {text} |")
+        for name, (section, key) in keys.items():
+            hint = get_type_hints(section, include_extras=True)[key.name]
+            value = describe(hint, unit_in(name)).replace(" in quotes", "")
+            text = comments(section)[key.name].replace("|", "\\|")
+            parts.append(f"| `{name}` | {value} | {default_of(key)} | {text} |")
         parts.append("")
+    if moved:
+        pairs = ([f"`{f'[{x}] {key}'.strip()}`" for x, key in pair] for pair in moved.items())
+        former = [f"{old} for {new}" for new, old in pairs]
+        former += ["the second crystal and `names` in `[transition]`"] if kind is LearnInput else []
+        parts.append(f"The spellings of 0.2.0 work too: {', '.join(former)}.\n")
     return "\n".join(parts)
 
 

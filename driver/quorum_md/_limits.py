@@ -3,6 +3,7 @@
 Each is far above real use. It turns a slip of the finger or a wrong unit into a quick refusal.
 """
 
+from ._reasons import Problem
 from .errors import QuorumError
 
 STATES = 2_000  # of replica exchange, and temperatures of `quorum learn`
@@ -37,5 +38,5 @@ def at_most(name: str, value: float, most: int, unit: str = "", advice: str = ""
     """Raise `QuorumError` for a value above its limit. `unit` names the things that it counts."""
     if value > most:
         got = f"{value:g}" if isinstance(value, float) else str(value)
-        sentence = f"{name}: got {f'{got} {unit}'.strip()}, expected at most {most}"
-        raise QuorumError(f"{sentence}; {advice}" if advice else sentence)
+        fact = f"got {f'{got} {unit}'.strip()}, expected at most {most}"
+        raise QuorumError(Problem(fact, advice, name))

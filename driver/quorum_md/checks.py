@@ -6,6 +6,7 @@ import math
 import re
 from collections.abc import Iterable
 
+from ._reasons import Problem
 from .errors import QuorumError
 
 _TIME = re.compile(r"(?:(\d+)-)?(\d+):(\d\d):(\d\d)$")
@@ -20,13 +21,13 @@ def expect(good: object, name: str, value: object, expected: str) -> None:
     """Raise `QuorumError` about the value of the key `name` unless `good` is true."""
     if not good:
         got = f"{value:g}" if isinstance(value, float) else json.dumps(value, ensure_ascii=False)
-        raise QuorumError(f"{name}: got {got}, expected {expected}")
+        raise QuorumError(Problem(f"got {got}, expected {expected}", subject=name))
 
 
 def one_of(name: str, value: str, known: Iterable[str]) -> None:
     """Raise `QuorumError` for an unknown word."""
     if value not in (names := list(known)):
-        raise QuorumError(f'{name}: got "{value}"; {nearest(value, names)}')
+        raise QuorumError(Problem(f'got "{value}"', nearest(value, names), name))
 
 
 def duration_s(name: str, text: str) -> float:
@@ -38,7 +39,9 @@ def duration_s(name: str, text: str) -> float:
         return math.inf
     match = _TIME.match(text)
     if match is None:
-        raise QuorumError(f'{name}: got "{text}", expected "HH:MM:SS" or "D-HH:MM:SS"')
+        raise QuorumError(
+            Problem(f'got "{text}", expected "HH:MM:SS" or "D-HH:MM:SS"', subject=name)
+        )
     days, hours, minutes, seconds = (int(part or 0) for part in match.groups())
     return float(((24 * days + hours) * 60 + minutes) * 60 + seconds)
 

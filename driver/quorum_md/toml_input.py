@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 
 from ._commas import check_commas
 from ._reasons import Problem, problem_in
+from ._spellings import Key, layout_of, name_of, named_tables
 from .checks import nearest
 from .errors import QuorumError, warn
 from .text import read_text
@@ -40,6 +41,7 @@ class InputFile(typing.Generic[T]):
     path: str
     settings: T
     root: Path
+    _names: Mapping[Key, Key] = dataclasses.field(default_factory=dict, repr=False, compare=False)
 
     @property
     def folder(self) -> Path:
@@ -51,11 +53,12 @@ class InputFile(typing.Generic[T]):
         return self.root / name
 
     def error(self, table: str, text: str) -> QuorumError:
-        """An error about a table of this file."""
-        problem, where = problem_in(text), f"{self.path}: [{table}]"
-        return _TableError(
-            problem.about(f"{where}: {problem.subject}" if problem.subject else where)
-        )
+        """An error about a table of this file, or about the key that is the subject of `text`."""
+        return _error(self.path, self._names, table, text)
+
+    def _title_of(self, table: str, key: str) -> str:
+        """The table in which this file has a key of its settings, or would have it: "[run]"."""
+        return name_of(self._names, table, key)[0]
 
     def _warn_if_given(self, table: str, keys: Iterable[str], why: str) -> None:
         """Warn of keys that have no effect, unless they have their default.
@@ -67,6 +70,13 @@ class InputFile(typing.Generic[T]):
             if field.name in keys and getattr(values, field.name) != field.default:
                 problem = Problem(f"is not used, as {why}", "remove it", field.name)
                 warn(str(self.error(table, problem)))
+
+
+def _error(where: str, names: Mapping[Key, Key], table: str, text: str) -> QuorumError:
+    """An error that names its table and key as the file has them."""
+    problem = problem_in(text)
+    place = name_of(names, table, problem.subject) if table else (problem.subject,)
+    return _TableError(problem.about(": ".join(filter(None, [where, *place]))))
 
 
 def _parsed(text: str) -> dict[str, Any]:
@@ -114,16 +124,22 @@ def _read(path: str) -> tuple[str, dict[str, Any]]:
         raise QuorumError(f"{path}: is not valid TOML ({error}): {advice}") from error
 
 
-def _tables_of(path: str) -> list[str]:
-    """The names of the tables in a TOML file; raises `QuorumError`."""
-    return [*_read(path)[1]]
+def _command_of(path: str) -> str:
+    """The command of a run file, by its tables; "" if it has none of them."""
+    content = _read(path)[1]
+    run = content.get(meant("run", content) or "")
+    if isinstance(run, dict) and meant("production_steps", run):
+        return "pin"
+    tables = {"dft": "learn", "exchange": "remd", "crystal": "pin", "phases": "phases"}
+    return next((command for table, command in tables.items() if meant(table, content)), "")
 
 
 def read_file(path: str, kind: type[T]) -> InputFile[T]:
     """Read a TOML file into the dataclass `kind`, a field for each table; raises `QuorumError`."""
     text, content = _read(path)
     _check_lists(path, text.translate(_PLAIN), kind)
-    return InputFile(path, from_table(path, kind, content), Path(path).absolute().parent)
+    settings, names = _with_names(path, kind, content)
+    return InputFile(path, settings, Path(path).absolute().parent, names)
 
 
 def _kind_of_named_tables(hint: Any) -> type | None:
@@ -132,51 +148,60 @@ def _kind_of_named_tables(hint: Any) -> type | None:
     return typing.cast(type, inner) if dataclasses.is_dataclass(inner) else None
 
 
-def _named_tables(where: str, kind: type[T], content: Any) -> dict[str, T]:
-    """A dataclass for each entry of a table, under the name that the user gave it."""
-    tables = content.items() if isinstance(content, dict) else [("its content", content)]
-    for name, table in tables:
-        if not isinstance(table, dict):
-            raise QuorumError(f"{where}: {name}: got {table!r}, expected NAME = {{ key = … }}")
-    return {name: from_table(f"{where}: {name}", kind, table) for name, table in tables}
-
-
 def from_table(where: str, kind: type[T], content: Mapping[str, Any]) -> T:
     """Build the dataclass `kind` from a table of TOML or JSON. Errors begin with `where`.
 
     Raises QuorumError for unknown or missing keys, and values of another type.
     """
+    return _with_names(where, kind, content)[0]
+
+
+def _with_names(where: str, kind: type[T], content: Mapping[str, Any]) -> tuple[T, dict[Key, Key]]:
+    """As `from_table`, and the names that the content has for the keys of the dataclass."""
+    if not hasattr(kind, "_SPELLINGS"):
+        return _built(where, {}, "", kind, content), {}
+    layout = layout_of(where, kind, content)
+    return _built(where, layout.names, "", kind, layout.tables), layout.names
+
+
+def _built(
+    where: str, names: Mapping[Key, Key], table: str, kind: type[T], content: Mapping[str, Any]
+) -> T:
+    """The dataclass of one table, or of all if `table` is ""."""
+
+    def error(key: str, text: str) -> QuorumError:
+        return _error(where, names, table, Problem(text, subject=key))
+
     fields = {f.name: f for f in dataclasses.fields(typing.cast(Any, kind))}
     hints = typing.get_type_hints(kind, include_extras=True)
     arguments: dict[str, Any] = {}
     for written, value in content.items():
         key = meant(written, fields)
         if key is None:
-            raise QuorumError(
-                f"{where}: {written}: there is no such key; {nearest(written, fields)}"
-            )
+            raise error(written, f"there is no such key; {nearest(written, fields)}")
         if key in arguments:
-            raise QuorumError(f"{where}: {written}: {key} is there twice; remove one")
+            raise error(written, f"{key} is there twice; remove one")
         if dataclasses.is_dataclass(hints[key]):
             if not isinstance(value, dict):
-                raise QuorumError(f"{where}: {key}: got {value!r}, expected a table [{key}]")
-            arguments[key] = from_table(f"{where}: [{key}]", typing.cast(type, hints[key]), value)
+                raise error(key, f"got {value!r}, expected a table [{key}]")
+            arguments[key] = _built(where, names, key, typing.cast(type, hints[key]), value)
         elif inner := _kind_of_named_tables(hints[key]):
-            arguments[key] = _named_tables(f"{where}: [{key}]", inner, value)
+            entries = named_tables(title := f"{where}: [{key}]", value).items()
+            arguments[key] = {name: from_table(f"{title}: {name}", inner, x) for name, x in entries}
         elif isinstance(fields[key].default, float) and str(value) == str(fields[key].default):
             arguments[key] = fields[key].default  # which may be infinite
         else:
             try:
                 arguments[key] = convert(hints[key], value, unit_of(key))
-            except QuorumError as error:
-                raise QuorumError(f"{where}: {key}: {error}") from None
+            except QuorumError as found:
+                raise error(key, str(found)) from None
     for name, field in fields.items():
-        needed = field.default is field.default_factory is dataclasses.MISSING
-        if needed and name not in arguments:
-            is_table = dataclasses.is_dataclass(hints[name]) or _kind_of_named_tables(hints[name])
-            entry = "table" if is_table else "key"
-            raise QuorumError(f"{where}: {name}: this {entry} is missing; add it")
+        if name in arguments or not field.default is field.default_factory is dataclasses.MISSING:
+            continue
+        if dataclasses.is_dataclass(hints[name]) or _kind_of_named_tables(hints[name]):
+            raise error(name_of(names, name)[0].strip("[]"), "this table is missing; add it")
+        raise error(name, "this key is missing; add it")
     try:
         return kind(**arguments)
-    except QuorumError as error:  # from __post_init__, begins with the key
-        raise QuorumError(f"{where}: {error}") from error
+    except QuorumError as found:  # from __post_init__, begins with the key
+        raise _error(where, names, table, problem_in(found)) from found

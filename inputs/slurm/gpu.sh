@@ -1,12 +1,12 @@
 #!/bin/bash
 # Replicas on GPUs, by `pair_style quorum model.pt device cuda` in the script. Other pair styles
 # need the GPU package of a LAMMPS of your own, and in run.toml
-#   [lammps] arguments = ["-sf", "gpu", "-pk", "gpu", "1"]
+#   [potential] arguments = ["-sf", "gpu", "-pk", "gpu", "1"]
 #
 # Every rank sees one GPU: its number on the machine modulo the GPUs there. With 4 GPUs on a machine:
-#   16 ranks, ranks_per_replica = 1, 16 states: 4 states share each GPU (small systems)
-#    4 ranks, ranks_per_replica = 1, 16 states: each rank has a GPU, and 4 states that take turns
-#   16 ranks, ranks_per_replica = 4,  4 states: each state on all 4 GPUs (large systems)
+#   16 ranks, ranks_per_job = 1, 16 states: 4 states share each GPU (small systems)
+#    4 ranks, ranks_per_job = 1, 16 states: each rank has a GPU, and 4 states that take turns
+#   16 ranks, ranks_per_job = 4,  4 states: each state on all 4 GPUs (large systems)
 # Ranks that share a GPU are faster with CUDA's MPS than without: mps=on below.
 
 #SBATCH --job-name=remd-gpu
@@ -15,7 +15,7 @@
 #SBATCH --ntasks-per-node=4          # MPI ranks of each: one for every GPU
 #SBATCH --cpus-per-task=8            # cores of each rank
 #SBATCH --gpu-bind=none              # all GPUs to all ranks: quorum remd chooses
-#SBATCH --time=24:00:00              # [checkpoint] time_limit is some minutes less
+#SBATCH --time=24:00:00              # [output] time_limit is some minutes less
 #SBATCH --signal=USR1@60             # a minute before the end: a checkpoint (not with Open MPI)
 #SBATCH --output=slurm-%j.out        # file of the output
 #SBATCH --open-mode=append           # a requeued job keeps its earlier output

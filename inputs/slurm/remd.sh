@@ -4,9 +4,9 @@
 
 #SBATCH --job-name=remd              # as it is listed in the queue
 #SBATCH --nodes=1                    # machines
-#SBATCH --ntasks-per-node=6          # MPI ranks on each: states × ranks_per_replica in all, or fewer
+#SBATCH --ntasks-per-node=6          # MPI ranks on each: states × ranks_per_job in all, or fewer
 #SBATCH --cpus-per-task=1            # cores of each rank, for OMP_NUM_THREADS
-#SBATCH --time=24:00:00              # [checkpoint] time_limit in run.toml is some minutes less
+#SBATCH --time=24:00:00              # [output] time_limit in run.toml is some minutes less
 #SBATCH --signal=USR1@60             # a minute before the end: a checkpoint (not with Open MPI)
 #SBATCH --output=slurm-%j.out        # file of the output; %j is the number of the job
 #SBATCH --open-mode=append           # a requeued job keeps its earlier output

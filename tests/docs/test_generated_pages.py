@@ -4,9 +4,8 @@ import json
 import re
 import runpy
 import tomllib
-from dataclasses import MISSING, fields, replace
+from dataclasses import MISSING, replace
 from pathlib import Path
-from typing import get_args, get_type_hints
 
 import h5py
 import numpy as np
@@ -33,15 +32,14 @@ def test_options_of_subcommands_are_listed():
 def test_every_default_is_toml_for_the_true_one(title):
     kind = GENERATOR["RUN_FILES"][title]
     _, *texts = GENERATOR["run_file"](title, kind).split("### ")
-    for table, text in zip(fields(kind), texts, strict=True):
-        hint = get_type_hints(kind)[table.name]
+    for keys, text in zip(GENERATOR["tables_of"](kind).values(), texts, strict=True):
         shown = dict(re.findall(r"^\| `(\w+)` \| [^|]+ \| ([^|]+) \| \S", text, re.M))
-        for key in fields((get_args(hint) or [hint])[-1]):
+        for name, (_, key) in keys.items():
             true = key.default if key.default_factory is MISSING else key.default_factory()
-            if shown[key.name] in ("needed", "–"):
-                assert true is MISSING if shown[key.name] == "needed" else not true and true != 0
+            if shown[name] in ("needed", "–"):
+                assert true is MISSING if shown[name] == "needed" else not true and true != 0
                 continue
-            value = tomllib.loads(f"x = {shown[key.name].strip('`')}")["x"]
+            value = tomllib.loads(f"x = {shown[name].strip('`')}")["x"]
             assert (tuple(value) if isinstance(value, list) else value) == true
 
 

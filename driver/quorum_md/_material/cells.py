@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 import numpy as np
@@ -99,10 +100,21 @@ def on_grid(values: Any, n_per_unit: float) -> list[Any]:
     return [*np.rint(n_per_unit * np.array(values) + 0.2137).astype(np.int64).tolist()]
 
 
-def check_melt_of(formula: str, crystal: Atoms) -> None:
-    """Raise `QuorumError` unless a melt has the composition of its crystal, within one atom."""
-    counts, own = _counts_of(elements.formula(formula, False)), Counter(crystal.symbols)
-    wanted = {element: len(crystal) * n / sum(counts.values()) for element, n in counts.items()}
-    if own.keys() != wanted.keys() or any(abs(own[x] - wanted[x]) >= 1 for x in own):
-        expected = crystal.get_chemical_formula(empirical=True)
-        raise QuorumError(f'got "{formula}", expected {expected} as in the crystal')
+def check_melt(file: InputFile[Any], table: str, crystal: Atoms) -> None:
+    """Refuse a melt in [phases] unless it has the composition of a crystal, within one atom.
+
+    `table` is that of the crystal, whose `_melt` has the formula if there is one.
+    """
+    if not (formula := getattr(file.settings, table)._melt):
+        return
+    own = Counter(crystal.symbols)
+    with suppress(QuorumError):
+        counts = _counts_of(elements.formula(formula, len(own) == 1))
+        wanted = {x: len(crystal) * n / max(1, sum(counts.values())) for x, n in counts.items()}
+        if own.keys() == wanted.keys() and all(abs(own[x] - wanted[x]) < 1 for x in own):
+            return
+    fact = (
+        f'got "{formula}", expected {crystal.get_chemical_formula(empirical=True)} as in the '
+        "crystal"
+    )
+    raise file.error(table, Problem(fact, "correct it, or leave the melt out", "_melt"))

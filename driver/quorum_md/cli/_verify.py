@@ -18,7 +18,7 @@ from ..errors import QuorumError
 from ..figures import save
 from ..files import STOPPED
 from ..structures._write import write_frames
-from ..toml_input import _tables_of
+from ..toml_input import _command_of
 from ..verification import (
     Dft,
     Verification,
@@ -95,15 +95,12 @@ def _dft(args: argparse.Namespace) -> Dft | list[str]:
 
 def _functions_for(path: str) -> tuple[Any, Any]:
     """The functions that choose frames and that correct, by the tables of a run file."""
-    tables = {name.lower() for name in _tables_of(path)}
-    if "phases" in tables:
+    if (command := _command_of(path)) == "phases":
         return frames_of_phases, verify_transitions
-    if "crystal" in tables:
+    if command == "pin":
         return frames_of_both_phases, verify_melting_point
-    raise QuorumError(
-        f"{path}: has no table [phases] or [crystal]; give the run file of `quorum phases` or "
-        "`quorum pin`"
-    )
+    found = f"is for `quorum {command}`" if command else "has no table [phases]"
+    raise QuorumError(f"{path}: {found}; give the run file of `quorum phases` or `quorum pin`")
 
 
 def _of_run_file(args: argparse.Namespace) -> tuple[list[Any], dict[str, Any]]:

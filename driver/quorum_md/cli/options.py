@@ -410,7 +410,7 @@ def add_client(parser: Parser, add: Add) -> None:
 
 def add_remd(parser: Parser, add: Add) -> None:
     """`quorum new remd` writes run.toml and its scripts.
-    SIGTERM, SIGUSR1 and [checkpoint] time_limit write a checkpoint and end the run with code 3.
+    SIGTERM, SIGUSR1 and [output] time_limit write a checkpoint and end the run with code 3.
     Examples:
       mpiexec -n 4 quorum remd run.toml
       mpiexec -n 4 quorum remd run.toml --resume

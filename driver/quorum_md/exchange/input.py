@@ -22,6 +22,7 @@ from .._material.potential import (
     with_elements,
 )
 from .._reasons import Problem
+from .._spellings import Spellings
 from ..checks import at_least, duration_s, expect, one_of
 from ..errors import QuorumError
 from ..files import read_json, sha256_of
@@ -193,6 +194,17 @@ class RemdInput:
     output: RemdOutput = field(default_factory=RemdOutput)
     checkpoint: Checkpoints = field(default_factory=Checkpoints)
     potential: _PotentialTable = field(default_factory=_PotentialTable)
+
+    _SPELLINGS = Spellings(
+        {
+            ("state", ""): ("states", ""),
+            ("potential", "elements"): ("lammps", "elements"),
+            ("potential", "arguments"): ("lammps", "arguments"),
+            ("potential", "ranks_per_job"): ("lammps", "ranks_per_replica"),
+            ("run", "seed"): ("exchange", "seed"),
+            ("output", "time_limit"): ("checkpoint", "time_limit"),
+        }
+    )
 
     def __post_init__(self) -> None:
         n = len(self.states.temperatures_K)

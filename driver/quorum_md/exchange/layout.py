@@ -14,6 +14,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
+from .._spellings import name_of
 from ..arrays import Array
 from ..errors import QuorumError
 from ..files import CONTINUE, reading, writing
@@ -30,10 +31,18 @@ class Layout:
         where: file and table with the settings, for errors.
     """
 
-    def __init__(self, world: Any, n_states: int, ranks_per_replica: int, where: str) -> None:
+    def __init__(
+        self,
+        world: Any,
+        n_states: int,
+        ranks_per_replica: int,
+        where: str,
+        *,
+        key: str = "ranks_per_replica",
+    ) -> None:
         if world.size % ranks_per_replica:
             raise QuorumError(
-                f"{where}: ranks_per_replica: {ranks_per_replica} does not divide the {world.size} "
+                f"{where}: {key}: {ranks_per_replica} does not divide the {world.size} "
                 "ranks of this job"
             )
         n_groups = world.size // ranks_per_replica
@@ -116,7 +125,8 @@ class LammpsStates:
         self.file, self.world, self.settings = file, world, file.settings
         self.states, lammps = file.settings.states, file.settings.lammps
         seed, n = file.settings.exchange.seed, len(self.states.temperatures_K)
-        self.layout = Layout(world, n, lammps.ranks_per_replica, f"{file.path}: [lammps]")
+        title, key = name_of(file._names, "lammps", "ranks_per_replica")
+        self.layout = Layout(world, n, lammps.ranks_per_replica, f"{file.path}: {title}", key=key)
         self.replicas: dict[int, Replica] = {}  # instances of this rank, by state
         self._displaced: dict[int, Configuration] = {}  # only for the former method `crossed`
         commands = [line.words for line in script_lines(file)]
@@ -176,7 +186,8 @@ class LammpsStates:
         n, n_types = len(lammps.elements), len(facts[0].atoms_of_type)
         if n != n_types:
             raise self.file.error("lammps", f"elements: got {n} for {n_types} atom types")
-        check_masses(f"{self.file.path}: [lammps]: elements", lammps.elements, facts[0].masses)
+        where = f"{self.file.path}: {self.file._title_of('lammps', 'elements')}: elements"
+        check_masses(where, lammps.elements, facts[0].masses)
         return facts[0]
 
     def save(self, folder: Path) -> None:

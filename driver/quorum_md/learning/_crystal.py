@@ -17,9 +17,10 @@ from .._reasons import problem_in
 from .._remedies import Remedy, worded
 from ..errors import QuorumError
 from ..files import _fingerprint
+from ._alloy import _atomic_volume_A3, fractions_of
 from ._formats import ROUNDS, ROUNDS_FORMAT
 from .cells import k_points, scaled
-from .input import LearnFile
+from .input import LearnFile, StructureTable
 
 _OTHER_MOMENTS = ("magmoms", "magmom", "initial_magmom", "magnetic_moments")  # names of columns
 _MOST_STRAIN = 0.25  # of a structure against the supercell that it comes from
@@ -29,6 +30,8 @@ def read_cell(file: LearnFile, table: str = "structure") -> Atoms:
     """The cell that a table names, with its magnetic moments and charges; raises `QuorumError`."""
     name, is_alloy = getattr(file.settings, table).file, bool(file.settings.structure.formula)
     try:
+        if not name:
+            return bare(_named_cell(getattr(file.settings, table), file.settings.structure.formula))
         with worded({Remedy.MIXED_SITES: "give the alloy as `formula`"}):
             atoms = cells.read_cell(file, name, is_alloy, frame_of_cells(file))
     except QuorumError as error:
@@ -46,6 +49,20 @@ def read_cell(file: LearnFile, table: str = "structure") -> Atoms:
     if not all(np.isfinite(values).all() for values in stated(atoms).values()):
         raise file.error(table, f"file: {name}: has moments or charges that are not finite")
     return bare(atoms)
+
+
+def _named_cell(table: StructureTable, alloy: str) -> Atoms:
+    """The primitive cell of a lattice, by default with the measured volumes of its elements."""
+    cell = cells.named_cell(table.structure, table._of_lattice, table.lattice_A, table.c_A)
+    if table.lattice_A:
+        return cells.sites_of(cell)
+    volume_A3 = np.nan
+    if table.structure not in cells.COMPOUNDS:
+        fractions = fractions_of(alloy) if alloy else {table._of_lattice: 1.0}
+        volume_A3 = sum(part * _atomic_volume_A3(element) for element, part in fractions.items())
+    if np.isnan(volume_A3):  # a search from the radii of the atoms would waste DFT
+        raise QuorumError("lattice_A: this key is missing; give a guess of it in Å")
+    return cells.sites_of(scaled(cell, (len(cell) * volume_A3 / cell.get_volume()) ** (1 / 3)))
 
 
 def frame_of_cells(file: LearnFile) -> str:

@@ -69,9 +69,10 @@ class Folder:
         if not stored or not (has_own or stored["rounds"]):
             return None
         if not self._is_same_crystal(labels.frames):
-            name = self.file.settings.structure.file
+            table = self.file.settings.structure
+            given = f"file: {table.file}" if table.file else f"structure: {table.structure}"
             return "structure", (
-                f"file: {name} has another crystal, or other moments or charges, than the results "
+                f"{given} has another crystal, or other moments or charges, than the results "
                 f"in {self.file.settings.output.folder}"
             )
         before = self.rounds._moments

@@ -56,6 +56,8 @@ def resolved_observable(file: LearnFile, name: str, crystal: Atoms) -> str:
         if tried == name:
             return name
         # it is one of the unit cell, which is that of the user
+        if structure.structure:
+            return check_observable(f"{name}:{structure.structure}")
         return check_observable(name, unit_cell=file.place(structure.file))
     except QuorumError as error:
         found = problem_in(error)
@@ -70,7 +72,7 @@ def _unfit(name: str, structure: StructureTable) -> str:
     if name not in goals and (near := difflib.get_close_matches(name.lower(), goals, cutoff=0.8)):
         return f'got "{name}"; did you mean "{near[0]}"?'
     if head in (_MIXING_ENTHALPY, _ORDER) and not structure.formula:
-        return f"{head} needs an alloy, whose atoms swap their sites; give formula in [structure]"
+        return f"{head} needs an alloy, whose atoms swap their sites; give the crystal its formula"
     if structure.phase == "melt":
         is_of_sites = head in (*UNITS, "unit_cell", "lattice_parameter") or (
             head == _ORDER and "windows" not in name

@@ -5,29 +5,27 @@ from __future__ import annotations
 import math
 import os
 import shutil
-import tempfile
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 import numpy as np
 from ase import Atoms
 
 from .._dft.inputs import K_POINTS, mesh_of
-from .._material.cells import sites_of
+from .._material.cells import check_melt, sites_of
 from .._programs import how_to_install_lammps, search_path
-from .._reasons import problem_in
+from .._reasons import Problem, problem_in
 from ..errors import QuorumError
 from ..lammps import plugin
 from ..native import installed_version
+from ..pinning.crystal import _check_interface as check_interface
 from ._alloy import Alloy, alloy_of
 from ._by_phases import first_obstacle
 from ._crystal import barostat_of, is_crystal_of, read_cell
 from ._observable import resolved_observable
 from .cells import k_points, large_cell, scaled, small_cells
-from .input import _TRANSITION, MELTING_POINT, LearnFile
+from .input import _TRANSITION, MELTING_POINT, LearnFile, _warn_of_unused_keys
 from .labels import _code_of
-from .melting import MeltingRun
-from .snapshots import CRYSTAL, Conditions
+from .snapshots import CRYSTAL
 
 RUN_ATOMS, BOX_ATOMS = 64, 500  # smallest numbers in runs of a crystal, and beside its melt
 _MELT_ATOMS = 16  # smallest number in a cell of a melt
@@ -73,7 +71,8 @@ def make_plan(file: LearnFile) -> Plan:
         key = "formula" if structure.formula else "phase"
         problem = f"{key}: is not for a {file.settings.average._transition}; remove it"
         raise file.error("structure", problem)
-    if file.settings.transition.file:
+    check_melt(file, "structure", cell)
+    if file.settings.transition._has_crystal:
         return _of_two_crystals(file, cell, read_cell(file, "transition"))
     cells, checked = _for_dft(file, cell, "dft")
     plain = sites_of(cell)
@@ -111,13 +110,14 @@ def _for_dft(file: LearnFile, cell: Atoms, table: str) -> tuple[list[Atoms], Ato
 
 def _of_two_crystals(file: LearnFile, first: Atoms, second: Atoms) -> Plan:
     """The plan of a transition between two crystals."""
-    table = file.settings.transition
+    table, first_title = file.settings.transition, file._title_of("structure", "")
+    given = f"file: {table.file}" if table.file else f"structure: {table.structure}"
     formulas = [cell.get_chemical_formula(empirical=True) for cell in (first, second)]
     if formulas[0] != formulas[1]:
-        problem = f"file: {table.file} has {formulas[1]}, expected {formulas[0]} as in [structure]"
+        problem = f"{given} has {formulas[1]}, expected {formulas[0]} as in {first_title}"
         raise file.error("transition", problem)
     if is_crystal_of(first, second) or is_crystal_of(second, first):
-        problem = f"file: {table.file} has the crystal of [structure]; give the other one"
+        problem = f"{given} has the crystal of {first_title}; give the other one"
         raise file.error("transition", problem)
     plans = []
     for cell, name in ((first, "dft"), (second, "transition")):
@@ -155,8 +155,11 @@ def _alloy_in(file: LearnFile, cell: Atoms, small: Atoms, large: Atoms) -> tuple
     if any(abs(parts[x] - part) > _MOST_OFF * part for x, part in alloy.fractions.items()):
         raise file.error(
             "structure",
-            f"atoms: a run of {len(large)} atoms cannot have the composition {structure.formula}; "
-            f"give more than {len(large)}",
+            Problem(
+                f"a run of {len(large)} atoms cannot have the composition {structure.formula}",
+                f"give more than {len(large)}",
+                "atoms",
+            ),
         )
     return alloy, sites_of(large)
 
@@ -177,33 +180,30 @@ def _sampled(file: LearnFile, table: str, cell: Atoms, supercells: list[Atoms]) 
         cure = f"give multiples of {n_cells}"
         if dft.only_meshes:
             problem, cure = f"{problem} as a mesh", f"{cure}, or another number of atoms"
-        raise file.error(table, f"k_points: {problem}; {cure}")
+        raise file.error(table, Problem(problem, cure, "k_points"))
     return fitting
 
 
 def _check_box(file: LearnFile, cell: Atoms) -> None:
-    """Build the box of crystal and melt once, in a folder that is thrown away."""
-    structure, kelvin = file.settings.structure, file.settings.average.temperatures_K[0]
-    with tempfile.TemporaryDirectory() as name:
-        (model := Path(name, "model.pt")).touch()
-        sizes = structure.atoms or BOX_ATOMS, structure.interface, math.inf, (0.0, 0.0)
-        state = Conditions(kelvin, file.settings.average.pressure_GPa, 1.0, 1)
-        run = MeltingRun(Path(name, "melting"), model, cell, state, file.settings.run, *sizes)
-        try:
-            run._prepare(run.folder / "box", kelvin, file.settings.run.steps)
-        except QuorumError as error:
-            raise file.error("structure", problem_in(error).about("")) from error
+    """Raise `QuorumError` if the crystal has no box in which its interface can be pinned."""
+    try:
+        check_interface(cell, file.settings.structure.interface)
+    except QuorumError as error:
+        raise file.error("structure", problem_in(error)) from error
 
 
 def check_programs(file: LearnFile) -> None:
     """Raise `QuorumError` if DFT, the engine or the folder of the output cannot be used."""
     run = file.settings.run
+    _warn_of_unused_keys(file)
     try:
         _code_of(file).check(file.folder / "dft" / "name")
     except QuorumError as error:
         raise file.error("dft", str(error)) from error
     if run.engine == "i-pi" and not installed_version("ipi"):
-        raise file.error("run", "engine: i-PI is not installed; run `pip install 'quorum-md[ipi]'`")
+        raise file.error(
+            "run", Problem("i-PI is not installed", "run `pip install 'quorum-md[ipi]'`", "engine")
+        )
     needed = {"lmp": run.engine == "lammps", "mpiexec": run.ranks > 1}
     for program in (name for name, is_needed in needed.items() if is_needed):
         if not shutil.which(program, path=search_path()):

@@ -10,12 +10,15 @@ from typing import Annotated
 
 from .. import _limits
 from .._limits import at_most
-from .._material.cells import PHASE_NAME
+from .._material.cells import COMPOUNDS, PHASE_NAME
+from .._reasons import Problem
 from .._remedies import IN_THE_FILE, Remedy
+from .._spellings import Layout, Spellings, Tables
 from ..checks import at_least, duration_s, expect, one_of
+from ..elements import atomic_number, formula
 from ..errors import QuorumError
 from ..toml_input import InputFile, read_file
-from ..values import FilePath, either
+from ..values import FilePath, either, meant
 from ..verification._results import USUAL_POINTS
 from ._alloy import fractions_of
 
@@ -37,15 +40,29 @@ _REMEDIES = IN_THE_FILE | {
 class StructureTable:
     """The crystal or alloy, its phase, and the size of the runs."""
 
-    file: FilePath  # one cell of the crystal, in any format
+    file: FilePath = ""  # one cell of the crystal, in any format; of several, the last
     atoms: int = 0  # smallest number in the runs; 0: 64, or 200 to 500 for a transition
     interface: str = "100"  # Miller indices of the plane that touches the melt, of this cell
     phase: Annotated[str, either(_PHASES)] = "crystal"  # crystal or melt
-    formula: str = ""  # an alloy on the sites of this cell, such as "Cu0.5Au0.5"
+    formula: str = ""  # formula of the lattice, or an alloy on its sites such as "Cu0.5Au0.5"
     # initial moments of the elements of that alloy in μB, as in { Fe = 2.3, Ni = 0.6 }
     magnetic_moments: dict[str, float] = field(default_factory=dict, hash=False)
+    # in place of a file, a lattice as in ase.build.bulk; its primitive cell is taken
+    structure: Annotated[str, str.lower] = ""
+    lattice_A: float = 0.0  # guess of its lattice parameter; by default from the elements' volumes
+    c_A: float = 0.0  # guess of its second lattice parameter, of hcp or wurtzite
+    _of_lattice: str = ""  # the formula of that lattice; `formula` is then empty, or an alloy
+    _melt: str = ""  # the formula of its melt, if [phases] names that too
 
     def __post_init__(self) -> None:
+        if not (self.file or self.structure):
+            raise QuorumError("file: this key is missing; give it, or structure and formula")
+        if self.structure and self.formula and not self._of_lattice:
+            is_alloy = self.structure not in COMPOUNDS and not atomic_number(self.formula)
+            own = next(iter(fractions_of(self.formula))) if is_alloy else self.formula
+            object.__setattr__(self, "_of_lattice", own)
+            object.__setattr__(self, "formula", self.formula if is_alloy else "")
+        _check_lattice(self)
         one_of("phase", self.phase, _PHASES)
         if self.formula:
             fractions_of(self.formula)
@@ -58,23 +75,45 @@ class StructureTable:
 
 @dataclass(frozen=True)
 class _TransitionTable:
-    """The second crystal of a transition temperature, and the method for a melting point."""
+    """The method for a transition."""
 
-    # one cell of the crystal that is stable when hot; [structure] has the other
+    # one cell of the second crystal, which is stable when hot
     file: FilePath = ""
     names: tuple[str, ...] = ("first", "second")  # names of these two, such as ["hcp", "bcc"]
     k_points: tuple[int, ...] = ()  # mesh of this cell, as in [dft]
     hold_shape: bool = False  # keep the ratios and angles of the cells, as in phases.toml
     # of a melting point: phases (free energies), pinning, or by default auto: phases if it can
     method: Annotated[str, either(_METHODS)] = ""
+    structure: Annotated[str, str.lower] = ""  # in place of that file, a lattice
+    lattice_A: float = 0.0  # guess of its lattice parameter
+    c_A: float = 0.0  # guess of its second lattice parameter
+    _of_lattice: str = ""  # its formula
+
+    @property
+    def _has_crystal(self) -> bool:
+        return bool(self.file or self.structure)
 
     def __post_init__(self) -> None:
+        _check_lattice(self)
         names = {x.lower() for x in self.names if re.fullmatch(PHASE_NAME, x, re.ASCII)}
         good = len(names) == len(self.names) == 2
         expect(good, "names", self.names, "two different ones of ASCII letters, digits, - and _")
         _check_mesh(self.k_points)
         if self.method:
             one_of("method", self.method, _METHODS)
+
+
+def _check_lattice(table: StructureTable | _TransitionTable) -> None:
+    """Check the keys of a lattice by name, and correct the spelling of its formula."""
+    expect(not (table.file and table.structure), "structure", table.structure, "it or file")
+    for key in ("lattice_A", "c_A"):
+        length = getattr(table, key)
+        good = not length or (table.structure and table.lattice_A and 1 < length < 100)
+        expect(good, key, length, "a length in Å, with structure and lattice_A")
+    text = table._of_lattice and formula(table._of_lattice, table.structure not in COMPOUNDS)
+    good = bool(re.fullmatch("([A-Z][a-z]?[1-9]?)+", text)) if table.structure else not text
+    expect(good, "formula", text, 'one such as "Cu" or "GaAs", with structure')
+    object.__setattr__(table, "_of_lattice", text)
 
 
 def _check_mesh(mesh: tuple[int, ...]) -> None:
@@ -93,7 +132,7 @@ class Dft:
     calculator: FilePath = ""
     python: str = ""  # Python that has the calculator, if it is not that of quorum-md
     atoms: int = 8  # largest number of atoms in a calculation
-    # mesh of the cell in `file`, with Γ; atoms.info["kpts"] has the same points for any cell
+    # mesh of the crystal's cell, with Γ; atoms.info["kpts"] has the same points for any cell
     k_points: tuple[int, ...] = ()
     check_atoms: int = 0  # atoms in the cells of the verification; as many as above if left out
     at_once: int = 1  # calculations that run side by side
@@ -135,7 +174,7 @@ class Average:
     """The average that is wanted, and how exact it must be."""
 
     # one of `quorum reweight` or a list, such as ["a", "c", "my.py:function"]; mixing_enthalpy of
-    # an alloy; melting_point; or transition_temperature, with [transition]
+    # an alloy; melting_point; or transition_temperature of two crystals
     observable: str | tuple[str, ...]
     temperatures_K: tuple[float, ...]  # temperatures of the runs; of a transition a guess
     # largest sampling error and model error, in the unit of the observable; or a list, one for each
@@ -213,7 +252,7 @@ class Dynamics:
     engine: Annotated[str, either(ENGINES)] = "lammps"  # program: lammps or i-pi
     steps: int = 10_000  # length of the first run at each temperature; more where needed
     timestep_fs: float = 2.0  # time step
-    ranks: int = 1  # MPI ranks of LAMMPS; for a transition, runs side by side
+    ranks: int = 1  # MPI ranks of each run; a transition shares its states out among them
     seed: int = 1  # seed of structures, velocities and fits
 
     def __post_init__(self) -> None:
@@ -236,6 +275,31 @@ class LearnOutput:
         duration_s("time_limit", self.time_limit)
 
 
+def _put_phases(layout: Layout, phases: Tables) -> None:
+    """A crystal under a name of your choice. For a melting point, its melt may be named too.
+
+    A transition temperature has two crystals. The second is stable when hot; it takes `file` or
+    the keys of a lattice, and `k_points`.
+    """
+    crystals = layout.crystals_among(phases, 2, ("structure", "_melt"))
+    of_first = layout.keys_of("structure") | {"k_points": ("dft", "k_points")}
+    of_second = {
+        x: ("transition", x) for x in ("file", "structure", "lattice_A", "c_A", "k_points")
+    }
+    of_second["formula"] = "transition", "_of_lattice"
+    held = {name: x.get(meant("hold_shape", x) or "", False) for name, x in crystals.items()}
+    for (name, keys), table, places in zip(
+        crystals.items(), ("structure", "transition"), (of_first, of_second), strict=False
+    ):
+        own = {key: x for key, x in keys.items() if not meant(key, ["hold_shape"])}
+        layout.put_phase(name, own, table, places)
+    first, *second = crystals
+    if second and held[first] != held[second[0]]:
+        raise QuorumError(f"{layout.path}: [phases]: hold_shape: give it to both crystals, or none")
+    common = {"names": [*crystals] if second else None, "hold_shape": held[first]}
+    layout.put("[phases]", {key: x for key, x in common.items() if x}, layout.keys_of("transition"))
+
+
 @dataclass(frozen=True)
 class LearnInput:
     """All of learn.toml."""
@@ -248,24 +312,18 @@ class LearnInput:
     output: LearnOutput = field(default_factory=LearnOutput)
     transition: _TransitionTable = field(default_factory=_TransitionTable)
 
-    def __post_init__(self) -> None:
-        table, plain = self.transition, _TransitionTable()
-        given = [key for key, value in vars(table).items() if value != getattr(plain, key)]
-        allowed = {MELTING_POINT: ("method", "hold_shape"), _TRANSITION: vars(table)}
-        for key in (x for x in given if x not in allowed.get(self.average._names[0], ())):
-            advice = f'remove it, or give observable = "{_TRANSITION}"'
-            raise QuorumError(f"[transition]: {key}: is not for this observable; {advice}")
-        if self.average._names != (_TRANSITION,):
-            return
-        if not table.file:
-            raise QuorumError(
-                "[transition]: file: this key is missing; give one cell of the second crystal, or "
-                f'for the melt observable = "{MELTING_POINT}"'
-            )
-        if table.method == "pinning":
-            raise QuorumError("[transition]: method: two crystals cannot be pinned; remove it")
-        if bool(table.k_points) != bool(self.dft.k_points):
-            raise QuorumError("[transition]: k_points: give them here and in [dft], or in neither")
+    _SPELLINGS = Spellings(
+        {
+            ("phases", ""): ("structure", ""),
+            ("state", "temperatures_K"): ("average", "temperatures_K"),
+            ("state", "pressure_GPa"): ("average", "pressure_GPa"),
+            ("potential", "engine"): ("run", "engine"),
+            ("potential", "timestep_fs"): ("run", "timestep_fs"),
+            ("potential", "ranks_per_job"): ("run", "ranks"),
+            ("run", "atoms"): ("structure", "atoms"),
+        },
+        _put_phases,
+    )
 
     @property
     def _goal(self) -> str:
@@ -286,8 +344,53 @@ LearnFile = InputFile[LearnInput]
 def read_learn(path: str) -> LearnFile:
     """Read and check learn.toml; raises `QuorumError`."""
     file = read_file(path, LearnInput)
+    _check_transition(file)
     for table in ("structure", "transition"):
         name = getattr(file.settings, table).file
-        if (name or table == "structure") and not file.place(name).is_file():
+        if name and not file.place(name).is_file():
             raise file.error(table, f"file: {name} is not there")
     return file
+
+
+def _check_transition(file: LearnFile) -> None:
+    """Raise `QuorumError` unless the phases and the keys of a transition suit the observable."""
+    settings, table, plain = file.settings, file.settings.transition, _TransitionTable()
+    given = [key for key, value in vars(table).items() if value != getattr(plain, key)]
+    allowed = {MELTING_POINT: ("method", "hold_shape"), _TRANSITION: vars(table)}
+    for key in sorted(given, key=lambda key: key == "names"):
+        if key not in allowed.get(settings.average._names[0], ()):
+            advice = f'remove it, or give observable = "{_TRANSITION}"'
+            raise file.error("transition", Problem("is not for this observable", advice, key))
+    if settings.structure._melt and not settings.average.is_melting_point:
+        advice = 'remove it, and for averages of the melt give the crystal phase = "melt"'
+        raise file.error("structure", Problem("is for a melting point", advice, "_melt"))
+    if settings.average._names != (_TRANSITION,):
+        return
+    if not table._has_crystal:
+        raise file.error(
+            "average",
+            f"observable: {_TRANSITION} needs a second crystal; give both in [phases], or for the "
+            f'melt observable = "{MELTING_POINT}"',
+        )
+    if table.method == "pinning":
+        raise file.error(
+            "transition", Problem("two crystals cannot be pinned", "remove it", "method")
+        )
+    if bool(table.k_points) != bool(settings.dft.k_points):
+        where = file._title_of("dft", "k_points")
+        raise file.error("transition", f"k_points: give them here and in {where}, or in neither")
+
+
+def _warn_of_unused_keys(file: LearnFile) -> None:
+    """Warn of each key of learn.toml that another one leaves without effect."""
+    settings, warn_if_given = file.settings, file._warn_if_given
+    if not settings.average.is_melting_point or settings.transition.method == "phases":
+        warn_if_given("structure", ("interface",), "no interface is pinned")
+    if settings.transition.method == "pinning":
+        warn_if_given("transition", ("hold_shape",), "it is for free energies")
+    if settings.dft.command:
+        warn_if_given("dft", ("python", "reuse_process"), "it is for a calculator")
+    if not settings.dft.k_points:
+        warn_if_given("dft", ("only_meshes",), "there are no k_points")
+    if settings.run.engine == "i-pi" and not settings.average._transition:
+        warn_if_given("run", ("ranks",), "i-PI runs on one rank")

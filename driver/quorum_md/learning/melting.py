@@ -124,12 +124,8 @@ _MOST_MOVES = 5
 _SHORTEST_BULK = 5000  # steps
 _PIN = """# The melting point of the committee of this round; go on with `quorum pin run pin.toml`
 
-[crystal]
-file = "crystal.xyz"
-interface = "{interface}"
-
-[box]
-atoms = {n_atoms}
+[phases]
+crystal = {{ file = "crystal.xyz", interface = "{interface}" }}
 
 [state]
 temperatures_K = {temperatures_K}
@@ -143,6 +139,7 @@ elements = [{elements}]
 plumed = "{order}"
 
 [run]
+atoms = {n_atoms}
 production_steps = {steps}
 equilibration_steps = 3000
 bulk_steps = {bulk_steps}
@@ -152,7 +149,7 @@ block_steps = 5000
 interval_steps = 20
 thermostat_steps = 50           # a melt that is hot when the box begins to grow boils
 barostat_steps = 1000
-seeds = [{seed}]
+seed = {seed}
 
 [output]
 folder = "pin"

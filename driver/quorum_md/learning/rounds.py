@@ -45,7 +45,7 @@ class Rounds:
         self._moments = stored.get("moments", {})  # of the elements of alloys
         self._meshes = stored.get("meshes", {})  # k-points of each second crystal, by its digest
         self._second = ""
-        if file.settings.transition.file:
+        if file.settings.transition._has_crystal:
             self._second = digest_of_crystal(read_cell(file, "transition"))
         self._n_earlier = stored.get("n_earlier", 0)  # DFT results before the first round
         now, before = self._runs(), stored.get("runs", {})

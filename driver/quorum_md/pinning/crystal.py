@@ -18,12 +18,14 @@ from scipy.spatial.transform import Rotation
 
 from .._limits import BOX_ATOMS
 from .._material.box import FilledBox, Frame, no_volume, trial_log
-from .._material.cells import named_cell, on_grid
+from .._material.cells import check_melt, named_cell, on_grid
 from .._material.symmetry import freedom_of
+from .._reasons import problem_in
 from ..arrays import Array
+from ..errors import QuorumError
 from ..files import _fingerprint, read_json
 from ..lammps.scripts import path_word
-from .input import PinFile, _force_field, _unit_of
+from .input import Crystal, PinFile, _force_field, _unit_of
 from .jobs import JOB
 
 
@@ -89,7 +91,10 @@ def build_box(file: PinFile) -> Box:
     """Build the box of pin.toml; `QuorumError` if impossible, or an element has no potential."""
     unit, conventional = _unit(file)
     crystal, settings = file.settings.crystal, file.settings.box
-    cell, angles = _oriented(file, unit, conventional)
+    try:
+        cell, angles = _oriented(crystal, unit, conventional)
+    except QuorumError as error:
+        raise file.error("crystal", problem_in(error)) from error
     lengths = cell.cell.lengths()
     repeats = settings.repeats or _repeats(lengths, len(cell), settings.atoms, settings.aspect)
     n_atoms = len(cell) * math.prod(repeats)
@@ -98,6 +103,7 @@ def build_box(file: PinFile) -> Box:
     atoms = cell * repeats
     if crystal.composition:
         _substitute(file, atoms)
+    check_melt(file, "crystal", atoms)
     known = file.settings.potential.elements
     if unknown := set(atoms.symbols) - set(known):
         text = f"elements: got {' '.join(known)}, but the crystal has {' '.join(unknown)}; add it"
@@ -175,9 +181,16 @@ def _unit(file: PinFile) -> tuple[Atoms, Array]:
     return unit, named_cell(*lattice, ["cubic"]).cell.array
 
 
-def _oriented(file: PinFile, unit: Atoms, conventional: Array) -> tuple[Atoms, tuple[float, ...]]:
+def _check_interface(cell: Atoms, interface: str) -> None:
+    """Raise `QuorumError` unless a cell has an orthorhombic box with this plane across z."""
+    _oriented(Crystal(file="-", interface=interface), cell, cell.cell.array)
+
+
+def _oriented(
+    crystal: Crystal, unit: Atoms, conventional: Array
+) -> tuple[Atoms, tuple[float, ...]]:
     """The smallest orthorhombic cell with the plane (hkl) across z, and the angles of `Box`."""
-    interface, miller = file.settings.crystal.interface, file.settings.crystal.miller
+    interface, miller = crystal.interface, crystal.miller
     normal = np.linalg.inv(conventional) @ np.array(miller, dtype=float)
     normal /= np.linalg.norm(normal)
     axes = conventional / np.linalg.norm(conventional, axis=1)[:, None]
@@ -195,7 +208,7 @@ def _oriented(file: PinFile, unit: Atoms, conventional: Array) -> tuple[Atoms, t
     pair = _square(vectors[across], lengths[across])
     if not len(along) or pair is None:
         text = f'interface: "{interface}" has no orthorhombic cell; choose another, or give a file'
-        raise file.error("crystal", text)
+        raise QuorumError(text)
     matrix = numbers[[*across[list(pair)], along[np.argmin(lengths[along])]]]
     if np.linalg.det(matrix @ unit.cell.array) < 0:
         matrix[1] *= -1

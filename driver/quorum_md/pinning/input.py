@@ -15,6 +15,7 @@ from .._material import cells
 from .._material import potential as shared
 from .._reasons import problem_in
 from .._remedies import Remedy, worded
+from .._spellings import Layout, Spellings, Tables
 from ..checks import at_least, duration_s, expect, one_of
 from ..elements import formula
 from ..errors import QuorumError
@@ -43,6 +44,7 @@ class Crystal:
     interface: str = "100"  # Miller indices of the plane that touches the melt; four for hcp
     # fraction of each element, for a random alloy
     composition: dict[Element, float] = field(default_factory=dict)
+    _melt: str = ""  # the formula of its melt, if [phases] names that too
 
     def __post_init__(self) -> None:
         just_one = bool(self.structure) != bool(self.file)
@@ -77,9 +79,9 @@ class Crystal:
 class BoxTable:
     """The box with both phases; its long axis z is normal to the interface."""
 
-    atoms: int = 2000  # smallest number of atoms
+    atoms: int = 2000  # smallest number of atoms in the box
     aspect: float = 3.0  # smallest ratio of length to width
-    repeats: tuple[int, ...] = ()  # cells along x, y and z, in place of atoms and aspect
+    repeats: tuple[int, ...] = ()  # cells along x, y and z, in place of aspect and [run] atoms
 
     def __post_init__(self) -> None:
         at_least("atoms", self.atoms)
@@ -250,7 +252,7 @@ class RunTable:
     melt_K: float = 0.0  # temperature to melt at; 0: twice that of the run
     interval_steps: int = 50  # steps between rows of series.dat
     block_steps: int = 0  # steps between checkpoints; 0: a tenth of a pinned run
-    seeds: tuple[int, ...] = (1,)  # one pinned run per temperature for each seed
+    seeds: tuple[int, ...] = (1,)  # a seed, or several: one pinned run per temperature for each
     attempts: int = 3  # largest number of attempts for a run that freezes or melts
     thermostat: Annotated[str, either(THERMOSTATS)] = "langevin"  # langevin or nose-hoover
     thermostat_steps: int = 200  # relaxation time of the thermostat
@@ -294,6 +296,12 @@ class PinOutput:
         duration_s("time_limit", self.time_limit)
 
 
+def _put_phases(layout: Layout, phases: Tables) -> None:
+    """One crystal under a name of your choice. Its melt may be named too, as in phases.toml."""
+    for name, keys in layout.crystals_among(phases, 1, ("crystal", "_melt")).items():
+        layout.put_phase(name, keys, "crystal", layout.keys_of("crystal"))
+
+
 @dataclass(frozen=True)
 class PinInput:
     """All of pin.toml."""
@@ -307,6 +315,15 @@ class PinInput:
     pin: Pin = field(default_factory=Pin)
     liquid: Liquid = field(default_factory=Liquid)
     output: PinOutput = field(default_factory=PinOutput)
+
+    _SPELLINGS = Spellings(
+        {
+            ("phases", ""): ("crystal", ""),
+            ("run", "atoms"): ("box", "atoms"),
+            ("run", "seed"): ("run", "seeds"),
+        },
+        _put_phases,
+    )
 
 
 PinFile = InputFile[PinInput]

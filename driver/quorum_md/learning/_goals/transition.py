@@ -91,7 +91,8 @@ class Transition(Goal):
             advice = f"allow an error of {1.5 * least_K:.2g} K"
             if step_K < self.error_K / 2:
                 n_atoms = 100 * math.ceil(run.n_atoms * size_K / (self.error_K / 2) / 100)
-                advice = f"give atoms = {n_atoms} in [structure], or {advice}"
+                where = self.folder.file._title_of("structure", "atoms")
+                advice = f"give atoms = {n_atoms} in {where}, or {advice}"
             raise NeedsPerson(
                 f"{run.folder}: the transition is at {value._with_errors()}, and the size of the "
                 f"box and the time step alone leave {least_K:.2g} K; {advice}"
