@@ -63,8 +63,8 @@ def test_sentences_of_former_releases_get_their_kinds(sentence, kind):
 
 
 def test_a_spoilt_frame_does_not_make_the_dft_value_of_a_drifting_run_ok():
-    rng = np.random.default_rng(0)
-    series = rng.normal(size=2000) + np.linspace(0, 0.33, 2000)
+    rng = np.random.default_rng(5)
+    series = rng.normal(size=2000) + np.linspace(0, 0.25, 2000)
     energies_eV = 1e-4 * rng.normal(size=(2000, 8))
     for kind in (Kind.DRIFT, Kind.BAD_START):
         (value,) = _values_of(reweight(series, energies_eV, kT_eV=0.025), 300.0, "x")

@@ -10,10 +10,10 @@ from ase.build import bulk
 from ase.spacegroup import crystal
 from made_up_phases import write
 
+from quorum_md._material.stability import Watch
 from quorum_md._material.symmetry import freedom_of
 from quorum_md.errors import QuorumError
 from quorum_md.phases._grid import temperatures
-from quorum_md.phases._order import Watch
 from quorum_md.phases._reference import SIZE_ERROR_KT, of_springs_eV
 from quorum_md.phases._system import read_system
 
@@ -149,7 +149,7 @@ def verdict_on(tmp_path, phase, move):
     """The change that a watch sees in ten frames, which `move` makes from sites and cell."""
     own = read_system(write(tmp_path, f"x = {phase}", RANGE)).phases[0]
     cell, generator = own.atoms.cell.array, np.random.default_rng(0)
-    watch, changes = Watch(own, cell), []
+    watch, changes = Watch(own.atoms, own.is_melt, cell), []
     for _ in range(10):
         positions, now = move(own.atoms.positions, cell)
         scaled = (positions + generator.normal(0, 0.2, positions.shape)) @ np.linalg.inv(now)
@@ -198,7 +198,7 @@ def test_watch_sees_a_melt_that_is_half_frozen(tmp_path, n_atoms):
 def test_watch_sees_a_bubble_grow(tmp_path):
     melt = read_system(write(tmp_path, 'x = { melt = "Cu" }', RANGE)).phases[0]
     watch, volumes_A3 = (
-        Watch(melt, melt.atoms.cell.array),
+        Watch(melt.atoms, True, melt.atoms.cell.array),
         np.random.default_rng(0).normal(1, 0.03, 100),
     )
     assert not watch.of_drift(volumes_A3)

@@ -14,10 +14,11 @@ from ase.build import bulk
 from ase.neighborlist import neighbor_list
 from mpi4py import MPI
 
+from quorum_md._material import stability as _order
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin
-from quorum_md.phases import _anchor_run, _order, _potential, _state_run, analyse, run
+from quorum_md.phases import _anchor_run, _potential, _state_run, analyse, run
 from quorum_md.phases._report import shortfalls
 from quorum_md.units import BOLTZMANN_EV_K as K
 

@@ -15,6 +15,7 @@ from scipy.optimize import brentq
 from scipy.signal import lfilter
 from scipy.special import xlogy
 
+from quorum_md._material.stability import Watch
 from quorum_md.errors import QuorumError
 from quorum_md.phases import analyse, run
 from quorum_md.phases._balance import Balance
@@ -22,7 +23,6 @@ from quorum_md.phases._box import Bench
 from quorum_md.phases._free_energy import _error_eV
 from quorum_md.phases._grid import State
 from quorum_md.phases._measurements import _of_swaps, state_means
-from quorum_md.phases._order import Watch
 from quorum_md.phases._potential import read_potential
 from quorum_md.phases._state_run import run_state
 from quorum_md.phases._store import Store
@@ -162,7 +162,7 @@ def test_solution_that_orders_does_not_hold(tmp_path):
     generator, cell_A = np.random.default_rng(0), phase.atoms.cell.array
     sites = phase.atoms.get_scaled_positions(wrap=False)
     for n_ordered, change in ((0, ""), (phase.n_atoms // 2, "its elements order or gather")):
-        watch = Watch(phase, cell_A)
+        watch = Watch(phase.atoms, False, cell_A)
         for _ in range(10):
             is_second = generator.random(phase.n_atoms) < 0.5
             is_second[:n_ordered] = np.arange(n_ordered) % 2

@@ -6,7 +6,6 @@ committee knows: at too large a spread of the members, or too large a change of 
 
 from __future__ import annotations
 
-import math
 import os
 import re
 import shutil
@@ -25,6 +24,7 @@ import numpy as np
 from ase import Atoms
 
 from .._material.potential import force_field_of_model
+from .._material.stability import change_in_trajectory
 from .._reasons import Kind, Reason, problem_in
 from .._stored_reasons import restored
 from ..analysis import average
@@ -33,7 +33,7 @@ from ..averages import Result
 from ..errors import QuorumError, progress
 from ..files import CONTINUE, write_atomically, writing
 from ..lammps._running import WATCH_S, end, first_error, is_from_outside, start, steps_in, watch
-from ..observables import RECIPES, Trajectory
+from ..observables import RECIPES
 from ..runs import ipi, lammps
 from ..runs._departures import Outside
 from ..runs.run import Run
@@ -47,16 +47,11 @@ from .input import Dynamics
 from .rounds import Value
 from .snapshots import Conditions
 
-VOLUME_MAX = 0.2  # largest relative change of the volume; a hot crystal expands by half as much
+VOLUME_MAX = 0.2  # largest relative change of the volume that the data of a loop cover
 _LEFT = "left.txt"  # marks a run that has left its data or its phase: the reason, and its kind
 _LEFT_REASON = Reason(
     Kind.OUTSIDE_DATA, "the run reached structures far from the training data", level="invalid"
 )
-_FROZEN = Reason(
-    Kind.FREEZES, "the melt has frozen, or is too viscous for this run", level="invalid"
-)
-_MELTED = Reason(Kind.MELTS, "the crystal has melted", level="invalid")
-_IN_MELT, _IN_CRYSTAL = 0.3, 0.5  # least and most `_wandering`; vibrations make 0.2 at most
 _SWAPS = 0.02  # trials in a step, for each atom that takes part
 # The volume swings with a period of about 100 fs. Frames in step with it would all be alike.
 _FRAME_FS = 40
@@ -180,25 +175,11 @@ class AveragedRun(ABC):
         outside = Outside.joined(parts, [len(run.steps) for run in runs])
         if any(reason.kind == Kind.OUTSIDE_DATA for reason in outside.reasons("the run")):
             raise self._leave()
-        if self._setup.is_melt and self._wandering() < _IN_MELT:
-            raise self._leave(_FROZEN)
-        if not self._setup.is_melt and self._wandering() > _IN_CRYSTAL:
-            raise self._leave(_MELTED)
+        is_melt, by_motion = self._setup.is_melt, not (self._setup.swapped and self._SWAPS_MOVE)
+        for path in filter(Path.exists, (x.with_suffix(self._POSITIONS) for x in self.parts[-1:])):
+            if change := change_in_trajectory(path, self.crystal, is_melt, by_motion):
+                raise self._leave(change.about(f"the {'melt' if is_melt else 'crystal'} is lost"))
         return [replace(run, departures=()) for run in runs]
-
-    def _wandering(self) -> float:
-        """Distance that the slowest fifth of the atoms cover at most in the second half of the last
-        part, over their spacing; NaN if that is not known. Ions of a conductor may well be fast."""
-        path = self.parts[-1].with_suffix(self._POSITIONS) if self.parts else None
-        if path is None or not path.exists() or (self._setup.swapped and self._SWAPS_MOVE):
-            return math.nan
-        chunks = Trajectory(path).chunks()
-        fractions = np.concatenate([x.positions @ np.linalg.inv(x.cells) for x in chunks])
-        moves = np.diff(fractions[len(fractions) // 2 :], axis=0)
-        moved_A = (moves - np.rint(moves)).sum(axis=0) @ self.crystal.cell.array
-        distances_A = np.linalg.norm(moved_A - np.median(moved_A, axis=0), axis=1)
-        spacing_A = (self.crystal.get_volume() / len(self.crystal)) ** (1 / 3)
-        return float(np.quantile(distances_A, 0.2) / spacing_A)
 
     @property
     def _n_steps(self) -> int:

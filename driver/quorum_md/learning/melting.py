@@ -14,13 +14,13 @@ import numpy as np
 from ase import Atoms
 
 from .._material.potential import force_field_of_model
+from .._material.stability import FREEZES, MELTS, change_of_volume
 from .._reasons import Kind, Reason, doubted
 from .._stored_reasons import with_details, with_reasons
 from ..averages.free_energy import BEYOND
 from ..errors import QuorumError
 from ..files import CONTINUE, STOPPED, write_atomically, write_json, writing
 from ..lammps._running import first_error, start, watch
-from ..phases._order import BOILS, COLLAPSES, FREEZES, MELTS
 from ..pinning import analyse
 from ..pinning.crystal import build_box
 from ..pinning.input import read_pin
@@ -30,7 +30,6 @@ from ..structures._write import write_frames
 from ..units import thermal_energy_eV
 from ._formats import PART_FORMAT
 from ._round import _values_of, with_brief_departures_allowed
-from .cells import MELT_STRAINS
 from .input import MELTING_POINT, Dynamics
 from .labels import OutOfTime, is_held_out
 from .rounds import CHECK_MAX, Value
@@ -282,16 +281,15 @@ class MeltingRun:
 
     def _wrong_phase(self, bulk: Sequence[Job]) -> Reason | None:
         """The reason why bulk runs are of no use, if there is one."""
-        low, high = ((1 + strain) ** 3 for strain in MELT_STRAINS)
         for job in bulk:
             spread_eV = float(job.members_eV.std(axis=1, ddof=1).mean()) / job.n_atoms
             if not spread_eV < self.conditions.spread_eV:
                 fact = f"the members disagree on the {job.kind}"
                 return Reason(Kind.OUTSIDE_DATA, fact, level="invalid")
             volume = job["volume_A3"].mean() / job.n_atoms * len(self.crystal)
-            if not low < (volume := volume / self.crystal.get_volume()) < high:
+            if change := change_of_volume(volume := volume / self.crystal.get_volume()):
                 fact = f"the {job.kind} has {volume:.2f} times the volume of the crystal"
-                return (BOILS if volume > 1 else COLLAPSES).but(fact=fact)
+                return change.but(fact=fact)
         for job in bulk:
             is_crystal = job["q"][-1] > job.n_atoms / 4  # Q counts the atoms of the crystal
             if job.kind == "solid" and not is_crystal:

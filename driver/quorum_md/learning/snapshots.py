@@ -12,6 +12,7 @@ from ase import Atoms, units
 from ase.md.langevin import Langevin
 
 from .._dft.inputs import bare
+from .._material.stability import MOLTEN, UNBOUND, rms_displacement
 from ..units import EV_A3_GPA
 from .cells import MELT_STRAINS, deformed, scaled
 
@@ -28,8 +29,6 @@ _CHECKED = 10  # steps between two looks at forces and spread, and between two c
 _DURATION_FS = (400, 800)  # range of the length of a run at constant volume
 _LONGER = 3  # factor on that length at constant pressure, where the volume has to settle
 _MELTING = 3.0  # temperature at which a small cell melts at once, over that of its run
-# rms displacements over the spacing of the atoms: in a crystal that begins to melt, and in a melt
-_MELTING_BEGINS, _MOLTEN = 0.3, 0.8
 _VOLUME_STEP = 0.2  # largest trial change of ln V, times the square root of the number of atoms
 _N_SWAPS = 2  # trials between two looks
 
@@ -88,7 +87,7 @@ class _SmallRun:
         """Rms distance of the atoms from their sites, over the spacing of the atoms."""
         atoms = self.atoms
         moved_A = atoms.positions - self.sites @ atoms.cell.array
-        return math.sqrt(moved_A.var(axis=0).sum()) / (atoms.get_volume() / len(atoms)) ** (1 / 3)
+        return rms_displacement(moved_A) / (atoms.get_volume() / len(atoms)) ** (1 / 3)
 
     def melt(self, n_most: int) -> None:
         """Heat the cell until its atoms have left their sites, for at most `n_most` advances."""
@@ -96,7 +95,7 @@ class _SmallRun:
         self.dynamics.set_temperature(temperature_K=_MELTING * kelvin)
         for _ in range(n_most):
             self.advance(_MELTING * _FORCE_MAX_EV_A)
-            if self.displacement() > _MOLTEN:
+            if self.displacement() > MOLTEN:
                 break
         self.dynamics.set_temperature(temperature_K=kelvin)
 
@@ -178,7 +177,7 @@ def snapshot(
             for _ in range(_N_SWAPS if len(sites) > 1 else 0):
                 run.try_swap(sites)
             run.advance()
-            if kind == CRYSTAL and run.displacement() > _MELTING_BEGINS:
+            if kind == CRYSTAL and run.displacement() > UNBOUND:
                 break
     except _LeftKnown:
         kind = HALTED

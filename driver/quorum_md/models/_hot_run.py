@@ -19,6 +19,7 @@ from ase.data import chemical_symbols, covalent_radii
 from ..arrays import Array
 from ..errors import QuorumError, progress
 from ..neighbours import NeighborList, periodic_box
+from ..structures._lengths import MOST_GROWTH
 from ..structures._supercells import barely_repeated
 from ..units import ATOMIC_TIME_FS, BOHR_A, BOLTZMANN_EV_K, DALTON_ELECTRON_MASSES, HARTREE_EV
 from .potential import Potential
@@ -30,7 +31,6 @@ ATOMS_LEAST = 48  # a periodic cell is repeated until it has as many
 # Lennard-Jones 0.010
 MELTING = 0.01
 FLIGHT = 0.005  # part of the shortest distance that the lightest atom flies in a step
-VOLUMES = 0.6, 1.7  # least and most volume of sound matter, over that of the cold structure
 # elements that form molecules; their dimers may be bound as strongly as their solids or compounds
 MOLECULAR = frozenset({"H", "N", "O", "F", "P", "S", "Cl", "As", "Se", "Br", "Sb", "Te", "I"})
 # distances in sums of covalent radii: two such atoms are bonded below the first, and not above the
@@ -122,7 +122,7 @@ def hot_run(
     def look(energy_eV: float, heat_eV: float, volume: float) -> str:
         if not heat_eV < (3 + 30 / n) * scale_eV:  # few atoms fluctuate more
             return "it exploded"
-        if not VOLUMES[0] < volume < VOLUMES[1]:
+        if not 1 / MOST_GROWTH < volume < MOST_GROWTH:
             return "it flew apart" if volume > 1 else "it collapsed"
         distances_A, contact = nearest_A(atoms)
         if contact.min() < 0.5 * first_contact.min():

@@ -15,13 +15,13 @@ from ase import Atoms
 from ase.neighborlist import neighbor_list
 
 from .._material.box import Frame
-from .._reasons import Kind, kind_of
+from .._material.stability import LEAVES_SITES, Watch, change_by
+from .._reasons import Kind, Reason, kind_of
 from ..arrays import Array
 from ..errors import QuorumError
 from ..units import thermal_energy_eV
 from ._box import Bench, Box, seed_of
 from ._grid import State
-from ._order import LEAVES_SITES, STICKS, Watch, change_by
 from ._potential import COUPLING, REST, scaled_commands
 from ._reference import FLUID_REACH, FLUID_STRENGTH, fluid_sigma_A
 from ._store import Block
@@ -31,6 +31,10 @@ SETTLING_STEPS = 200
 CHUNK = 100  # steps between two looks; a leg has a whole number of them
 _STUCK = 0.8  # least distance of two atoms after a period, over that before it
 _LEAST = 1e-7  # λ, by which the energy is divided
+STICKS = Reason(
+    Kind.STICKS, "atoms that met in the reference fluid stick together", level="invalid"
+)
+AGAINST_STICKING = "take `quorum pin`, or fit the model to disordered melts too"
 
 
 def scaled_box(bench: Bench, label: str, log: object, frame: Frame, kelvin: float) -> Box:
@@ -141,7 +145,7 @@ def _begin(box: Box, start: Block, leg_steps: int, generator: np.random.Generato
 
 def _switch(box: Box, frame: Frame, leg_steps: int, offset_eV: float) -> dict[str, object]:
     phase = box.bench.store.phase
-    watch, sums = Watch(phase, frame.cell_A, frame.scaled), []
+    watch, sums = Watch(phase.atoms, phase.is_melt, frame.cell_A, frame.scaled), []
     n_chunks, ends = (SETTLING_STEPS + 2 * leg_steps) // CHUNK, [frame.scaled]
     for number in range(n_chunks):
         box.steps(CHUNK)

@@ -13,9 +13,9 @@ from scipy.special import chdtrc
 from .._reasons import Kind, Reason, kind_of
 from ..arrays import Array
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
+from ._anchor_run import AGAINST_STICKING, STICKS
 from ._grid import RUNG, State
 from ._measurements import Cumulant, Mean
-from ._order import AGAINST_STICKING, STICKS
 from ._quantum import Nuclei
 from ._reference import SIZE_ERROR_KT, TIMESTEP_ERROR_KT, of_mixing_eV, of_momenta_eV
 from ._surface import Fit, Function, Polynomials, Stencil, Surface, fitted, of_values, value_at

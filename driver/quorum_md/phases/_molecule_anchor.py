@@ -13,6 +13,7 @@ from typing import Any
 import numpy as np
 
 from .._material.box import Frame
+from .._material.stability import LEAVES_SITES, PhaseChanged, change_by
 from .._reasons import Kind, kind_of
 from ..arrays import Array
 from ..errors import QuorumError
@@ -30,7 +31,6 @@ from ._molecule_reference import (
 )
 from ._molecule_watch import watch_of
 from ._molecules import Molecule
-from ._order import LEAVES_SITES, PhaseChanged, change_by
 from ._potential import without_alarm
 from ._store import Block
 

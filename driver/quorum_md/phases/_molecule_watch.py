@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
 import numpy as np
 from ase import Atoms
 
+from .._material.stability import BREAKS, Change, Watch
 from ..arrays import Array, Integers
 from ._molecules import Molecule
-from ._order import BREAKS, Change, Watch
 from ._system import Phase
 
 _BROKEN = 1.5  # longest bond, over its length at the start
@@ -21,7 +20,7 @@ _TURNED = 0.8  # largest such displacement, over the longest arm; a proton's nex
 def watch_of(phase: Phase, cell_A: Array, sites: Array | None = None) -> Watch:
     """The watch of a run of any phase; see `Watch`."""
     if phase.molecule is None:
-        return Watch(phase, cell_A, sites)
+        return Watch(phase.atoms, phase.is_melt, cell_A, sites)
     return MoleculeWatch(phase, phase.molecule, cell_A, sites)
 
 
@@ -37,7 +36,7 @@ class MoleculeWatch(Watch):
         ideal = molecule.whole(phase.atoms.get_scaled_positions(wrap=False))
         centres = Atoms(scaled_positions=molecule.centres(ideal), cell=phase.atoms.cell, pbc=True)
         own = ideal if sites is None else molecule.whole(sites)
-        super().__init__(replace(phase, atoms=centres), cell_A, molecule.centres(own))
+        super().__init__(centres, phase.is_melt, cell_A, molecule.centres(own))
         self._molecule, self._arms = molecule, molecule.arms(own)
         self._mean_steps = np.zeros_like(own)
         self._longest_A = _BROKEN * molecule.distances(molecule.positions_A)[: molecule.size - 1]
@@ -48,7 +47,7 @@ class MoleculeWatch(Watch):
         return BREAKS if (distances_A[:, : len(self._longest_A)] > self._longest_A).any() else ""
 
     def order_of(self, scaled: Array, cell_A: Array) -> Integers | slice:
-        if self._phase.is_melt:
+        if self._is_melt:
             return slice(None)
         arms_A = self._molecule.arms(self._molecule.whole(scaled)) @ cell_A
         return self._molecule.order_like(arms_A, self._arms @ cell_A)

@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 
 from .._material.box import Frame
+from .._material.stability import Watch, change_by
 from .._reasons import Kind, kind_of
 from ..arrays import Array
 from ..errors import QuorumError
@@ -19,7 +20,6 @@ from ._box import Bench
 from ._evaluator import Evaluator
 from ._grid import State
 from ._molecule_watch import watch_of
-from ._order import Watch, change_by
 from ._quantum_paths import ROW_STEPS, SETTLING_STEPS
 from ._store import Block
 

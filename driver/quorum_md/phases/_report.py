@@ -10,6 +10,7 @@ from typing import Any
 
 import numpy as np
 
+from .._material.stability import LEAVES_SITES
 from .._material.symmetry import symmetry_of
 from .._reasons import Kind, Reason
 from .._text_table import aligned
@@ -26,10 +27,10 @@ from ._additions_report import (
     advice_on_nuclei,
     left_to_add,
 )
+from ._anchor_run import AGAINST_STICKING
 from ._diagram import Diagram
 from ._free_energy import LEAST_MELT
 from ._grid import State, first_columns
-from ._order import AGAINST_STICKING, LEAVES_SITES
 from ._plan import Aim, aims_of, first_jobs, further_jobs
 from ._surface import states_of
 from ._survey import HELD, Survey

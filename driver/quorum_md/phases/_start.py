@@ -5,13 +5,13 @@ from __future__ import annotations
 import numpy as np
 
 from .._material.box import Frame, no_volume
+from .._material.stability import PhaseChanged
 from .._reasons import Kind, Reason
 from ..arrays import Array, Integers
 from ..units import thermal_energy_eV
 from ._box import Bench, Box, seed_of
 from ._grid import State
 from ._molecule_watch import watch_of
-from ._order import PhaseChanged
 
 ANGLE = 0.2  # ω Δt of the runs at constant pressure
 _RATTLE_A = 0.03

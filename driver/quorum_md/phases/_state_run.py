@@ -8,13 +8,13 @@ from typing import Any
 import numpy as np
 
 from .._material.box import Frame
+from .._material.stability import PhaseChanged, change_by
 from .._reasons import Kind, Reason, kind_of
 from ..errors import QuorumError
 from ..units import EV_A3_GPA, thermal_energy_eV
 from ._box import Bench, Box
 from ._grid import State
 from ._molecule_watch import watch_of
-from ._order import PhaseChanged, change_by
 from ._start import ANGLE, ideal_frame, relax_volume, square_forces, stiffness_of, warm_up
 from ._store import Block
 from ._swaps import EVERY, Swaps

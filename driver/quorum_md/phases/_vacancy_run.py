@@ -15,6 +15,7 @@ from typing import Any
 import numpy as np
 
 from .._material.box import Frame
+from .._material.stability import LEAVES_SITES, PhaseChanged, change_by
 from .._reasons import Kind, kind_of
 from ..arrays import Array
 from ..errors import QuorumError
@@ -22,7 +23,6 @@ from ..units import EV_A3_GPA, thermal_energy_eV
 from ._box import Bench
 from ._evaluator import Evaluator
 from ._grid import State
-from ._order import LEAVES_SITES, PhaseChanged, change_by
 from ._store import Block
 from ._vacancy import COUPLINGS, KIND, RELAXING_STEPS, ROW_STEPS, SETTLING_STEPS
 

@@ -27,6 +27,7 @@ from ..lammps.scripts import named_files, read_script
 from ..models.potential import DATA
 from ..order_parameters import PlumedInput
 from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, density_of, named
+from ..structures._lengths import MOST_GROWTH
 from ..units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV, thermal_energy_eV
 from .crystal import Box, _with_found_lattice, build_box, identity_of, scaled
 from .engines import ENGINES, check_script
@@ -236,7 +237,6 @@ _STIFFNESS_FS2 = BOHR_A**2 / (HARTREE_EV * DALTON_ELECTRON_MASSES * ATOMIC_TIME_
 _SLOW = 0.3  # largest ω Δt if κ is chosen automatically
 _STABLE = 1.0  # largest ω Δt if κ is given
 _APART = 4.0  # least difference of the mean Q of the phases, over the sum of their widths
-_BOILS = 1.6  # volume ratio of melt to crystal above which the melt boils
 _SAME = 0.2  # least Q_s − Q_l, relative to the difference of crystal and disordered copy
 HEAD = "#   T/K        Q_solid         Q_liquid          a        kappa/eV   width  omega*dt  why"
 
@@ -318,11 +318,11 @@ def _kappa(
 def _check_melt(file: PinFile, solid: Job, liquid: Job) -> None:
     """Refuse a melt that boils."""
     growth = liquid["volume_A3"][-1] / skip_transient(solid, "volume_A3").mean()
-    if growth > _BOILS:
+    if growth > MOST_GROWTH:
         raise file.error(
             "state",
             f"temperatures_K: the melt at {liquid.temperature_K:g} K has {growth:.3g} times the "
-            f"volume of the crystal, expected at most {_BOILS:g}: it boils; give a lower "
+            f"volume of the crystal, expected at most {MOST_GROWTH:g}: it boils; give a lower "
             "temperature or melt_K, a higher pressure, or another potential",
         )
 

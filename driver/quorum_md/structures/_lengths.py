@@ -13,6 +13,7 @@ from ..neighbours import NeighborList, periodic_box
 # condensed matter, and so below 0.69 or above 1.5 if Å and bohr are mixed up.
 CLOSE, FAR = 0.65, 1.55
 COLLAPSED = 0.25  # as with lengths in nm
+MOST_GROWTH = 1.6  # factor on the volume beyond which condensed matter has boiled, or collapsed
 _N_STRUCTURES, _REACHES_A = 12, (0.6, 3.5, 8.0)
 _CRYSTAL_A3 = 250.0  # a smaller cell with one or two atoms is of a crystal
 _NOBLE_GASES = (2, 10, 18, 36, 54, 86)  # their covalent radii say nothing of their distances

@@ -14,17 +14,15 @@ from ase import Atoms
 from .. import _limits
 from .._formats import Format
 from .._material.potential import ForceField
+from .._material.stability import change_in_trajectory, change_of_enthalpy
 from .._reasons import Problem
 from ..analysis import load_runs
-from ..arrays import Array
-from ..averages.timeseries import block_means
 from ..checks import at_least
 from ..errors import QuorumError
 from ..files import CONTINUE, _fingerprint, write_atomically, write_json, writing
 from ..lammps import scripts
 from ..lammps._running import finish, first_error, is_from_outside, start
 from ..observables import Trajectory
-from ..phases._order import Watch
 from ..runs.run import Run, volumes_A3
 from ..tables import PathLike
 from ..units import EV_A3_BAR, LAMMPS_UNITS
@@ -37,7 +35,6 @@ CELLS, CELLS_FORMAT = "cells.json", Format("quorum-md verify cells", 2)
 _STEPS, _SETTLING, _STRIDE = 2400, 1000, 20
 _N_RUNS, MOST_RUNS = 8, 24  # of each cell: those that are needed, and those that are tried
 PATIENT_RUNS = 64  # a melt of 32 copper atoms lasts in one run of four
-_N_BLOCKS, _N_LOOKS = 3, 5  # of a run, in all of which it must be in its phase; frames of each
 HOT = 2.5  # temperature at which a melt is made, over that of its run
 MELT_EDGES = 1 / 1.12, 1.0, 1.12  # a small melt soon freezes in a box that fits the crystal
 NEAR = 0.02  # cells are kept while their transition is within this part of their temperature
@@ -183,44 +180,12 @@ def _run(engine: ForceField, stem: Path, script: str) -> None:
 
 
 def _has_held(cell: Cell, run: Run, dump: Path) -> bool:
-    """True if every block of a run has the enthalpy of its phase, and a crystal's its Bragg peaks.
-
-    The density waves of so small a melt do not tell when it freezes.
-    """
-    is_melt = bool(cell.melt_K)
-    if ((_enthalpies_eV(run) / len(cell.atoms) > cell.limit_eV) != is_melt).any():
-        return False
-    if is_melt:
-        return True
-    first = cell.atoms.cell.standard_form()[0].array
-    chunks = [*Trajectory(dump).chunks()]
-    rows = [(chunk, row) for chunk in chunks for row in range(len(chunk.steps))]
-    watch = Watch.of_crystal(cell.atoms)
-    for block in np.linspace(0, len(rows) - 1, _N_BLOCKS * _N_LOOKS).reshape(_N_BLOCKS, -1):
-        frames = [chunk.atoms(row) for chunk, row in (rows[int(k)] for k in block)]
-        cells_A = [unflipped(atoms.cell.array, first) for atoms in frames]
-        changes = [
-            watch.of_frame(atoms.positions @ np.linalg.inv(cell_A), np.mean(cells_A, axis=0))
-            for atoms, cell_A in zip(frames, cells_A, strict=True)
-        ]
-        if 2 * sum(map(bool, changes)) > _N_LOOKS:  # one frame of few atoms may mislead
-            return False
-    return True
-
-
-def unflipped(edges_A: Array, first_A: Array) -> Array:
-    """The edges of a box of LAMMPS without the flips since it had the edges `first_A`."""
-    edges_A = edges_A.copy()
-    for row, column in ((1, 0), (2, 1), (2, 0)):
-        now, before = (x[row, column] / x[column, column] for x in (edges_A, first_A))
-        edges_A[row] -= np.rint(now - before) * edges_A[column]
-    return edges_A
-
-
-def _enthalpies_eV(run: Run) -> Array:
-    """(blocks,) mean enthalpies, without the kinetic energy, of the steps that have positions."""
+    """True if a run has the enthalpy of its phase throughout, and a crystal its Bragg peaks."""
     enthalpies_eV = run.energies_eV[:, 0] + (run.pressure_bar or 0.0) / EV_A3_BAR * volumes_A3(run)
-    return block_means(enthalpies_eV[-(_STEPS // _STRIDE) :], _STEPS // _STRIDE // _N_BLOCKS)
+    sampled_eV, is_melt = enthalpies_eV[-(_STEPS // _STRIDE) :] / len(cell.atoms), bool(cell.melt_K)
+    if change_of_enthalpy(sampled_eV, cell.limit_eV, is_melt):
+        return False
+    return is_melt or not change_in_trajectory(dump, cell.atoms, is_melt=False, by_motion=False)
 
 
 def _script(engine: ForceField, cell: Cell, stem: Path, seed: int) -> str:

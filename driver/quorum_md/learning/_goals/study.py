@@ -9,8 +9,8 @@ import numpy as np
 from ase import Atoms
 
 from ..._dft.inputs import bare, stated
+from ..._material.stability import unflipped
 from ..._reasons import verdict_of
-from ...verification._cells import unflipped
 from ...verification._sample import Sample
 from ...verification._small_run import Judged
 from .._verified import Correction

@@ -6,7 +6,9 @@ The amplitude of a wave is |Σ exp(i k·r)| / N, in scaled coordinates, and S = 
 from __future__ import annotations
 
 import itertools
+import math
 from functools import partial
+from pathlib import Path
 from typing import Any, Literal
 
 import numpy as np
@@ -14,9 +16,10 @@ from ase import Atoms
 
 from .._reasons import Kind, Reason, as_reason
 from ..arrays import Array
+from ..averages.timeseries import block_means
 from ..errors import QuorumError
-from ._input import PhaseTable
-from ._system import Phase
+from ..structures._lengths import MOST_GROWTH
+from ..structures.trajectory import Trajectory
 
 _REACH = 9.0  # of the wave vectors, in ρ^(1/3)
 _STRONG, _ABSENT = 0.4, 0.02  # amplitudes of the ideal crystal
@@ -28,9 +31,13 @@ _DEMIXED = 0.15  # largest S/N of the composition, over x (1 − x); two slabs h
 _ORDERED = 15.0  # largest S of the composition over x (1 − x), for any wave in the mean over a run
 _SHAPE = 1.25  # largest ratio of two principal stretches; Bain's path from fcc to bcc has 1.41
 _STRAY = 0.6  # largest distance of an atom from its site, in ρ^(−1/3)
-_FLOW = 0.25  # least mean square displacement of a melt, in ρ^(−2/3)
-_GROWTH = 1.6  # largest change of the volume within a run, as a factor
-_SWELLING = 1.15  # the same between the first and the last quarter of its rows
+_FLOW = 0.5  # least rms displacement of a melt, in ρ^(−1/3)
+_SWELLING = 1.15  # largest factor on the volume from the first to the last quarter of a run
+# Distances over ρ^(−1/3). Vibrations make 0.2 at most.
+UNBOUND, MOLTEN = 0.3, 0.8  # atoms have begun to leave their sites; they have all left them
+_ALL_UNBOUND = 0.5  # of the slowest atoms, in a crystal that has melted
+_SLOWEST = 0.2  # fraction of the atoms; the others of an ionic conductor may well be fast
+_N_BLOCKS, _N_LOOKS = 3, 5  # of a finished run, which must all be in its phase; frames of each
 
 Change = Reason | Literal[""]  # how a run has left its phase; "" if it has not
 _change = partial(Reason, level="invalid")
@@ -44,8 +51,6 @@ DOES_NOT_FLOW = _change(Kind.DOES_NOT_FLOW, "it does not flow")
 BREAKS = _change(Kind.BREAKS_MOLECULE, "it breaks a molecule")
 SEPARATES = _change(Kind.ORDERS, "it separates into two compositions")
 ORDERS = _change(Kind.ORDERS, "its elements order or gather")
-STICKS = _change(Kind.STICKS, "atoms that met in the reference fluid stick together")
-AGAINST_STICKING = "take `quorum pin`, or fit the model to disordered melts too"
 
 
 class PhaseChanged(Exception):
@@ -63,25 +68,24 @@ class Watch:
     """Looks at the frames of one run. Its methods return how the phase has changed, or "".
 
     Args:
+        atoms: the box with the ideal sites of a crystal; of a melt, any of its frames.
+        cell_A: (3, 3) the cell with which the run begins.
         sites: (N, 3) scaled sites of a crystal; by default the ideal ones.
     """
 
-    def __init__(self, phase: Phase, cell_A: Array, sites: Array | None = None) -> None:
-        self._phase, self._n_atoms = phase, phase.n_atoms
+    def __init__(
+        self, atoms: Atoms, is_melt: bool, cell_A: Array, sites: Array | None = None
+    ) -> None:
+        self._is_melt, self._n_atoms, self._ideal_cell_A = is_melt, len(atoms), atoms.cell.array
         self._volume_A3 = np.linalg.det(cell_A)
-        self._numbers = wave_numbers(phase.atoms, _REACH).astype(int)
-        ideal = phase.atoms.get_scaled_positions(wrap=False)
+        self._numbers = wave_numbers(atoms, _REACH).astype(int)
+        ideal = atoms.get_scaled_positions(wrap=False)
         self._ideal = np.abs(self._waves(ideal))
         self._sites = ideal if sites is None else sites
         self._centre = np.zeros(3)
         self._sum_of_waves, self._n_looks = np.zeros(len(self._numbers), dtype=complex), 0
         self._sum_of_order = np.zeros(len(self._numbers))  # S/N of the composition, over x (1 − x)
         self.has_strays = False  # an atom of a crystal was seen far from its site
-
-    @classmethod
-    def of_crystal(cls, atoms: Atoms) -> Watch:
-        """The watch of any box of ideal sites."""
-        return cls(Phase("", PhaseTable(file="-"), atoms, atoms, "all", {}), atoms.cell.array)
 
     def _waves(self, scaled: Array, weights: Any = 1.0) -> Any:
         """Complex amplitudes of all wave vectors, as products of those along the three edges."""
@@ -116,11 +120,8 @@ class Watch:
 
     def of_volume(self, cell_A: Array, is_settled: bool = True) -> Change:
         """A melt begins loosely packed, and may shrink by any factor until it has settled."""
-        growth = np.linalg.det(cell_A) / self._volume_A3
-        if growth > _GROWTH:
-            return BOILS
-        may_shrink = self._phase.is_melt and not is_settled
-        return COLLAPSES if growth < 1 / _GROWTH and not may_shrink else ""
+        growth = float(np.linalg.det(cell_A) / self._volume_A3)
+        return change_of_volume(max(growth, 1.0) if self._is_melt and not is_settled else growth)
 
     def of_drift(self, volumes_A3: Array) -> Change:
         """A bubble that has begun to grow within a block."""
@@ -136,7 +137,7 @@ class Watch:
             if order[longest].max() > max(_DEMIXED, 12 / self._n_atoms):
                 return SEPARATES
         waves = self._waves(scaled)
-        if self._phase.is_melt:
+        if self._is_melt:
             limit = min((_FROZEN / self._n_atoms) ** 0.5, _FROZEN_AMPLITUDE)
             return FREEZES if np.abs(waves).max() > limit else ""
         self._sum_of_waves += waves * np.exp(-2j * np.pi * self._numbers @ self._centre)
@@ -145,7 +146,7 @@ class Watch:
         left = np.abs(waves[strong]) / self._ideal[strong]
         if left.min() < _LEFT:
             return MELTS if left.max() < 2 * _LEFT else LOSES_PEAKS
-        stretches = np.linalg.svd(np.linalg.solve(self._phase.atoms.cell.array, cell_A))[1]
+        stretches = np.linalg.svd(np.linalg.solve(self._ideal_cell_A, cell_A))[1]
         return SHEARS if stretches[0] > _SHAPE * stretches[2] else ""
 
     def of_mean_density(self) -> Change:
@@ -158,8 +159,65 @@ class Watch:
 
     def of_flow(self, travelled: Array, cell_A: Array) -> Change:
         """`travelled` (N, 3) are the scaled displacements of a melt's atoms over the run."""
-        square_A2 = ((travelled @ cell_A).var(axis=0)).sum()
-        return DOES_NOT_FLOW if square_A2 < _FLOW * self._spacing_A(cell_A) ** 2 else ""
+        moved_A = rms_displacement(travelled @ cell_A)
+        return DOES_NOT_FLOW if moved_A < _FLOW * self._spacing_A(cell_A) else ""
+
+
+def change_of_volume(growth: float) -> Change:
+    """The change of a phase whose volume has been multiplied by this factor."""
+    return BOILS if growth > MOST_GROWTH else COLLAPSES if growth < 1 / MOST_GROWTH else ""
+
+
+def rms_displacement(displacements: Array) -> float:
+    """The root mean square of displacements (N, 3), without their common drift."""
+    return math.sqrt(displacements.var(axis=0).sum())
+
+
+def change_of_enthalpy(enthalpies: Array, limit: float, is_melt: bool) -> Change:
+    """The change of a run in which a block crosses an enthalpy between crystal and melt.
+
+    This finds the freezing of a melt that is too small for its density waves to show it.
+    """
+    means = block_means(enthalpies, len(enthalpies) // _N_BLOCKS)
+    return "" if ((means > limit) == is_melt).all() else FREEZES if is_melt else MELTS
+
+
+def change_in_trajectory(path: Path, start: Atoms, is_melt: bool, by_motion: bool) -> Change:
+    """The change of phase in a finished run, by its density waves.
+
+    Args:
+        start: the box with which it began; of a crystal, with the ideal sites.
+        by_motion: also judge how far the atoms have moved in the second half of the run. An element
+            that diffuses through the lattice of the others is then no part of the crystal.
+    """
+    chunks, first_A = [*Trajectory(path).chunks()], start.cell.standard_form()[0].array
+    cells_A = np.array([unflipped(cell_A, first_A) for x in chunks for cell_A in x.cells])
+    scaled = np.concatenate([x.positions for x in chunks]) @ np.linalg.inv(cells_A)
+    is_bound = np.ones(len(start), dtype=bool)
+    if by_motion:
+        distances = _travelled(scaled[len(scaled) // 2 :], start)
+        slowest = np.quantile(distances, _SLOWEST)
+        if slowest < UNBOUND if is_melt else slowest > _ALL_UNBOUND:
+            return DOES_NOT_FLOW if is_melt else MELTS
+        bound = [z for z in {*start.numbers} if np.median(distances[start.numbers == z]) < UNBOUND]
+        is_bound = np.isin(start.numbers, bound) if bound and not is_melt else is_bound
+    if is_melt and len(start) * _FROZEN_AMPLITUDE**2 < _FROZEN:  # so few atoms can look frozen
+        return ""
+    watch = Watch(start[is_bound], is_melt, first_A)
+    looks = np.linspace(0, len(scaled) - 1, _N_BLOCKS * _N_LOOKS).astype(int)
+    for rows in looks.reshape(_N_BLOCKS, -1):
+        changes = [watch.of_frame(scaled[k, is_bound], cells_A[rows].mean(axis=0)) for k in rows]
+        if 2 * len(seen := [x for x in changes if x]) > _N_LOOKS:  # one frame may mislead
+            return seen[-1]
+    return ""
+
+
+def _travelled(scaled: Array, start: Atoms) -> Array:
+    """(N,) distance of each atom from the first to the last of some frames, in ρ^(−1/3)."""
+    steps = np.diff(scaled, axis=0)
+    moved_A = (steps - np.rint(steps)).sum(axis=0) @ start.cell.array
+    distances_A = np.linalg.norm(moved_A - np.median(moved_A, axis=0), axis=1)
+    return np.asarray(distances_A / (start.get_volume() / len(start)) ** (1 / 3))
 
 
 def wave_numbers(atoms: Atoms, reach: float) -> Array:
@@ -168,3 +226,12 @@ def wave_numbers(atoms: Atoms, reach: float) -> Array:
     spans = [range(-int(n), int(n) + 1) for n in largest * atoms.cell.lengths()]
     numbers = np.array([n for n in itertools.product(*spans) if n > (0, 0, 0)]).reshape(-1, 3)
     return numbers[np.linalg.norm(numbers @ atoms.cell.reciprocal(), axis=1) < largest]
+
+
+def unflipped(edges_A: Array, first_A: Array) -> Array:
+    """The edges of a box of LAMMPS without the flips since it had the edges `first_A`."""
+    edges_A = edges_A.copy()
+    for row, column in ((1, 0), (2, 1), (2, 0)):
+        now, before = (x[row, column] / x[column, column] for x in (edges_A, first_A))
+        edges_A[row] -= np.rint(now - before) * edges_A[column]
+    return edges_A
