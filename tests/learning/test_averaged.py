@@ -126,10 +126,10 @@ def test_i_pi_lets_other_cells_change_their_shape(tmp_path, angle):
 def test_observables_of_motion_have_a_global_thermostat(tmp_path, monkeypatch, name, damps):
     """Friction on each atom would make them invalid in every round."""
 
-    def refuse(*_):
+    def refuse(*_, **__):
         raise InterruptedError
 
-    monkeypatch.setattr("quorum_md.learning.averaged.start", refuse)
+    monkeypatch.setattr("quorum_md.lammps._running.ProcessGroup", refuse)
     state, model = Conditions(900.0, 0.0, 1.0, 32), find_model("nbmotaw")
     for engine, kind in ENGINES.items():
         with pytest.raises(InterruptedError):

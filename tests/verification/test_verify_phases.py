@@ -6,6 +6,7 @@ from ase.build import bulk
 from mpi4py import MPI
 
 from argon_tools import POTENTIAL, argon
+from quorum_md._material.potential import ForceField, PotentialTable
 from quorum_md.phases import run
 from quorum_md.verification import _cells, verify_transitions
 
@@ -45,11 +46,11 @@ def test_the_melting_line_grows_with_the_depth_of_the_well(tmp_path, monkeypatch
 def test_a_small_crystal_that_turns_into_another_is_dropped(tmp_path, monkeypatch):
     """Argon does not last on a simple cubic lattice. Its enthalpy only falls, and tells nothing."""
     monkeypatch.setattr(_cells, "_N_RUNS", 1)
-    engine = _cells.Engine(tmp_path, [], POTENTIAL, ["Ar"], "metal", "atomic", ())
+    engine = ForceField(PotentialTable(script="-", elements=("Ar",)), tmp_path, (), POTENTIAL, {})
 
     def sample(lattice, repeats):
         atoms = _cells.with_volume(bulk("Ar", lattice, a=4.0, cubic=True) * repeats, 39.0, False)
-        cell = _cells.Cell(lattice, tmp_path / lattice, atoms, "iso {0}", 40.0, 0.0, 0.0, 0.0)
+        cell = _cells.Cell(lattice, tmp_path / lattice, atoms, "volume", 40.0, 0.0, 0.0, 0.0)
         return _cells.sample_of(engine, cell, lambda _: None, 1)
 
     assert sample("fcc", 2).n_atoms == 32
@@ -60,10 +61,12 @@ def test_a_small_crystal_that_turns_into_another_is_dropped(tmp_path, monkeypatc
 def test_a_small_solution_swaps_its_atoms(tmp_path, monkeypatch):
     monkeypatch.setattr(_cells, "_N_RUNS", 1)
     potential = POTENTIAL.replace("pair_coeff 1 1", "pair_coeff * *")
-    engine = _cells.Engine(tmp_path, [], potential, ["Kr", "Ar"], "metal", "atomic", ())
+    engine = ForceField(
+        PotentialTable(script="-", elements=("Kr", "Ar")), tmp_path, (), potential, {}
+    )
     atoms = bulk("Ar", a=5.4, cubic=True) * 2
     atoms.symbols[:10] = "Kr"
-    cell = _cells.Cell("fcc", tmp_path / "fcc", atoms, "iso {0}", 40.0, 0.0, 0.0, 0.0, True)
+    cell = _cells.Cell("fcc", tmp_path / "fcc", atoms, "volume", 40.0, 0.0, 0.0, 0.0, True)
     frames = _cells.sample_of(engine, cell, lambda _: None, 1).frames.structures
     assert {x.get_chemical_formula() for x in frames} == {"Ar22Kr10"}
     assert np.mean([x.symbols[0] == "Kr" for x in frames]) == pytest.approx(10 / 32, abs=0.25)

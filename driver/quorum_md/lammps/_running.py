@@ -60,10 +60,10 @@ def watch(
         end(process, signal.SIGTERM)
 
 
-def steps_in(path: Path) -> int:
-    """Steps that a growing table of an engine covers, with a row for every tenth."""
+def steps_in(path: Path, row_steps: int = 10) -> int:
+    """Steps that a growing table of an engine covers, with a row for every `row_steps`."""
     text = path.read_bytes() if path.exists() else b""
-    return 10 * max(0, len(re.findall(rb"(?m)^ *\d\S* +\d\S* +-?\d", text)) - 1)
+    return row_steps * max(0, len(re.findall(rb"(?m)^ *\d\S* +\d\S* +-?\d", text)) - 1)
 
 
 def end(process: subprocess.Popen[bytes], signum: int) -> None:

@@ -1,26 +1,4 @@
-"""Inputs of LAMMPS and i-PI for the runs of `averaged`, with fields for `str.format`."""
-
-LAMMPS = """units           metal
-atom_style      atomic
-{start}
-{potential}
-{velocities}
-compute         members all pair quorum
-variable        spread_eV equal "sqrt(({squares})/{degrees})/{n_atoms}"
-variable        strain equal "abs(vol/{volume_A3:.10g} - 1)"
-variable        outside equal "(v_spread_eV > {spread_eV:g}) || (v_strain > {most:g})"
-fix             npt all nph {shape} {bar:g} {bar:g} 0.5 ptemp {kelvin:g} pchain 1
-fix             bath all {thermostat}
-{swaps}
-fix             known all halt 10 v_outside > 0.5 error soft
-thermo_style    custom step temp pe vol press lx ly lz c_members[*]
-thermo_modify   norm no flush yes format float %.15g
-thermo          10
-dump            positions all custom {stride} {name}.dump id element x y z
-dump_modify     positions element {elements} sort id units yes
-run             {steps}
-write_restart   {name}.state
-"""
+"""The input of i-PI for the runs of `averaged`, with fields for `str.format`."""
 
 IPI = """<simulation verbosity='low' safe_stride='1000' floatformat='%23.15e'>
   <output prefix='{name}'>

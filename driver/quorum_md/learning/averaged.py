@@ -19,10 +19,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import ClassVar, NamedTuple
 
-import ase.io
 import numpy as np
 from ase import Atoms
 
+from .._material.npt import FREEDOM_OF_BAROSTAT, Limits, PlainRun
 from .._material.potential import force_field_of_model
 from .._material.stability import change_in_trajectory
 from .._reasons import Kind, Reason, problem_in
@@ -32,13 +32,13 @@ from ..analysis._trajectories import needs_positions
 from ..averages import Result
 from ..errors import QuorumError, progress
 from ..files import CONTINUE, write_atomically, writing
-from ..lammps._running import WATCH_S, end, first_error, is_from_outside, start, steps_in, watch
+from ..lammps._running import WATCH_S, end, first_error, is_from_outside, start, steps_in
 from ..observables import RECIPES
 from ..runs import ipi, lammps
 from ..runs._departures import Outside
 from ..runs.run import Run
 from ..structures._write import write_frames
-from ..units import EV_A3_BAR, EV_A3_GPA
+from ..units import EV_A3_GPA
 from . import _scripts
 from ._crystal import barostat_of
 from ._observable import follows_atoms
@@ -55,7 +55,7 @@ _LEFT_REASON = Reason(
 _SWAPS = 0.02  # trials in a step, for each atom that takes part
 # The volume swings with a period of about 100 fs. Frames in step with it would all be alike.
 _FRAME_FS = 40
-_HALTED = "Fix halt condition"  # in the output of LAMMPS
+_RELAXATION_PS = "0.1", "0.5"  # of the thermostat and the barostat of LAMMPS
 
 
 class _Left(Exception):
@@ -234,62 +234,32 @@ class LammpsRun(AveragedRun):
     _ENERGY_AND_VOLUME, _POSITIONS = ("PotEng", "Volume"), ".dump"
 
     def _run(self, part: Path, steps: int) -> bool:
-        code, output = self._lammps(part, steps), part.with_suffix(".txt")
-        if _HALTED in output.read_text(errors="replace"):
-            return False
-        if code:
-            # LAMMPS has many words for a run that explodes, but such a run passes without steps
-            if is_from_outside(code, output) or self._lammps(self.folder / "trial", 0):
-                raise QuorumError(f"{part}.in: LAMMPS failed: {first_error(output)}")
-            return False
-        output.unlink()  # the log has the same
-        return True
-
-    def _lammps(self, part: Path, steps: int) -> int:
-        """Run PART.in from the last state, and return the exit code; LAMMPS prints to PART.txt."""
-        done, elements = self.parts, sorted(set(self.crystal.symbols))
-        conditions, seed = self.conditions, self.dynamics.seed + 1 + len(done)
-        kelvin, members = conditions.temperature_K, range(1, conditions.n_members + 1)
-        if not done:
-            data = self.folder / "start.data"
-            options = {"specorder": elements, "force_skew": self._shape == "tri"}
-            ase.io.write(data, self.crystal, format="lammps-data", **options)
-        bath = f"{kelvin:g} {kelvin:g} 0.1 {seed}"
-        thermostat = f"temp/csvr {bath}" if self._is_of_motion else f"langevin {bath} zero yes"
-        script = _scripts.LAMMPS.format(
-            swaps=self._swaps(elements),
-            start=f"read_restart {done[-1].name}.restart" if done else "read_data start.data",
-            potential=force_field_of_model(
-                self.model, self.folder, elements, self.dynamics.timestep_fs
-            ).text,
-            velocities="" if done else f"velocity all create {self._first_K:g} {seed} mom yes",
-            elements=" ".join(elements),
-            squares="+".join(f"(c_members[{k}]-pe)^2" for k in members),
-            degrees=conditions.n_members - 1,
-            n_atoms=len(self.crystal),
-            spread_eV=conditions.spread_eV,
-            volume_A3=self.crystal.get_volume(),
-            most=VOLUME_MAX,
-            shape=self._shape,
-            thermostat=thermostat,
-            kelvin=kelvin,
-            bar=conditions.pressure_GPa / EV_A3_GPA * EV_A3_BAR,
-            name=part.name,
-            stride=self._stride,
+        done, elements, state = self.parts, sorted(set(self.crystal.symbols)), self.conditions
+        run = PlainRun(
+            force_field_of_model(self.model, self.folder, elements, self.dynamics.timestep_fs),
+            part,
+            self.crystal,
+            state.temperature_K,
+            state.pressure_GPa,
+            FREEDOM_OF_BAROSTAT[self._shape],
+            seed=self.dynamics.seed + 1 + len(done),
             steps=steps,
+            frame_steps=self._stride,
+            start_K=self._first_K,
+            restart=done[-1].with_suffix(".restart") if done else None,
+            times=_RELAXATION_PS,
+            keeps_dynamics=self._is_of_motion,
+            swaps=self._swaps(elements),
+            limits=Limits(state.n_members, state.spread_eV, VOLUME_MAX),
         )
-        write_atomically(part.with_suffix(".in"), script)
-        words = ["lmp", "-in", f"{part.name}.in", "-log", f"{part.name}.log"]
-        process = start(words, self.folder, f"{part.name}.txt", self.dynamics.ranks)
-        log = part.with_suffix(".log")
-        return watch(process, steps, self._title, "steps", lambda: steps_in(log))
+        return not run.run(self._title, self.dynamics.ranks)
 
     def _swaps(self, elements: Sequence[str]) -> str:
         """The fix that swaps atoms, if any do. All parts of a seed continue one chain."""
         types = " ".join(str(elements.index(element) + 1) for element in self._setup.swapped)
         seed, n_trials = self.dynamics.seed + 1, max(1, round(10 * self._n_swaps))
         words = f"10 {n_trials} {seed} {self.conditions.temperature_K:g} types {types}"
-        return f"fix             swaps{seed} all quorum/swap {words}" if types else ""
+        return f"fix swaps{seed} all quorum/swap {words}" if types else ""
 
     @property
     def _stride(self) -> int:

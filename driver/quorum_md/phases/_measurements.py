@@ -9,6 +9,7 @@ from typing import NamedTuple
 import numpy as np
 from scipy.special import chdtrc
 
+from .._material.symmetry import FREEDOMS
 from ..arrays import Array
 from ..averages.timeseries import variance_of_mean
 from ..runs._departures import Outside
@@ -18,7 +19,6 @@ from ._reference import of_fluid_eV, of_springs_eV
 from ._store import Block, outside_of
 from ._surface import FRACTION, PRESSURE, Stencil, differentiated, enthalpy_at, value_at
 from ._swaps import KAPPA_KT
-from ._symmetry import BAROSTATS
 from ._system import Phase
 
 _SHORTEST_LEG = 0.2  # of the periods that count, over the longest: their bias is the largest
@@ -94,7 +94,7 @@ def state_means(
         means.append(_of_swaps(planned, fractions[0], float(blocks[0]["mu_eV"]), n))
     if not phase.is_melt:
         # the box lacks the three modes of its centre of mass, and has those of its cell
-        enthalpies_eV += (3 - BAROSTATS[phase.freedom][1]) * kT_eV / (2 * n)
+        enthalpies_eV += (3 - FREEDOMS[phase.freedom]) * kT_eV / (2 * n)
     if not phase.is_melt and not has_strays:
         # the virial has the mean 0, and follows the harmonic part of the energy
         enthalpies_eV += rows_of(blocks, "virial_eV") / (2 * n)

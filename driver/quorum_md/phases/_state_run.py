@@ -8,6 +8,7 @@ from typing import Any
 import numpy as np
 
 from .._material.box import Frame
+from .._material.npt import integrator
 from .._material.stability import PhaseChanged, change_by
 from .._reasons import Kind, Reason, kind_of
 from ..errors import QuorumError
@@ -18,7 +19,6 @@ from ._molecule_watch import watch_of
 from ._start import ANGLE, ideal_frame, relax_volume, square_forces, stiffness_of, warm_up
 from ._store import Block
 from ._swaps import EVERY, Swaps
-from ._symmetry import BAROSTATS
 from ._system import Phase
 
 ROW_STEPS = EVERY  # steps between two rows
@@ -98,10 +98,8 @@ class _Run:
         # Verlet's positions are those of a temperature that is higher by (ω Δt)²/4
         angle = ANGLE * box.bench.system.file.settings.run.timestep_factor
         kelvin = state.temperature_K / (1 + angle**2 / 4)
-        barostat, move = BAROSTATS[self.phase.freedom][0], "nve"
-        if barostat:
-            pressure = state.pressure_GPa / box.units.pressure_GPa
-            move = f"nph {barostat.format(f'{pressure} {pressure} $(200*dt)')} ptemp {kelvin}"
+        pressure = state.pressure_GPa / box.units.pressure_GPa
+        move = integrator(self.phase.freedom, pressure, "$(200*dt)", kelvin, "flip no")
         if self.swaps:
             mu_eV = self.swaps.guess_mu_eV() if start is None else float(start["mu_eV"])
         box.start_langevin(move, kelvin, generator)

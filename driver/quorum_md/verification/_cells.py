@@ -13,15 +13,14 @@ from ase import Atoms
 
 from .. import _limits
 from .._formats import Format
+from .._material.npt import PlainRun
 from .._material.potential import ForceField
 from .._material.stability import change_in_trajectory, change_of_enthalpy
 from .._reasons import Problem
 from ..analysis import load_runs
 from ..checks import at_least
 from ..errors import QuorumError
-from ..files import CONTINUE, _fingerprint, write_atomically, write_json, writing
-from ..lammps import scripts
-from ..lammps._running import finish, first_error, is_from_outside, start
+from ..files import CONTINUE, _fingerprint, write_json, writing
 from ..observables import Trajectory
 from ..runs.run import Run, volumes_A3
 from ..tables import PathLike
@@ -38,32 +37,6 @@ PATIENT_RUNS = 64  # a melt of 32 copper atoms lasts in one run of four
 HOT = 2.5  # temperature at which a melt is made, over that of its run
 MELT_EDGES = 1 / 1.12, 1.0, 1.12  # a small melt soon freezes in a box that fits the crystal
 NEAR = 0.02  # cells are kept while their transition is within this part of their temperature
-_SCRIPT = """\
-units {units}
-atom_style {atom_style}
-boundary p p p
-{early}
-read_data {data}
-{potential}
-velocity all create {start_K:.10g} {seed} mom yes dist gaussian
-fix potential all store/force
-compute virial all pressure NULL virial
-thermo_style custom step temp pe vol press c_virial
-thermo_modify norm no format float %.15g
-thermo {stride}
-fix move all nve
-fix bath all langevin {start_K:.10g} {start_K:.10g} $(50*dt) {seed} zero yes
-run {settling}
-fix bath all langevin {kelvin:.10g} {kelvin:.10g} $(50*dt) {seed}0 zero yes
-run 500
-unfix move
-fix move all {move}
-{swaps}
-run {settling}
-dump positions all custom {stride} {dump} id element x y z f_potential[*]
-dump_modify positions element {elements} sort id units yes format float %.10g
-run {steps}
-"""
 
 
 class UselessCells(QuorumError):
@@ -76,13 +49,14 @@ class Cell(NamedTuple):
     name: str  # for messages
     stem: Path  # the files of its runs begin with this
     atoms: Atoms  # the sites of a crystal; a melt begins with them too
-    barostat: str  # keywords of fix nph, with {0} for pressures and time; "" holds the box
+    freedom: str  # a key of `FREEDOMS`
     temperature_K: float
     pressure_GPa: float
     melt_K: float  # temperature at which a melt is made; 0 for a crystal
     limit_eV: float  # enthalpy per atom, less the kinetic energy: least of a melt, else largest
     is_solution: bool = False  # its two elements begin at random, and swap
     seed_offset: int = 0
+    may_flip: bool = False  # LAMMPS may flip its box, which can be skew
 
 
 def folder_of_cells(folder: PathLike, n_atoms: int) -> Path:
@@ -134,14 +108,15 @@ def read_cells(path: Path) -> dict[str, Any]:
     return kept
 
 
-def sample_of(engine: ForceField, cell: Cell, tell: Tell, most_runs: int) -> Sample:
+def sample_of(potential: ForceField, cell: Cell, tell: Tell, most_runs: int) -> Sample:
     """Frames of a cell. Its runs are made unless they are there; raises `UselessCells`."""
     kept, n_atoms = dict[Path, Run](), len(cell.atoms)
     for seed in range(1, most_runs + 1):
         stem = cell.stem.with_name(f"{cell.stem.name}-{seed:02d}")
         if not _has_ended(stem):
             tell(f"{cell.name}, {n_atoms} atoms: run {seed}, {len(kept)} kept")
-            _run(engine, stem, _script(engine, cell, stem, cell.seed_offset + seed))
+            if failure := _run_of(potential, cell, stem, cell.seed_offset + seed).run(cell.name):
+                raise UselessCells(failure)
         (run,) = load_runs(stem.with_suffix(".log"), discard=0)
         if _has_held(cell, run, stem.with_suffix(".dump")):
             kept[stem.with_suffix(".dump")] = run
@@ -168,15 +143,30 @@ def _has_ended(stem: Path) -> bool:
     return log.exists() and "Total wall time" in log.read_text(errors="replace")[-300:]
 
 
-def _run(engine: ForceField, stem: Path, script: str) -> None:
-    """Run a script as STEM.in, in the folder from which the paths of the potential lead."""
-    source, log, output = (stem.with_suffix(suffix) for suffix in (".in", ".log", ".txt"))
-    write_atomically(source, script)
-    words = ["lmp", "-in", str(source), "-log", str(log), *engine.table.arguments]
-    if code := finish(start(words, engine.root, str(output))):
-        kind = QuorumError if is_from_outside(code, output) else UselessCells
-        raise kind(f"{source}: LAMMPS failed: {first_error(output)}")
-    output.unlink()  # the log has the same
+def _run_of(potential: ForceField, cell: Cell, stem: Path, seed: int) -> PlainRun:
+    """One run of a cell. A solution begins in a random arrangement, and swaps its atoms."""
+    atoms, kelvin, swaps = cell.atoms.copy(), cell.temperature_K, ""
+    types = [str(k) for k, x in enumerate(potential.table.elements, 1) if x in atoms.symbols]
+    if cell.is_solution and len(types) > 1:
+        atoms.numbers = np.random.default_rng(seed).permutation(atoms.numbers)
+        swaps = f"fix swaps all atom/swap 20 3 {seed} {kelvin:.10g} ke no types {' '.join(types)}"
+    return PlainRun(
+        potential,
+        stem,
+        atoms,
+        kelvin,
+        cell.pressure_GPa,
+        cell.freedom,
+        seed,
+        steps=_STEPS,
+        frame_steps=_STRIDE,
+        start_K=cell.melt_K or kelvin,
+        row_steps=_STRIDE,
+        settling_steps=_SETTLING,
+        may_flip=cell.may_flip,
+        swaps=swaps,
+        has_forces=True,
+    )
 
 
 def _has_held(cell: Cell, run: Run, dump: Path) -> bool:
@@ -186,37 +176,6 @@ def _has_held(cell: Cell, run: Run, dump: Path) -> bool:
     if change_of_enthalpy(sampled_eV, cell.limit_eV, is_melt):
         return False
     return is_melt or not change_in_trajectory(dump, cell.atoms, is_melt=False, by_motion=False)
-
-
-def _script(engine: ForceField, cell: Cell, stem: Path, seed: int) -> str:
-    """The input of LAMMPS for one run. Its data file is written too."""
-    atoms, kelvin, swaps = cell.atoms.copy(), cell.temperature_K, ""
-    types = [
-        str(k) for k, element in enumerate(engine.table.elements, 1) if element in atoms.symbols
-    ]
-    if cell.is_solution and len(types) > 1:
-        atoms.numbers = np.random.default_rng(seed).permutation(atoms.numbers)
-        swaps = f"fix swaps all atom/swap 20 3 {seed} {kelvin:.10g} ke no types {' '.join(types)}"
-    engine.write_data(stem.with_suffix(".data"), atoms, cell.barostat.startswith("tri"))
-    pressure = cell.pressure_GPa / LAMMPS_UNITS[engine.table.units].pressure_GPa
-    barostat = cell.barostat.format(f"{pressure:.10g} {pressure:.10g} $(200*dt)")
-    return _SCRIPT.format(
-        units=engine.table.units,
-        atom_style=engine.table.atom_style,
-        early="\n".join(engine.early),
-        data=scripts.path_word(stem.with_suffix(".data"), engine.root),
-        dump=scripts.path_word(stem.with_suffix(".dump"), engine.root),
-        potential=engine.text,
-        start_K=cell.melt_K or kelvin,
-        kelvin=kelvin,
-        move=f"nph {barostat} ptemp {kelvin:.10g} pchain 1" if barostat else "nve",
-        swaps=swaps,
-        seed=seed,
-        elements=" ".join(engine.table.elements),
-        stride=_STRIDE,
-        settling=_SETTLING,
-        steps=_STEPS,
-    )
 
 
 def _model_in_files(runs: Mapping[Path, Run], frames: RunFrames) -> Model:

@@ -19,7 +19,6 @@ from ..phases._free_energy import FreeEnergy
 from ..phases._grid import State
 from ..phases._store import Block
 from ..phases._surface import enthalpy_at
-from ..phases._symmetry import BAROSTATS
 from ..phases._system import Phase, System, system_of
 from ..units import thermal_energy_eV
 from ._cells import (
@@ -51,7 +50,7 @@ class Start(NamedTuple):
     """The sites with which the small runs of a phase begin."""
 
     atoms: Atoms
-    freedom: str  # a key of `BAROSTATS`
+    freedom: str  # a key of `FREEDOMS`
     repeats: np.ndarray | None = None  # (3, 3) edges of a crystal, in those of its unit cell
 
 
@@ -149,7 +148,7 @@ class SmallCells:
             f"{name} at {words}",
             folder / "run",
             atoms,
-            BAROSTATS[start.freedom][0],
+            start.freedom,
             kelvin,
             pressure_GPa,
             melt_K=HOT * kelvin if phase.is_melt else 0.0,
@@ -158,10 +157,10 @@ class SmallCells:
             seed_offset=100
             * (zlib.crc32(f"{folder.parent.name}/{folder.name}".encode()) % 100_000),
         )
-        sample = sample_of(self._engine(phase, block), cell, self.tell, PATIENT_RUNS)
+        sample = sample_of(self._force_field(phase, block), cell, self.tell, PATIENT_RUNS)
         return replace(sample, is_of_diagram=True)
 
-    def _engine(self, phase: Phase, block: Block) -> ForceField:
+    def _force_field(self, phase: Phase, block: Block) -> ForceField:
         """The potential with one mass for all atoms, as in the large runs."""
         angle = _ANGLE * self.system.file.settings.run.timestep_factor
         mass = float(np.mean([mass_Da(element) for element in phase.counts]))

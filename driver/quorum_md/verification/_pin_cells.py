@@ -7,6 +7,7 @@ from typing import NamedTuple
 import numpy as np
 from ase import Atoms
 
+from .._material.npt import FREEDOM_OF_BAROSTAT
 from ..errors import QuorumError
 from ..pinning.crystal import build_box
 from ..pinning.input import BoxTable, PinFile, _force_field
@@ -46,11 +47,12 @@ def samples_of(
             f"the {phase}",
             folder / phase,
             with_volume(crystal, bulk.volume_A3, is_melt),
-            f"{'iso' if is_melt else barostat} {{0}}",
+            "volume" if is_melt else FREEDOM_OF_BAROSTAT[barostat],
             kelvin,
             pressure_GPa,
             melt_K=(file.settings.run.melt_K or HOT * kelvin) if is_melt else 0.0,
             limit_eV=float(np.mean([x.enthalpy_eV for x in bulks.values()])),
+            may_flip=True,
         )
         samples.append(sample_of(potential, cell, tell, most_runs))
     return samples
