@@ -16,8 +16,8 @@ from quorum_md.averages import reweight
 from quorum_md.cli import parser_of
 from quorum_md.cli._advice import remedies_of
 from quorum_md.errors import QuorumError
-from quorum_md.learning._round import Value, _values_of
-from quorum_md.learning._verified import Correction, DftValue
+from quorum_md.learning._state.round import Value, _values_of
+from quorum_md.learning._state.verified import Correction, DftValue
 
 REASON = Reason(Kind.DRIFT, "it moves (a; b)", "wait", "invalid")
 

@@ -26,7 +26,12 @@ MODULES = {  # former name: current name, both within this package
     "engines.ipi_check": "ipi",
     "engines.lammps_external": "lammps.external",
     "engines.lammps_plugin": "lammps.plugin",
+    "exchange.ladders": "_ladders",
     "ipi.takeover": "ipi.patches",
+    "learning.averaged": "learning._runs.averaged",
+    "learning.melting": "learning._runs.melting",
+    "learning.rounds": "learning._state.rounds",
+    "learning.snapshots": "learning._runs.snapshots",
     "models.served": "models.member_files",
     "observables.formats": "structures.formats",
     "observables.trajectory": "structures.trajectory",
@@ -116,11 +121,12 @@ NAMES = {  # former module: names that it had, and the modules that have them no
         ("check_model", "finite_difference_forces", "finite_difference_virial"),
         "models.differences",
     ),
-    "learning.averaged": {
-        **dict.fromkeys(("finish", "start", "first_error"), "lammps._running"),
+    "learning._runs.averaged": {
+        "finish": "lammps._running",
         "lammps_potential": "former_adapters",
     },
     "pinning.crystal": {"nearest_distance": "_material.cells"},
+    "learning": {},
     "learning.cells": dict.fromkeys(
         ("free_atoms", "random_packings", "with_close_pairs"), "learning._former_cells"
     ),
@@ -261,6 +267,8 @@ def _names_of(module: str) -> Callable[[str], Any]:
     moved, renamed = NAMES.get(within, {}), RENAMED.get(within, {})
 
     def find(name: str) -> Any:
+        if f"{within}.{name}" in MODULES:  # it was imported with its package
+            return importlib.import_module(f"{module}.{name}")
         if name not in moved | renamed:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
         place = importlib.import_module(f"{_PACKAGE}.{moved.get(name, within)}")

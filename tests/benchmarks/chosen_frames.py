@@ -21,10 +21,10 @@ from mpi4py import MPI  # noqa: F401
 
 import lammps
 from quorum_md.averages.reliability import frames_to_label
-from quorum_md.learning.averaged import LammpsRun
+from quorum_md.learning._runs.averaged import LammpsRun
+from quorum_md.learning._runs.snapshots import Conditions, snapshot
 from quorum_md.learning.cells import disordered, large_cell, near_structures, scaled, small_cells
 from quorum_md.learning.input import Dynamics
-from quorum_md.learning.snapshots import Conditions, snapshot
 from quorum_md.models import load_potential
 from quorum_md.models.density.fit import fit_potential
 from quorum_md.models.density.training import Training

@@ -24,12 +24,13 @@ from exchange_rows import harmonic_rows, write_journal
 from pin_tools import write_run
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.input import read_remd
-from quorum_md.exchange.layout import RESTART, write_forces
+from quorum_md.exchange.layout import RESTART
 from quorum_md.exchange.records import read_exchange, read_rows, write_exchange_records
 from quorum_md.exchange.report import count_exchanges
 from quorum_md.exchange.run import MAGIC, Checkpoints
 from quorum_md.ipi.input import checksum, instruction, read_state, state_line
 from quorum_md.ipi.model import read_template
+from quorum_md.lammps._forces import write_forces
 from quorum_md.models.metatomic import load_file
 from quorum_md.models.potential import DATA
 from quorum_md.pinning.crystal import build_box

@@ -20,16 +20,25 @@ ORDER = [
     "swaps",
     "_dft",
     "lammps",
+    "ipi",
+    "_material",
     "figures",
     "exchange",
     "magnetism",
-    "ipi",
     "pinning",
     "phases",
     "verification",
     "learning",
     "cli",
 ]
+# each workflow, with the others that it builds on
+WORKFLOWS = {
+    "exchange": (),
+    "pinning": (),
+    "phases": (),
+    "verification": ("pinning", "phases"),
+    "learning": ("pinning", "phases", "verification"),
+}
 # parts that import nothing of `HEAVY`
 FREE = {"averages", "structures", "observables", "order_parameters", "runs", "swaps"}
 HEAVY = {"torch", "ipi", "lammps", "metatomic", "metatensor", "mpi4py"}
@@ -66,6 +75,37 @@ def test_imports_go_one_way(part):
             names = set(imports(module))
             assert not {n for n in names if n.split(".")[1:2] and n.split(".")[1] in later}, module
             assert part not in FREE or not {n.split(".")[0] for n in names} & HEAVY, module
+
+
+def test_a_workflow_is_used_through_one_door():
+    """Others import the package itself, as users do, or its `_inner`."""
+    for module in MODULES:
+        own = (*module.split("."), "")[1]
+        for name in imports(module):
+            package, part, *inside = (*name.split("."), "")
+            if package == "quorum_md" and part in WORKFLOWS and part != own:
+                assert own in ("", "cli") or part in WORKFLOWS.get(own, ()), (module, name)
+                assert inside[0] in ("", "_inner"), (module, name)
+
+
+def test_no_code_searches_the_text_of_a_reason():
+    """Code that judges or steers runs decides by the kind of a reason."""
+    is_reason = re.compile(r"(reason|doubt|change|sentence|\.fact|\.advice|error\))('\]|s\[0\])?$")
+    cuts = {"startswith", "endswith", "partition", "rpartition", "split", "removeprefix", "replace"}
+    for module, path in MODULES.items():
+        if not {*module.split(".")[1:2]} & {
+            *WORKFLOWS,
+            "_material",
+            "averages",
+            "analysis",
+            "runs",
+        }:
+            continue
+        for node in ast.walk(ast.parse(path.read_text())):
+            searched = node.value if isinstance(node, ast.Attribute) and node.attr in cuts else None
+            if isinstance(node, ast.Compare) and isinstance(node.ops[0], ast.In | ast.NotIn):
+                searched = node.comparators[0]
+            assert not (searched and is_reason.search(ast.unparse(searched))), (module, node.lineno)
 
 
 def test_no_module_imports_itself_through_others():

@@ -6,8 +6,8 @@ from itertools import permutations
 import numpy as np
 import pytest
 
+from quorum_md._ladders import SCHEMES, Exchange, reduced_energies
 from quorum_md.errors import QuorumError
-from quorum_md.exchange.ladders import SCHEMES, Exchange, reduced_energies
 from quorum_md.units import BOLTZMANN_EV_K
 
 U3 = np.array([[0.3, 1.1, 0.2], [-0.5, 0.4, 0.9], [1.2, 0.1, -0.3]])

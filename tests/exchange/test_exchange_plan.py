@@ -5,15 +5,9 @@ import pytest
 from scipy.special import betainc
 
 from exchange_rows import FREEDOM, KELVIN, harmonic_rows
+from quorum_md._ladders import Exchange, Mixing, geometric, reduced_energies, statistics_table
 from quorum_md.cli import parser_of, run
 from quorum_md.errors import QuorumError
-from quorum_md.exchange.ladders import (
-    Exchange,
-    Mixing,
-    geometric,
-    reduced_energies,
-    statistics_table,
-)
 from quorum_md.exchange.records import write_exchange_records
 from quorum_md.units import BOLTZMANN_EV_K, EV_A3_GPA
 

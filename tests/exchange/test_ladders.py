@@ -5,8 +5,7 @@ import pytest
 from scipy.special import betainc
 
 from exchange_rows import mixing_of
-from quorum_md.errors import QuorumError
-from quorum_md.exchange.ladders import (
+from quorum_md._ladders import (
     Exchange,
     Mixing,
     acceptance,
@@ -16,6 +15,7 @@ from quorum_md.exchange.ladders import (
     reduced_energies,
     round_trip_attempts,
 )
+from quorum_md.errors import QuorumError
 from quorum_md.units import BOLTZMANN_EV_K
 
 

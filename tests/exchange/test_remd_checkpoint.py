@@ -7,8 +7,9 @@ import numpy as np
 import pytest
 
 from quorum_md.errors import QuorumError
-from quorum_md.exchange.layout import RESTART, read_forces, write_forces
+from quorum_md.exchange.layout import RESTART
 from quorum_md.exchange.run import MAGIC, Checkpoints
+from quorum_md.lammps._forces import read_forces, write_forces
 
 
 def write(checkpoints, attempt, end=MAGIC):

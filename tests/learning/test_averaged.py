@@ -10,9 +10,9 @@ from ase.build import bulk
 from alarm_tools import range_of, with_range
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin
-from quorum_md.learning.averaged import ENGINES, _Left, _Setup
+from quorum_md.learning._runs.averaged import ENGINES, _Left, _Setup
+from quorum_md.learning._runs.snapshots import Conditions
 from quorum_md.learning.input import Dynamics
-from quorum_md.learning.snapshots import Conditions
 from quorum_md.models.load import find_model
 from quorum_md.runs._departures import Departure
 from quorum_md.runs.ipi_files import read_ipi_input

@@ -23,17 +23,17 @@ from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.learning._alloy import alloy_of
 from quorum_md.learning._crystal import barostat_of
-from quorum_md.learning._folder import Folder
 from quorum_md.learning._goals import goal_of
 from quorum_md.learning._goals.goal import lenient
 from quorum_md.learning._goals.lengths import Sampled, continued, need_of
 from quorum_md.learning._plan import make_plan
-from quorum_md.learning._round import _values_of
+from quorum_md.learning._runs.snapshots import Conditions, _SmallRun
+from quorum_md.learning._state.folder import Folder
+from quorum_md.learning._state.round import _values_of
+from quorum_md.learning._state.rounds import Round, Rounds, Value
 from quorum_md.learning.cells import STRAINS, large_cell, scaled
 from quorum_md.learning.input import read_learn
 from quorum_md.learning.labels import NeedsPerson
-from quorum_md.learning.rounds import Round, Rounds, Value
-from quorum_md.learning.snapshots import Conditions, _SmallRun
 from quorum_md.units import thermal_energy_eV
 
 OBSERVABLE = '"lattice_parameter:fcc"'
@@ -104,8 +104,8 @@ def keep(path, *values_of_rounds):
     file = read_learn(path)
     file.folder.mkdir(exist_ok=True)
     rounds = Rounds(file, {"k_points": ""})
-    rounds._crystal = {"numbers": [29] * 4, "cell": (3.6 * np.eye(3)).tolist()}
-    rounds._crystal["positions"] = bulk("Cu", a=3.6, cubic=True).positions.tolist()
+    rounds.crystal = {"numbers": [29] * 4, "cell": (3.6 * np.eye(3)).tolist()}
+    rounds.crystal["positions"] = bulk("Cu", a=3.6, cubic=True).positions.tolist()
     for k, values in enumerate(values_of_rounds):
         rounds.add(Round(49 + 12 * k, 0, 16, 1.0, 1.0, 0.01, values, 1.0))
     return rounds

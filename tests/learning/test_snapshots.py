@@ -8,7 +8,7 @@ from ase import Atoms
 from ase.build import bulk
 from ase.calculators.calculator import Calculator
 
-from quorum_md.learning.snapshots import (
+from quorum_md.learning._runs.snapshots import (
     CRYSTAL,
     HALTED,
     MELT,

@@ -10,7 +10,7 @@ from dft_tools import change, prepare, run_loop
 
 from quorum_md import QuorumError
 from quorum_md.cli import main
-from quorum_md.learning import _by_phases
+from quorum_md.learning._runs import by_phases as _by_phases
 from quorum_md.learning.input import read_learn
 
 TABLE = '[transition]\nfile = "bcc.xyz"\nnames = ["fcc", "bcc"]\nk_points = [4, 4, 4]\n'

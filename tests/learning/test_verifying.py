@@ -22,14 +22,14 @@ from quorum_md._remedies import Remedy, worded
 from quorum_md.cli import main
 from quorum_md.errors import warn
 from quorum_md.learning import learn
-from quorum_md.learning._folder import Folder
 from quorum_md.learning._goals.one_phase import Crystal
 from quorum_md.learning._goals.study import NotCovered, as_cell, size_error, upright
-from quorum_md.learning._verified import ENDED, Correction, Record
+from quorum_md.learning._state.folder import Folder
+from quorum_md.learning._state.rounds import Value
+from quorum_md.learning._state.verified import ENDED, Correction, Record
 from quorum_md.learning.cells import scaled, small_cells
 from quorum_md.learning.input import _REMEDIES, read_learn
 from quorum_md.learning.loop import _telling_warnings
-from quorum_md.learning.rounds import Value
 from quorum_md.models import load_potential
 from quorum_md.verification._shifts import Shift
 from quorum_md.verification._small_run import Judged, added
@@ -179,7 +179,7 @@ def test_a_flat_model_error_ends_the_loop_until_the_committee_is_changed():
     code, said = run()
     assert code == 4 and "more rounds do not help" in said
     change("learn.toml", "epochs = 20", "epochs = 30")
-    assert not Folder(read_learn("learn.toml")).rounds._is_stuck
+    assert not Folder(read_learn("learn.toml")).rounds.is_stuck
 
 
 @pytest.mark.parametrize(
@@ -199,7 +199,7 @@ def test_the_value_of_dft_decides_where_the_model_error_is_flat(
     rounds = with_model_errors(0.05, 0.05, 0.05, 0.05)
     corrections = [Correction(NAME, 300.0, *numbers, verdict)]
     rounds.rounds[-1]._verification = Record([4, 20], 64, ENDED, corrections)
-    assert (rounds.is_done, rounds._is_stuck) == (is_done, is_stuck)
+    assert (rounds.is_done, rounds.is_stuck) == (is_done, is_stuck)
 
 
 def test_a_flat_model_error_begins_the_verification(monkeypatch):

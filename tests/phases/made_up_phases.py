@@ -10,8 +10,8 @@ import numpy as np
 from scipy.special import xlogy
 
 from quorum_md.phases import _workflow, analyse, run
-from quorum_md.phases._reference import of_fluid_eV, of_springs_eV
-from quorum_md.phases._swaps import KAPPA_KT
+from quorum_md.phases._fit.reference import of_fluid_eV, of_springs_eV
+from quorum_md.phases._runs.swaps import KAPPA_KT
 from quorum_md.units import BOLTZMANN_EV_K as K
 from quorum_md.units import EV_A3_GPA
 

@@ -12,10 +12,10 @@ from scipy.optimize import brentq, fsolve
 from scipy.special import xlogy
 
 from quorum_md.cli import main
-from quorum_md.phases._binary import _judged_if_dilute
-from quorum_md.phases._calphad import _names
-from quorum_md.phases._store import Store
-from quorum_md.phases._surface import states_of
+from quorum_md.phases._boundaries.binary import _judged_if_dilute
+from quorum_md.phases._fit.surface import states_of
+from quorum_md.phases._output.calphad import _names
+from quorum_md.phases._runs.store import Store
 
 EV_J_MOL = 96485.332
 SOLUTIONS = """fcc = { structure = "fcc", formula = "CuAg", fractions = [0, 1] }
@@ -98,14 +98,22 @@ def test_eutectic_for_every_member(monkeypatch, tmp_path):
     for kelvin in (800, 850, 900):  # the solvus is a tangent, whatever the grid of the hull
         (line,) = diagram.tie_lines(kelvin)
         x = np.add.outer([end.mean for end in line.fractions], [-1e-5, 1e-5])
-        g = diagram._phases[0](states_of(kelvin, 0, x))
+        g = diagram._landscape.free_energies[0](states_of(kelvin, 0, x))
         chord_eV = (g[1, 0] - g[0, 0]) / (x[1, 0] - x[0, 0])
         assert np.ravel(np.diff(g) / np.diff(x)) == pytest.approx(chord_eV, abs=2e-4)
     members = [eutectic(crystal, molten(0.13 + x, 1350, 1230))[0] - exact[0] for x in changes_eV]
     assert found.members - found.mean == pytest.approx(members, abs=5)
     assert (found.n_crossing, found.verdict) == (5, "ok")
     assert (
-        main(["phases", diagram._system.file.path, "--analyse", "--plot", str(tmp_path / "x.png")])
+        main(
+            [
+                "phases",
+                diagram._landscape.system.file.path,
+                "--analyse",
+                "--plot",
+                str(tmp_path / "x.png"),
+            ]
+        )
         == 0
     )
 
@@ -159,7 +167,7 @@ def test_small_solubility_with_a_large_error_is_doubtful(with_compound):
 
 
 def test_database_has_the_free_energies_and_says_its_misfit(with_compound):
-    text = (with_compound._system.file.folder / "free_energy.tdb").read_text()
+    text = (with_compound._landscape.system.file.folder / "free_energy.tdb").read_text()
     assert max(map(len, text.splitlines())) <= 78
     assert "PHASE B2 % 2 0.5 0.5 !\nCONSTITUENT B2 :AG:CU: !" in text
     kelvin, x = 1200.0, np.linspace(0, 1, 11)
@@ -182,7 +190,9 @@ def test_database_has_the_free_energies_and_says_its_misfit(with_compound):
 def test_pycalphad_finds_the_invariant_points_in_the_database(with_compound):
     with warnings.catch_warnings(action="ignore"):
         pycalphad = pytest.importorskip("pycalphad")
-        database = pycalphad.Database(str(with_compound._system.file.folder / "free_energy.tdb"))
+        database = pycalphad.Database(
+            str(with_compound._landscape.system.file.folder / "free_energy.tdb")
+        )
         for point in with_compound.transitions:
             x = np.clip(point.fractions[1], 1e-6, 1 - 1e-6)
             kelvins = point.mean + 0.4 * point.sampling_error * np.array([-1, 1])

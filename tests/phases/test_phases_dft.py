@@ -277,7 +277,12 @@ def test_a_miscibility_gap_and_its_critical_point(use, tmp_path, capsys):
     assert main([*words[:4], "--no-tie-lines"]) == 2
     assert "leave out --no-tie-lines" in capsys.readouterr().err
     # the point moves by one atom, and keeps its cells
-    cells = SmallCells(diagram, small_starts(diagram._system, 32), Path("verify/cells-32"), print)
+    cells = SmallCells(
+        diagram._landscape,
+        small_starts(diagram._landscape.system, 32),
+        Path("verify/cells-32"),
+        print,
+    )
     before = places_of_tie_lines(cells)
     (point,) = diagram.transitions
     diagram.transitions[0] = replace(point, fractions=(point.fractions[0] + 1 / 32,))

@@ -13,7 +13,7 @@ from scipy.optimize import brentq, fsolve
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import _plan, _workflow, analyse, run
-from quorum_md.phases._report import lines, shortfalls
+from quorum_md.phases._output.report import lines, shortfalls
 
 TWO = 'fcc = { structure = "fcc", formula = "Cu" }\nmelt = { melt = "Cu" }'
 THREE = TWO + '\nbcc = { structure = "bcc", formula = "Cu" }'
@@ -126,7 +126,7 @@ def test_free_energy_has_the_momenta_and_true_errors_far_from_its_anchors(meltin
 
 def test_steps_go_to_the_anchor_that_dissipates(melting, tmp_path):
     melting["melt"], melting["fcc"] = replace(MELT, friction_eV=10.0), replace(FCC, friction_eV=0.1)
-    crystal, melt = diagram_of(tmp_path, TWO, RANGE, "[goal]\nerror_K = 4")._surveys
+    crystal, melt = diagram_of(tmp_path, TWO, RANGE, "[goal]\nerror_K = 4")._landscape.surveys
     of_crystal, of_melt = (
         sum(x.steps for x in survey.anchors.values()) for survey in (crystal, melt)
     )
@@ -206,14 +206,14 @@ def test_short_states_that_disagree_are_run_longer(melting, tmp_path, monkeypatc
     monkeypatch.setattr(_plan, "_SHORT", short)
     use(monkeypatch, melting)
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [800, 1900]", "[goal]\nerror_K = 60")
-    assert diagram._phases[1].is_uneven == (verdict != "ok")
+    assert diagram._landscape.free_energies[1].is_uneven == (verdict != "ok")
     assert diagram.transitions[0].verdict == verdict
 
 
 def test_crystal_whose_atoms_diffuse_is_anchored_colder(melting, tmp_path):
     melting["fcc"] = replace(FCC, strays=lambda T, P, x: T > 1150)
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [1000, 1500]")
-    assert max(diagram._surveys[0].anchors).temperature_K < 1150
+    assert max(diagram._landscape.surveys[0].anchors).temperature_K < 1150
     assert abs(score(diagram.transitions[0], 1300)) < 3
     (sentence,) = shortfalls(diagram_of(tmp_path, TWO, "temperatures_K = [1200, 1500]"))
     assert "cannot be anchored" in sentence
@@ -262,7 +262,15 @@ def test_lines_and_triple_point(melting, tmp_path):
     assert 0.4 < rms(scores) < 1.7
     assert 0.5 < rms(on_lines) < 1.5
     assert (
-        main(["phases", diagram._system.file.path, "--analyse", "--plot", str(tmp_path / "p.png")])
+        main(
+            [
+                "phases",
+                diagram._landscape.system.file.path,
+                "--analyse",
+                "--plot",
+                str(tmp_path / "p.png"),
+            ]
+        )
         == 0
     )
 
@@ -271,9 +279,9 @@ def test_pressures_are_added_where_their_gaps_limit_the_error(melting, tmp_path)
     melting["fcc"] = Model(lambda T, P, x: FCC.excess(T, P, x) + 0.004 * np.sin(P))
     state, more = "temperatures_K = [1250, 1350]\npressure_GPa = [0, 8]", "[goal]\nerror_meV = 0.5"
     diagram = diagram_of(tmp_path, TWO.split("\n")[0], state, more)
-    assert len(diagram._surveys[0].columns) > 3
+    assert len(diagram._landscape.surveys[0].columns) > 3
     found = diagram.free_energy("fcc", 1300, np.arange(9))
-    exact = melting["fcc"].g(diagram._system.phases[0], 1300, np.arange(9), 0)
+    exact = melting["fcc"].g(diagram._landscape.system.phases[0], 1300, np.arange(9), 0)
     assert found.sampling_error.max() < 6e-4
     assert np.ptp(found.mean - exact) < 4 * found.sampling_error.max()
 
@@ -308,7 +316,7 @@ def test_smaller_error_wider_range_and_further_phase_keep_what_has_run(melting, 
     assert diagram.transitions[0].sampling_error <= 4
     after = blocks_in(tmp_path)
     assert before.items() < after.items()
-    assert run(diagram._system.file.path, Alone()) == 0
+    assert run(diagram._landscape.system.file.path, Alone()) == 0
     assert blocks_in(tmp_path) == after
 
 
@@ -330,7 +338,7 @@ def test_other_input_in_a_finished_folder_is_refused(melting, tmp_path, phases, 
 
 
 def test_damaged_block_is_named_and_its_removal_helps(melting, tmp_path):
-    path = diagram_of(tmp_path, TWO, RANGE, "[goal]\nerror_K = 30")._system.file.path
+    path = diagram_of(tmp_path, TWO, RANGE, "[goal]\nerror_K = 30")._landscape.system.file.path
     for block in (
         next(tmp_path.glob(f"phases/melt/{kind}-*/00000.npz")) for kind in ("state", "anchor")
     ):
@@ -349,7 +357,7 @@ def test_damaged_block_is_named_and_its_removal_helps(melting, tmp_path):
     [("error_K = 1", "atoms = 1200"), ("error_K = 3\nmost_steps = 1", "most_steps")],
 )
 def test_goal_that_is_out_of_reach_ends_with_advice(melting, tmp_path, capsys, goal, advice):
-    path = diagram_of(tmp_path, TWO, RANGE, f"[goal]\n{goal}")._system.file.path
+    path = diagram_of(tmp_path, TWO, RANGE, f"[goal]\n{goal}")._landscape.system.file.path
     assert main(["phases", path, "--analyse"]) == 1
     assert advice in " ".join(capsys.readouterr().out.split())
 

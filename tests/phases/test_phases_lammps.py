@@ -14,12 +14,15 @@ from ase.build import bulk
 from ase.neighborlist import neighbor_list
 from mpi4py import MPI
 
-from quorum_md._material import stability as _order
+from quorum_md._material import stability
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin
-from quorum_md.phases import _anchor_run, _potential, _state_run, analyse, run
-from quorum_md.phases._report import shortfalls
+from quorum_md.phases import analyse, run
+from quorum_md.phases._output.report import shortfalls
+from quorum_md.phases._runs import anchor_run as _anchor_run
+from quorum_md.phases._runs import potential as _potential
+from quorum_md.phases._runs import state_run as _state_run
 from quorum_md.units import BOLTZMANN_EV_K as K
 
 BIN = Path(sys.executable).parent
@@ -117,7 +120,7 @@ def test_melt_of_two_alike_elements_has_the_entropy_of_mixing_and_their_masses(t
 
 
 def changes_of(diagram):
-    columns = diagram._surveys[0].columns.values()
+    columns = diagram._landscape.surveys[0].columns.values()
     return {change for column in columns for change in column.changes.values()}
 
 
@@ -148,12 +151,12 @@ def test_slow_melt_gets_the_steps_to_flow(tmp_path, monkeypatch):
     record = _state_run._Run.record
 
     def demanding(run, n_steps):
-        monkeypatch.setattr(_order, "_FLOW", 4.0)  # more than the first 1000 steps reach
+        monkeypatch.setattr(stability, "_FLOW", 4.0)  # more than the first 1000 steps reach
         return record(run, n_steps)
 
     monkeypatch.setattr(_state_run._Run, "record", demanding)
     diagram = diagram_of(tmp_path, ARGON, "temperatures_K = 55", 'x = { melt = "Ar", atoms = 108 }')
-    (state,) = diagram._surveys[0].states.values()
+    (state,) = diagram._landscape.surveys[0].states.values()
     assert 1000 < state.steps <= 6000
 
 
@@ -266,7 +269,7 @@ def test_swaps_of_any_pair_style_give_the_ideal_solution(tmp_path):
         'elements = ["Ar", "Kr"]',
     )
     gaps_kT, errors_kT = [], []
-    for state in (x for x in diagram._surveys[0].states.values() if x.state.fraction):
+    for state in (x for x in diagram._landscape.surveys[0].states.values() if x.state.fraction):
         (slope,), (kelvin, _, x) = (m for m in state.means if m.kind == "slope"), state.state
         gaps_kT.append(slope.value_eV / (K * kelvin) - np.log(x / (1 - x)))
         errors_kT.append(

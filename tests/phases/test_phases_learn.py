@@ -11,15 +11,15 @@ from made_up_phases import Alone, K, Model
 from test_phases_dft import MODELS, changed, dft, use  # noqa: F401  a fixture
 
 from quorum_md.files import read_json, write_json
-from quorum_md.learning import _by_phases
-from quorum_md.learning._folder import Folder
 from quorum_md.learning._goals import goal_of, melting_point
 from quorum_md.learning._plan import make_plan
+from quorum_md.learning._runs import by_phases as _by_phases
+from quorum_md.learning._runs.melting import MeltingRun
+from quorum_md.learning._runs.snapshots import Conditions
+from quorum_md.learning._state.folder import Folder
+from quorum_md.learning._state.rounds import Value
 from quorum_md.learning.input import read_learn
 from quorum_md.learning.labels import NeedsPerson
-from quorum_md.learning.melting import MeltingRun
-from quorum_md.learning.rounds import Value
-from quorum_md.learning.snapshots import Conditions
 from quorum_md.phases import run
 
 INPUT = """[structure]
@@ -161,7 +161,7 @@ def test_a_box_that_is_too_small_for_the_error_needs_a_person(
     phases, monkeypatch, timestep_kT, advice
 ):
     """More atoms are advised only where the time step leaves room for the error."""
-    monkeypatch.setattr("quorum_md.phases._free_energy.TIMESTEP_ERROR_KT", timestep_kT)
+    monkeypatch.setattr("quorum_md.phases._fit.free_energy.TIMESTEP_ERROR_KT", timestep_kT)
     phases({"fcc": CRYSTAL, "bcc": replace(BCC, offsets=lambda *_: OFFSETS_EV / 3)})
     with pytest.raises(NeedsPerson, match=advice):
         Loop("transition_temperature", 1500, 4, TWO).value()

@@ -13,7 +13,8 @@ from mpi4py import MPI
 from scipy.integrate import trapezoid
 
 from quorum_md.lammps import plugin
-from quorum_md.phases import _state_run, analyse, run
+from quorum_md.phases import analyse, run
+from quorum_md.phases._runs import state_run as _state_run
 from quorum_md.units import BOLTZMANN_EV_K, EV_A3_GPA
 
 pytestmark = pytest.mark.slow
@@ -83,7 +84,7 @@ def test_melting_line_of_lennard_jones_obeys_clausius_and_clapeyron(tmp_path):
         np.interp(
             found.mean, *np.transpose([(x[0], y.volume_A3) for x, y in survey.states.items()])
         )
-        for survey in alone._surveys
+        for survey in alone._landscape.surveys
     )
     slope = (melt - crystal) / EV_A3_GPA / (found.entropy_k * BOLTZMANN_EV_K)
     assert slopes[-1] == pytest.approx(slope, rel=0.06)
@@ -102,7 +103,7 @@ def test_hcp_titanium_turns_into_bcc_only_with_three_free_edges(tmp_path):
     (tmp_path / "phases.toml").write_text("\n".join(lines))
     diagram = diagram_of(str(tmp_path / "phases.toml"))
     assert diagram.phases == ("hcp", "bcc")
-    (column,) = diagram._surveys[0].columns.values()
+    (column,) = diagram._landscape.surveys[0].columns.values()
     assert "Bragg" in "".join(column.changes.values())
     gap = diagram.difference("bcc", "hcp", 700)
     assert gap.mean > 5 * gap.sampling_error  # one that had turned would have the G of bcc

@@ -25,10 +25,10 @@ from test_phases_lammps import write as write_for_lammps
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import _additions, _workflow, analyse, run
-from quorum_md.phases._additions_report import added_numbers
-from quorum_md.phases._quantum import TERM
-from quorum_md.phases._report import lines, shortfalls, status
-from quorum_md.phases._surface import states_of, value_at
+from quorum_md.phases._fit.surface import states_of, value_at
+from quorum_md.phases._nuclei.term import TERM
+from quorum_md.phases._output.additions import added_numbers
+from quorum_md.phases._output.report import lines, shortfalls, status
 
 COPPER = 'fcc = { structure = "fcc", formula = "Cu" }'
 TWO = COPPER + '\nmelt = { melt = "Cu" }'
@@ -80,7 +80,7 @@ def drawn(monkeypatch):
 
 def added_eV(diagram, kelvins):
     """The term of the nuclei in the first phase, and its error without the time step's."""
-    term, states = diagram._phases[0].terms[TERM], states_of(kelvins, 0, 0)
+    term, states = diagram._landscape.free_energies[0].terms[TERM], states_of(kelvins, 0, 0)
     return term(states), term.variance(value_at(states)) ** 0.5
 
 
@@ -116,7 +116,7 @@ def test_nodes_and_beads_leave_less_than_is_allowed_for(drawn, monkeypatch, tmp_
 def test_estimate_of_the_higher_orders_is_right(drawn, tmp_path, kelvin):
     diagram = diagram_of(tmp_path, COPPER, f"temperatures_K = {kelvin}{FIRST}")
     whole_eV, first_eV = exact_eV("fcc", kelvin)
-    estimate_eV = diagram._phases[0].nuclei.left_out_eV(states_of(kelvin, 0, 0))
+    estimate_eV = diagram._landscape.free_energies[0].nuclei.left_out_eV(states_of(kelvin, 0, 0))
     assert estimate_eV == pytest.approx(whole_eV - first_eV, rel=0.12)
     found = diagram.free_energy("fcc", kelvin)
     missed = (first_eV - whole_eV) / found.sampling_error
@@ -258,7 +258,7 @@ def test_compound_of_two_masses_with_free_edges_on_two_ranks_after_a_stop(tmp_pa
     assert child.wait(300) == 3
     assert subprocess.run(command, timeout=900, check=False).returncode == 0
     diagram = analyse(path)
-    assert diagram._system.phases[0].freedom == "edges"
+    assert diagram._landscape.system.phases[0].freedom == "edges"
     assert abs(score(diagram, [2000, 2000, 200, 200] * 8)) < 3
 
 
@@ -279,6 +279,6 @@ def test_ring_polymers_in_a_skew_cell_and_at_a_fixed_volume(tmp_path, freedom):
         path = write_for_lammps(folder, SCRIPT + "mass 1 600", state, phases, more)
         assert run(path, MPI.COMM_WORLD) == 0
         diagram = analyse(path)
-        assert diagram._system.phases[0].freedom == freedom
+        assert diagram._landscape.system.phases[0].freedom == freedom
         scores.append(score(diagram, 600))
     assert abs(sum(scores)) / 2 < 3 and rms(scores) < 2

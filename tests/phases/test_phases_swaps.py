@@ -18,16 +18,16 @@ from scipy.special import xlogy
 from quorum_md._material.stability import Watch
 from quorum_md.errors import QuorumError
 from quorum_md.phases import analyse, run
-from quorum_md.phases._balance import Balance
-from quorum_md.phases._box import Bench
-from quorum_md.phases._free_energy import _error_eV
+from quorum_md.phases._fit.balance import Balance
+from quorum_md.phases._fit.free_energy import _error_eV
+from quorum_md.phases._fit.measurements import _of_swaps, state_means
+from quorum_md.phases._fit.surface import states_of, value_at
 from quorum_md.phases._grid import State
-from quorum_md.phases._measurements import _of_swaps, state_means
-from quorum_md.phases._potential import read_potential
-from quorum_md.phases._state_run import run_state
-from quorum_md.phases._store import Store
-from quorum_md.phases._surface import states_of, value_at
-from quorum_md.phases._swaps import KAPPA_KT
+from quorum_md.phases._runs.box import Bench
+from quorum_md.phases._runs.potential import read_potential
+from quorum_md.phases._runs.state_run import run_state
+from quorum_md.phases._runs.store import Store
+from quorum_md.phases._runs.swaps import KAPPA_KT
 from quorum_md.phases._system import read_system
 from quorum_md.verification import verify_transitions
 
@@ -89,11 +89,11 @@ def slope_scores(path, kelvin, fractions, exact_eV, monkeypatch):
 
 def mixing(diagram, kelvins, x):
     """G of a solution above the line between its pure ends, as values and errors."""
-    (phase,), states = diagram._phases, states_of(kelvins, 0.0, x).reshape(-1, 3)
+    (phase,), states = diagram._landscape.free_energies, states_of(kelvins, 0.0, x).reshape(-1, 3)
     x = states[:, 2]
     ends = (value_at(states_of(states[:, 0], 0.0, end)) for end in (0, 1))
     stencil = value_at(states).plus(next(ends).times(x - 1)).plus(next(ends).times(-x))
-    return Balance([(phase, stencil)]).result(diagram._origin)
+    return Balance([(phase, stencil)]).result(diagram._landscape.origin)
 
 
 def test_swaps_of_a_model_give_the_ideal_solution(tmp_path, monkeypatch):

@@ -14,9 +14,9 @@ from test_phases_lammps import diagram_of as diagram_of_lammps
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import _additions, analyse
-from quorum_md.phases._report import shortfalls, status
+from quorum_md.phases._defects.vacancy import COUPLINGS
+from quorum_md.phases._output.report import shortfalls, status
 from quorum_md.phases._system import read_system
-from quorum_md.phases._vacancy import COUPLINGS
 
 COPPER = 'fcc = { structure = "fcc", formula = "Cu", vacancy = true }'
 ARGON = COPPER.replace("Cu", "Ar")
@@ -164,6 +164,6 @@ def test_walls_keep_the_vacancy_of_a_hot_crystal_on_its_site(monkeypatch, tmp_pa
     state, more = "temperatures_K = 1350", "[goal]\nvacancy_meV = 15\n[run]\natoms = 108"
     held = diagram_of_lammps(tmp_path / "walls", script, state, COPPER, more)
     assert held.vacancy("fcc", 1350).verdict == "ok"
-    monkeypatch.setattr("quorum_md.phases._vacancy_run._WALL", 0.0)
+    monkeypatch.setattr("quorum_md.phases._defects.run._WALL", 0.0)
     free = diagram_of_lammps(tmp_path / "none", script, state, COPPER, more)
     assert "leave their sites" in shortfalls(free)[0]

@@ -9,13 +9,20 @@ from ..errors import QuorumError, warn
 from ..figures import save
 from ..files import STOPPED
 from ..mpi import run_on_all
-from ..phases import analyse, run
-from ..phases._figure import figure
-from ..phases._potential import read_potential
-from ..phases._report import describe, lines, numbers, shortfalls, status
-from ..phases._system import read_system
-from ..phases._tables import write_tables
-from ..phases._workflow import check
+from ..phases import run
+from ..phases._inner import (
+    check,
+    describe,
+    figure,
+    lines,
+    numbers,
+    read_landscape,
+    read_potential,
+    read_system,
+    shortfalls,
+    status,
+    write_tables,
+)
 from . import write_report
 from .simulations import tell
 
@@ -45,7 +52,7 @@ def run_phases(args: argparse.Namespace) -> int:
         return int(world.bcast(code))
 
     if args.status:
-        print(*status(analyse(path)), sep="\n")
+        print(*status(read_landscape(path)), sep="\n")
         return 0
     if args.analyse:
         return _show(args)
@@ -53,7 +60,7 @@ def run_phases(args: argparse.Namespace) -> int:
 
 
 def _show(args: argparse.Namespace) -> int:
-    diagram = analyse(args.input)
+    diagram = read_landscape(args.input)
     write_tables(diagram)
     if not (args.json and write_report(args.json, numbers(diagram))):
         print(*lines(diagram), sep="\n", flush=True)

@@ -30,8 +30,7 @@ from ..verification import (
     verify_melting_point,
     verify_transitions,
 )
-from ..verification._figure import figure
-from ..verification._single_points import is_code
+from ..verification._inner import figure, is_code
 from . import write_report
 from .learn import _signals_as_ctrl_c
 from .reweight import _reading, runs_of

@@ -17,9 +17,8 @@ from .simulations import tell
 
 def run_learn(args: argparse.Namespace) -> int:
     """Run the loop, check its input, or show what it has found."""
-    from ..learning import _report
-    from ..learning.input import read_learn
-    from ..learning.loop import learn
+    from ..learning import learn
+    from ..learning._inner import check, numbers, read_learn, status
 
     with_dft, report = getattr(args, "dft", False), getattr(args, "json", None)
     if with_dft and not args.check:
@@ -31,16 +30,16 @@ def run_learn(args: argparse.Namespace) -> int:
         try:
             with _signals_as_ctrl_c():
                 if args.check:
-                    return _report.check(read_learn(args.input), tell, with_dft)
+                    return check(read_learn(args.input), tell, with_dft)
                 if args.status:
-                    code = _report.status(read_learn(args.input), tell)
+                    code = status(read_learn(args.input), tell)
                 else:
                     code = learn(args.input, tell=tell)
         except KeyboardInterrupt:
             tell(f"interrupted; `quorum learn {args.input}` goes on")
             return STOPPED
     if report:
-        write_report(report, _report.numbers(read_learn(args.input)))
+        write_report(report, numbers(read_learn(args.input)))
     return code
 
 

@@ -21,7 +21,7 @@ from ..figures.draw import figure
 from ..figures.series import Averages, as_text
 from ..magnetism import curie_temperature, read_couplings
 from ..outputs import TableFile
-from ..pinning.report import both_errors
+from ..pinning._inner import both_errors
 from ..structures.read import _read_without_options
 from . import write_report
 from ._former_options import with_current_names

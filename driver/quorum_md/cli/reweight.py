@@ -17,8 +17,8 @@ from ..analysis._sections import misses, trajectory_of_each
 from ..averages.explain import explain
 from ..checks import expect
 from ..errors import QuorumError, warn
-from ..exchange.records import read_exchange
-from ..exchange.report import figure as exchange_figure
+from ..exchange._inner import figure as exchange_figure
+from ..exchange._inner import read_exchange
 from ..figures import draw, save, series
 from ..figures.average import figure, unit_symbol
 from ..observables import load_function

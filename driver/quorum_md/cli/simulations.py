@@ -82,10 +82,7 @@ def tell(text: str) -> None:
 def run_remd(args: argparse.Namespace) -> int:
     """Plan, check, inspect or run a ladder; a failure on one rank ends all ranks."""
     began = time.monotonic()
-    from ..exchange.input import check_scripts, read_remd
-    from ..exchange.records import by_replica
-    from ..exchange.report import status
-    from ..exchange.run import run
+    from ..exchange._inner import by_replica, check_scripts, read_remd, run, status
     from ..mpi import run_on_all
 
     if args.plan:
@@ -116,26 +113,31 @@ def run_remd(args: argparse.Namespace) -> int:
 
 
 def _plan(args: argparse.Namespace, files: list[str]) -> None:
-    from ..exchange import report as ladders
+    from ..exchange._inner import (
+        heat_capacities,
+        ladder_of_heat_capacity,
+        ladder_of_statistics,
+        report,
+    )
 
     n_sources = bool(files) + (args.atoms is not None) + (args.heat_capacity is not None)
     if n_sources != 1:
         raise QuorumError(f"--plan: got {n_sources} of files, --atoms, --heat-capacity; give one")
-    ladder = ladders.ladder_of_statistics(files[0]) if files else None
+    ladder = ladder_of_statistics(files[0]) if files else None
     if (ladder is None) == (not args.range) or (ladder and len(files) > 1):
         raise QuorumError("--plan: give --range LOW HIGH in K, or one ladder.dat without it")
     if ladder is None:
         capacities = []
         for path in files:
-            capacities += ladders.heat_capacities(path, args.temperature, args.pressure)
+            capacities += heat_capacities(path, args.temperature, args.pressure)
         for kelvin, value, error in capacities:
             print(f"# heat capacity {value:.1f} +- {error:.1f} k at {kelvin:.0f} K")
         low, high = args.range
         if not files:
             value = 1.5 * args.atoms if args.heat_capacity is None else args.heat_capacity
             capacities = [(low, value, 0.0)]
-        ladder = ladders.ladder_of_heat_capacity(low, high, capacities)
-    print(ladders.report(ladder, args.replicas, args.acceptance), end="")
+        ladder = ladder_of_heat_capacity(low, high, capacities)
+    print(report(ladder, args.replicas, args.acceptance), end="")
 
 
 def run_pin(args: argparse.Namespace) -> int:
@@ -143,9 +145,16 @@ def run_pin(args: argparse.Namespace) -> int:
     began, path = time.monotonic(), args.input
     from ..mpi import run_on_all
     from ..pinning import analyse, run
-    from ..pinning.input import read_pin
-    from ..pinning.prepare import cost, describe, list_jobs, make_ready
-    from ..pinning.report import draw, lines, numbers
+    from ..pinning._inner import (
+        cost,
+        describe,
+        draw,
+        lines,
+        list_jobs,
+        make_ready,
+        numbers,
+        read_pin,
+    )
 
     if args.step == "analyse":
         folder = path if Path(path).is_dir() else read_pin(path).folder

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Annotated, Any
 
 from .. import _limits
+from .._ladders import SCHEMES, _check_size, geometric
 from .._limits import at_most
 from .._material.potential import (
     ATOM_STYLES,
@@ -35,7 +36,6 @@ from ..runs.lammps.script import Script as Settings
 from ..toml_input import InputFile, read_file
 from ..units import LAMMPS_UNITS
 from ..values import Element, FilePath, either, path
-from .ladders import SCHEMES, _check_size, geometric
 
 # LAMMPS variables that every script gets, besides those of [lammps] variables. `seed` changes at
 # every checkpoint, for noise that restart files do not continue (fix langevin). `chain_seed` stays

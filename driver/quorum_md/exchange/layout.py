@@ -17,7 +17,7 @@ import numpy.typing as npt
 from .._spellings import name_of
 from ..arrays import Array
 from ..errors import QuorumError
-from ..files import CONTINUE, reading, writing
+from ..lammps._forces import read_forces, write_forces
 from ..lammps.replica import Configuration, F, Replica, Sample, SystemFacts, check_masses
 from ..units import thermal_energy_eV
 from .input import RemdFile, _potential_of, members_of, script_lines
@@ -99,20 +99,6 @@ def seed_of(seed: int, state: int, attempt: int) -> int:
     counter = (1 << 120) + (state << 60) + attempt
     drawn = np.random.Philox(key=seed, counter=counter).random_raw()
     return 1 + drawn % 900_000_000  # the largest seed of LAMMPS's generators
-
-
-def write_forces(restart: Path, forces: Array) -> None:
-    """Write the forces (n, 3) of the last step beside a restart file, in the unit of LAMMPS."""
-    path = restart.with_suffix(".forces")
-    with writing(path, CONTINUE):
-        path.write_bytes(forces.tobytes())
-
-
-def read_forces(restart: Path) -> Array:
-    """Read the forces (n, 3) that `write_forces` has written; `QuorumError` if they are missing."""
-    path = restart.with_suffix(".forces")
-    with reading(path, "all machines of a job need the folder"):
-        return np.frombuffer(path.read_bytes()).reshape(-1, 3)
 
 
 class LammpsStates:

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, TextIO
 import numpy as np
 import numpy.typing as npt
 
+from .._ladders import reduced_energies
 from ..errors import QuorumError
 from ..files import GrowingFile, read_json, replacing, write_atomically, write_json, writing
 from ..runs._departures import Departure, of_looks, up_to
@@ -32,7 +33,6 @@ from ..runs.run import REPLICA, Bias, ColumnRoles, Run
 from ..tables import Column, PathLike, Table
 from ..toml_input import from_table
 from ..units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
-from .ladders import reduced_energies
 
 if TYPE_CHECKING:
     import h5py

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from .. import _ladders as ladders
+from .._ladders import Exchange, Mixing
 from ..arrays import Array
 from ..averages.ensemble import reference_energies
 from ..averages.timeseries import variance_of_mean
@@ -23,8 +25,6 @@ from ..runs.ipi import load_run
 from ..runs.ipi_files import read_properties
 from ..runs.read import Request, kind_of, read_runs
 from ..units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
-from . import ladders
-from .ladders import Exchange, Mixing
 from .records import JournalHeader, JournalRows, read_rows, reduced_matrix
 
 if TYPE_CHECKING:

@@ -20,6 +20,7 @@ import numpy.typing as npt
 
 from .. import files
 from .._formats import Format
+from .._ladders import RARE, Exchange, Mixing, plan
 from ..arrays import Array
 from ..checks import duration_s
 from ..errors import QuorumError, progress
@@ -27,7 +28,6 @@ from ..lammps.replica import TYPE, Configuration, Sample, SystemFacts, X
 from ..mpi import same_files
 from . import records
 from .input import RemdFile, biases_of, files_of, script_identity
-from .ladders import RARE, Exchange, Mixing, plan
 from .layout import LammpsStates
 
 

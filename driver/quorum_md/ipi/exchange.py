@@ -15,9 +15,9 @@ from ipi.utils.io import open_backup
 from ipi.utils.softexit import softexit
 from ipi.utils.units import Constants, unit_to_user
 
+from .._ladders import SCHEMES, Exchange, Mixing, statistics_table
 from ..checks import at_least, expect, one_of
 from ..errors import QuorumError, warn
-from ..exchange import SCHEMES, Exchange, Mixing, statistics_table
 from ..files import write_atomically
 from ..values import either
 from . import patches

@@ -18,7 +18,7 @@ from .._remedies import Remedy, worded
 from ..errors import QuorumError
 from ..files import _fingerprint
 from ._alloy import _atomic_volume_A3, fractions_of
-from ._formats import ROUNDS, ROUNDS_FORMAT
+from ._state.formats import ROUNDS, ROUNDS_FORMAT
 from .cells import k_points, scaled
 from .input import LearnFile, StructureTable
 

@@ -17,15 +17,15 @@ from .._reasons import Problem, problem_in
 from ..errors import QuorumError
 from ..lammps import plugin
 from ..native import installed_version
-from ..pinning.crystal import _check_interface as check_interface
+from ..pinning._inner import check_interface
 from ._alloy import Alloy, alloy_of
-from ._by_phases import first_obstacle
 from ._crystal import barostat_of, is_crystal_of, read_cell
 from ._observable import resolved_observable
+from ._runs.by_phases import first_obstacle
+from ._runs.snapshots import CRYSTAL
 from .cells import k_points, large_cell, scaled, small_cells
 from .input import _TRANSITION, MELTING_POINT, LearnFile, _warn_of_unused_keys
 from .labels import _code_of
-from .snapshots import CRYSTAL
 
 RUN_ATOMS, BOX_ATOMS = 64, 500  # smallest numbers in runs of a crystal, and beside its melt
 _MELT_ATOMS = 16  # smallest number in a cell of a melt

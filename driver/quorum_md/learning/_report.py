@@ -18,14 +18,14 @@ from .._remedies import worded
 from ..errors import QuorumError, few
 from ..files import STOPPED
 from ..lammps import plugin
-from ._folder import Folder
 from ._goals import goal_of
 from ._plan import Plan, check_programs, make_plan
-from ._verified import DftValue
+from ._state.folder import Folder
+from ._state.rounds import Value, model_of, read_rounds
+from ._state.verified import DftValue
 from .cells import near_structures
 from .input import _REMEDIES, LearnFile
 from .loop import _N_CHECKED, MET, PERSON, _least_calculations
-from .rounds import Value, model_of, read_rounds
 
 Tell = Callable[[str], None]
 _TRIAL = "trial"  # name of the calculation of --dft
@@ -45,7 +45,7 @@ def numbers(file: LearnFile) -> dict[str, Any]:
     """The content of --json: the values of the last round, in the form of `quorum reweight`."""
     folder, average = Folder(file), file.settings.average
     rounds, sections = folder.rounds, list[dict[str, Any]]()
-    compared = rounds._compared(rounds.rounds[-1]) if rounds.rounds else []
+    compared = rounds.compared(rounds.rounds[-1]) if rounds.rounds else []
     for kelvin in average.temperatures_K:
         values = [(value, dft) for value, dft, _ in compared if value.temperature_K == kelvin]
         inputs = {"temperature_K": kelvin, "pressure_GPa": average.pressure_GPa, "n_atoms": None}

@@ -11,7 +11,7 @@ from .._dft.store import NAME
 from .._limits import SINGLE_POINTS
 from ._goals import Goal
 from ._goals.study import Study
-from ._verified import Record, n_points_of
+from ._state.verified import Record, n_points_of
 
 _HELD_OUT = 4  # one in so many single points judges later fits, and the others are fitted to
 
@@ -69,7 +69,7 @@ def _n_needed(goal: Goal, record: Record, n: int) -> float:
         math.inf
         if dft.contradicts(error) or dft.correction.run_error > error
         else math.ceil(n * (dft.correction.single_point_error / error) ** 2)
-        for _, dft, error in rounds._compared(rounds.rounds[-1])
+        for _, dft, error in rounds.compared(rounds.rounds[-1])
         if dft is not None
     ]
     return max(needs, default=0)

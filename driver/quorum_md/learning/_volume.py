@@ -14,9 +14,9 @@ from .._dft.labeller import NeedsPerson
 from .._dft.store import NAME
 from ..units import EV_A3_GPA
 from ._crystal import is_crystal_of
-from ._folder import Folder
 from ._observable import allowed_strain
 from ._plan import Plan
+from ._state.folder import Folder
 from .cells import STRAINS, scaled
 
 _MOST_SCALED = 5  # times that the crystal is sought at other volumes

@@ -19,7 +19,7 @@ from ..elements import atomic_number, formula
 from ..errors import QuorumError
 from ..toml_input import InputFile, read_file
 from ..values import FilePath, either, meant
-from ..verification._results import USUAL_POINTS
+from ..verification._inner import USUAL_POINTS
 from ._alloy import fractions_of
 
 ENGINES = ("lammps", "i-pi")

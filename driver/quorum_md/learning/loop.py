@@ -6,7 +6,7 @@ All that is done is in files, and is not done again: a loop that was stopped or 
     learn/labels.extxyz       all DFT results; dft/ has the calculations
     learn/round-03/model.pt   the committee of a round, and a folder for each of its runs
 
-`_folder` says what each of these depends on.
+`_state.folder` says what each of these depends on.
 """
 
 from __future__ import annotations
@@ -36,18 +36,18 @@ from ..lammps import plugin
 from ..models import Potential, load_potential
 from ..structures._write import write_frames
 from ..structures.read import read_frames
-from ._folder import Folder
 from ._goals import Goal, Wanted, goal_of
 from ._goals.goal import HELD_OUT, N_FIRST, N_NEAR
 from ._goals.study import NotCovered, Study
 from ._plan import Plan, check_programs, make_plan
-from ._verified import BEGUN, ENDED, MEASURED, OUTDATED, UNPAID, Record
+from ._runs.snapshots import HALTED, MELT, STRAINED_MELT, Conditions
+from ._state.folder import Folder
+from ._state.rounds import Round, Value, model_of
+from ._state.verified import BEGUN, ENDED, MEASURED, OUTDATED, UNPAID, Record
 from ._verifying import measure
 from .cells import STRAINS
 from .input import _REMEDIES, LearnFile, read_learn
 from .labels import LABELS, Labels, NeedsPerson, OutOfTime
-from .rounds import Round, Value, model_of
-from .snapshots import HALTED, MELT, STRAINED_MELT, Conditions
 
 WANTED, MELTS, CHECKED = "wanted.extxyz", "melts.extxyz", "checked.extxyz"
 MET, PERSON = 0, 4  # exit codes, beside STOPPED for a budget that is spent
@@ -140,18 +140,18 @@ class _Loop:
         if numbers:
             return [line for number in numbers for line in state.lines(number - 1)]
         self._decide_on_verification()
-        if (record := state._record) and record.stage in (BEGUN, MEASURED):
+        if (record := state.record) and record.stage in (BEGUN, MEASURED):
             return self._verify(record)
         if state.is_done:  # by an earlier check, as the budget lacks a verification
             return []
-        if state._is_stuck:
+        if state.is_stuck:
             raise NeedsPerson(self.folder.sentence())
-        if state._awaits_budget:
+        if state.awaits_budget:
             raise OutOfTime
         is_verified = record is not None and bool(record.corrections)
         if state.is_met and math.isnan(state.rounds[-1].check) and not is_verified:
             self._check(len(state.rounds))
-            return state._last_lines(state.rounds[-1])[-1:]
+            return state.last_lines(state.rounds[-1])[-1:]
         state.add(self._round(len(state.rounds)))
         return state.lines(len(state.rounds) - 1)
 
@@ -241,7 +241,7 @@ class _Loop:
     def _first_structures(self, folder: Path) -> None:
         """DFT results for the first round, as far as earlier ones are not enough."""
         goal, rng = self.goal, self._rng(0)
-        earlier = [*self.labels.frames[: self.state._n_earlier], *self.labels.given]
+        earlier = [*self.labels.frames[: self.state.n_earlier], *self.labels.given]
         earlier = [*{atoms.info["calculation"]: atoms for atoms in earlier}.values()]
         alike = [*filter(goal.is_alike, earlier)]
         if len(alike) < len(STRAINS) + N_NEAR + N_FIRST:
@@ -343,13 +343,13 @@ class _Loop:
 
     def _decide_on_verification(self) -> None:
         """Begin to verify the last round if its errors are met, or if no later one will be."""
-        state, values, n_done = self.state, self.state._newest(), self.labels.n_done
-        if state._record and state._record.stage == OUTDATED:
-            n_done, state.rounds[-1]._verification = state._record.n_before, None
-        if state._record or not values or not state._verifies:
+        state, values, n_done = self.state, self.state.newest(), self.labels.n_done
+        if state.record and state.record.stage == OUTDATED:
+            n_done, state.rounds[-1]._verification = state.record.n_before, None
+        if state.record or not values or not state.verifies:
             return
-        is_flat, is_usable = state._is_flat_with(), all(math.isfinite(x.mean) for x in values)
-        is_near = len(state.rounds) > 1 and state._excess(values) <= _GAIN
+        is_flat, is_usable = state.is_flat_with(), all(math.isfinite(x.mean) for x in values)
+        is_near = len(state.rounds) > 1 and state.excess(values) <= _GAIN
         is_hopeful = is_near and all(x.verdict != "invalid" for x in values)
         is_begun = is_usable and n_done < state.rounds[-1].n_calculations  # for another input
         is_due = state.is_met or is_flat or (is_hopeful and self.goal.is_last_chance)
@@ -357,14 +357,14 @@ class _Loop:
             return
         n_needed = self.goal.n_verifying
         if not is_usable:
-            state._begin_verification(n_done, ENDED)
+            state.begin_verification(n_done, ENDED)
         elif n_needed <= max(0, self.settings.dft.calculations - n_done):
-            state._begin_verification(n_done)
+            state.begin_verification(n_done)
         else:
             is_checked = state.is_met and math.isnan(state.rounds[-1].check)
-            is_checked &= not any(map(state._is_contradicted, state.rounds))
+            is_checked &= not any(map(state.is_contradicted, state.rounds))
             n_checked = _N_CHECKED if is_checked else 0
-            state._begin_verification(n_done + n_checked + n_needed, UNPAID)
+            state.begin_verification(n_done + n_checked + n_needed, UNPAID)
 
     def _verify(self, record: Record) -> list[str]:
         """Correct the values of the last round to DFT; returns the lines on it."""
@@ -374,7 +374,7 @@ class _Loop:
         if record.stage == BEGUN:
             self.tell(f"verifying round {len(state.rounds)}")
             try:
-                study = self.goal.study(*given, state._newest())
+                study = self.goal.study(*given, state.newest())
             except NotCovered as error:
                 study = Study([], list, dict.fromkeys(self.goal.plan.observables, str(error)))
             record.uncovered = study.uncovered
@@ -392,14 +392,14 @@ class _Loop:
             entry.values = self.goal.values(*given)
         record.stage = ENDED
         state.save()
-        lines = state._last_lines(entry)
-        if state._is_contradicted(entry):
+        lines = state.last_lines(entry)
+        if state.is_contradicted(entry):
             lines.append("  DFT contradicts the committee; the next fit gets these single points")
         return lines
 
     def _noisy(self, entry: Round) -> list[Value]:
         """The values that longer runs would bring to their error, if that ends the loop."""
-        compared = self.state._compared(entry)
+        compared = self.state.compared(entry)
         unmet = [x for x in compared if not (x[1] or x[0]).is_met(x[2])]
         is_enough = all(dft and dft.needs_longer_run(error) for _, dft, error in unmet)
         return [value for value, _, _ in unmet] if is_enough else []

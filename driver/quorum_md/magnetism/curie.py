@@ -11,11 +11,11 @@ from numpy.typing import NDArray
 from scipy.optimize import brentq
 
 from .. import _limits
+from .._ladders import plan
 from .._limits import at_most
 from ..arrays import Array, Integers
 from ..averages._origin import Origin
 from ..errors import QuorumError, progress
-from ..exchange import plan
 from ._verdict import judge
 from .couplings import Couplings
 from .estimates import Estimate, Pooled, with_errors

@@ -5,9 +5,9 @@ run("phases.toml", MPI.COMM_WORLD)
 print(analyse("phases.toml").transitions[0])
 """
 
-from ._binary import TieLine
+from ._boundaries.binary import TieLine
+from ._boundaries.transitions import Transition, TriplePoint
 from ._diagram import Diagram, analyse
-from ._transitions import Transition, TriplePoint
 from ._workflow import run
 
 __all__ = ["Diagram", "TieLine", "Transition", "TriplePoint", "analyse", "run"]

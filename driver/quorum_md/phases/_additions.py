@@ -10,21 +10,21 @@ import numpy as np
 
 from ..arrays import Array
 from ..units import thermal_energy_eV
-from . import _quantum_paths, _vacancy
-from ._anchor_run import anchor_start
-from ._box import Bench
-from ._diagram import Diagram
+from ._defects.run import run_vacancy, steps_of_block
+from ._defects.vacancy import COUPLINGS, Vacancy, good_blocks, wanted_states
+from ._defects.vacancy import KIND as VACANCY
+from ._fit.smooth import Datum, factors_for
+from ._fit.surface import value_at
+from ._fit.survey import Survey
 from ._grid import State
+from ._landscape import Landscape
+from ._nuclei.paths import SETTLING_STEPS, MassIntegral
+from ._nuclei.run import run_paths
+from ._nuclei.term import TERM, Nuclei
 from ._plan import Aim, Job
-from ._quantum import TERM, Nuclei
-from ._quantum_paths import MassIntegral
-from ._quantum_run import run_paths
-from ._smooth import Datum, factors_for
-from ._store import Block
-from ._surface import value_at
-from ._survey import Survey
-from ._vacancy import Vacancy, good_blocks, wanted_states
-from ._vacancy_run import run_vacancy, steps_of_block
+from ._runs.anchor_run import anchor_start
+from ._runs.box import Bench
+from ._runs.store import Block
 
 _PATH_STEPS, _STAGE_STEPS = 600, 200  # of the first block of a node; of a stage of a vacancy's
 _MOST_EVALUATIONS, _STATE_STEPS = 20_000, 3000  # of a block; of one of a classical state
@@ -35,19 +35,19 @@ _GOAL_KT, _GOAL_PART = 0.1, 0.005  # default goal of a vacancy: the larger of th
 
 def runner(kind: str) -> Callable[..., Block]:
     """The function that runs a block of an added job, with the arguments of `run_state`."""
-    return run_vacancy if kind == _vacancy.KIND else partial(run_paths, kind=kind)
+    return run_vacancy if kind == VACANCY else partial(run_paths, kind=kind)
 
 
 def failure(kind: str) -> str:
     """The words for a phase that a block of an added job has left."""
-    if kind == _vacancy.KIND:
+    if kind == VACANCY:
         return "does not hold with a vacancy"
     return "does not hold with quantum nuclei"
 
 
 def start_of(bench: Bench, job: Job, masses_Da: Mapping[str, float]) -> Block:
     """The start of the first block of an added job."""
-    if job.kind == _vacancy.KIND:
+    if job.kind == VACANCY:
         first = bench.store.blocks("state", job.state)[0]  # all blocks must have one spring
         return anchor_start(bench, job.state, [first]) | {"last_scaled": first["scaled"]}
     nuclei = Nuclei(Survey(bench.system, bench.store), masses_Da)
@@ -62,7 +62,7 @@ def first_additions(nuclei: Nuclei) -> list[Job]:
     jobs = [_path_job(x, kind, _PATH_STEPS) for x in nuclei.lacking for kind in x.lacking]
     for state in wanted_states(survey):
         has_run = {int(block["is_rising"]) for block in good_blocks(survey, state) or ()}
-        number = survey.store.next_number(_vacancy.KIND, state)
+        number = survey.store.next_number(VACANCY, state)
         numbers = [k for k in (number, number + 1) if k % 2 not in has_run]
         jobs += [_vacancy_job(survey, state, k, _STAGE_STEPS) for k in numbers]
     return jobs
@@ -77,35 +77,35 @@ def _path_job(integral: MassIntegral, kind: str, steps: float) -> Job:
     survey, n_beads = integral.survey, integral.n_beads
     number = survey.store.next_number(kind, integral.state)
     lengths = _lengths(steps, max(_MOST_EVALUATIONS / n_beads, 200))
-    in_all = sum(lengths) + (0 if number else _quantum_paths.SETTLING_STEPS)
+    in_all = sum(lengths) + (0 if number else SETTLING_STEPS)
     return Job(survey.phase.name, kind, integral.state, number, lengths, n_beads * in_all)
 
 
 def _vacancy_job(survey: Survey, state: State, number: int, steps: int) -> Job:
-    return Job(survey.phase.name, _vacancy.KIND, state, number, (steps,), steps_of_block(steps))
+    return Job(survey.phase.name, VACANCY, state, number, (steps,), steps_of_block(steps))
 
 
 def added_steps(nuclei: Nuclei) -> int:
     """Steps of the added jobs of a phase; one of P beads counts P times."""
     survey = nuclei.survey
     jobs = [(kind, state) for state, x in nuclei.integrals.items() for kind in x.kinds]
-    jobs += [(_vacancy.KIND, state) for state in survey.states if survey.phase.table.vacancy]
+    jobs += [(VACANCY, state) for state in survey.states if survey.phase.table.vacancy]
     return sum(int(block["steps"]) for job in jobs for block in survey.store.blocks(*job))
 
 
-def has_spent(diagram: Diagram) -> bool:
+def has_spent(diagram: Landscape) -> bool:
     """True if all jobs together have had the most steps that the run file allows."""
-    spent = sum(survey.steps for survey in diagram._surveys)
-    spent += sum(added_steps(phase.nuclei) for phase in diagram._phases)
-    return spent >= diagram._system.file.settings.goal.most_steps
+    spent = sum(survey.steps for survey in diagram.surveys)
+    spent += sum(added_steps(phase.nuclei) for phase in diagram.free_energies)
+    return spent >= diagram.system.file.settings.goal.most_steps
 
 
-def further_additions(diagram: Diagram, aims: Sequence[Aim]) -> tuple[list[Job], str]:
+def further_additions(diagram: Landscape, aims: Sequence[Aim]) -> tuple[list[Job], str]:
     """The added jobs of the next round, and a line on what they are for."""
     if has_spent(diagram):
         return [], ""
     jobs, line = _of_nuclei(diagram, aims)
-    for vacancy in diagram._vacancies.values():
+    for vacancy in diagram.vacancies.values():
         own = _of_vacancy(vacancy)
         if own and not jobs:
             line = "{}: ± {:.2g} meV, goal {:.2g}".format(*farthest(vacancy))
@@ -117,12 +117,12 @@ def _more_steps(datum: Datum, factor: float, least: int) -> float:
     return max(min(factor - 1, _GROWTH) * datum.steps, least)
 
 
-def _of_nuclei(diagram: Diagram, aims: Sequence[Aim]) -> tuple[list[Job], str]:
+def _of_nuclei(diagram: Landscape, aims: Sequence[Aim]) -> tuple[list[Job], str]:
     """Jobs that lower the errors which the nuclei give to the aims.
 
     All terms together get a part of a goal's variance, and the nuclei a part of what is left of it.
     """
-    measured = [(x, x.nuclei.factor) for x in diagram._phases if x.nuclei.factor is not None]
+    measured = [(x, x.nuclei.factor) for x in diagram.free_energies if x.nuclei.factor is not None]
     if not measured or not aims:
         return [], ""
     data = [(phase.nuclei, datum) for phase, factor in measured for datum in factor.data]
@@ -181,7 +181,7 @@ def _of_vacancy(vacancy: Vacancy) -> list[Job]:
     shares = fit.shares(fit.basis(states))
     rest = fit.surface.variance(value_at(states)) - shares.sum(axis=0)
     factors = factors_for(fit.data, shares, rest + vacancy.crystal_variance(states), goals_eV**2)
-    jobs, longest = [], _MOST_EVALUATIONS / (2 * len(_vacancy.COUPLINGS))
+    jobs, longest = [], _MOST_EVALUATIONS / (2 * len(COUPLINGS))
     for datum, factor in zip(fit.data, factors, strict=True):
         lengths = 2 * _lengths(_more_steps(datum, factor, 2 * _STAGE_STEPS) / 2, longest)
         number = survey.store.next_number(*datum[:2])

@@ -10,16 +10,16 @@ import numpy as np
 
 from ..arrays import Array
 from ..averages._result import Result
-from ._anchor_run import CHUNK, SETTLING_STEPS
-from ._balance import Balance
-from ._diagram import Diagram
-from ._free_energy import FreeEnergy, Source
+from ._boundaries.transitions import Transition, rivals_of
+from ._fit.balance import Balance
+from ._fit.free_energy import FreeEnergy, Source
+from ._fit.surface import TEMPERATURE, value_at
+from ._fit.survey import HELD, Survey
 from ._grid import State, temperatures
-from ._state_run import settling_steps
-from ._surface import TEMPERATURE, value_at
-from ._survey import HELD, Survey
+from ._landscape import Landscape
+from ._runs.anchor_run import CHUNK, SETTLING_STEPS
+from ._runs.state_run import settling_steps
 from ._system import Phase
-from ._transitions import Transition, rivals_of
 
 _STATE_STEPS, _BLOCK_STEPS = 1000, 3000  # of the first block of a state, and of the longest
 _LEGS = {False: 500, True: 1000}  # steps of the shortest legs, of a crystal and of a melt
@@ -89,9 +89,9 @@ class Aim(NamedTuple):
         return np.maximum(self.goal**2 - fixed, fixed / 4)
 
 
-def aims_of(diagram: Diagram) -> list[Aim]:
+def aims_of(diagram: Landscape) -> list[Aim]:
     """The stable transitions, tie lines and free energies for which the run file has a goal."""
-    goal = diagram._system.file.settings.goal
+    goal = diagram.system.file.settings.goal
     aims = [
         Aim(
             x.origin.name,
@@ -103,13 +103,13 @@ def aims_of(diagram: Diagram) -> list[Aim]:
         for x in diagram.transitions
         if x.is_stable and x.kind != "critical"
     ]
-    for rival in rivals_of(diagram._phases, diagram.transitions):
+    for rival in rivals_of(diagram.free_energies, diagram.transitions):
         # as well known as a transition to it would have to be, or until it clearly lies above
         goal_eV = max(_goal_of(diagram, rival.transition) * rival.slope, rival.gap.value[0] / 2.5)
         name = f"{rival.name} above {rival.transition.origin.name}"
         aims.append(Aim(name, "meV", rival.gap.times(1e3), 1e3 * goal_eV, False))
     for kelvin in np.linspace(
-        *diagram._system.temperatures_K, _N_TIE_LINES if diagram._binary else 0
+        *diagram.system.temperatures_K, _N_TIE_LINES if diagram.binary else 0
     ):
         for line in diagram.tie_lines(kelvin):
             for response, result in zip(line._responses, line.fractions, strict=True):
@@ -122,10 +122,10 @@ def aims_of(diagram: Diagram) -> list[Aim]:
                 aims.append(
                     Aim(f"{result.origin.name} at {kelvin:.0f} K", "", response, error, False)
                 )
-    for phase in diagram._phases if goal.error_meV else ():
+    for phase in diagram.free_energies if goal.error_meV else ():
         states = np.array([means.state for means in phase.survey.states.values()])
-        states[:, 0] = np.clip(states[:, 0], *diagram._system.temperatures_K)
-        balance = Balance([(phase, value_at(states).times(1e3 * diagram._system.size))])
+        states[:, 0] = np.clip(states[:, 0], *diagram.system.temperatures_K)
+        balance = Balance([(phase, value_at(states).times(1e3 * diagram.system.size))])
         aims.append(Aim(f"G of {phase.name}", "meV", balance, goal.error_meV, True))
     return aims
 
@@ -134,9 +134,9 @@ def _half_model_error(result: Result) -> float:
     return float(np.nan_to_num(result.model_error / 2))
 
 
-def _goal_of(diagram: Diagram, transition: Transition) -> float:
+def _goal_of(diagram: Landscape, transition: Transition) -> float:
     """The error that a transition is to have; a pressure has the same part of its range."""
-    system = diagram._system
+    system = diagram.system
     given_K, given_GPa = system.file.settings.goal.error_K, system.file.settings.goal.error_GPa
     if transition.unit == "GPa" and given_GPa:
         return given_GPa
@@ -258,25 +258,27 @@ def _doubled(phase: FreeEnergy) -> list[Job]:
     ]
 
 
-def further_jobs(diagram: Diagram, aims: list[Aim]) -> tuple[list[Job], int]:
+def further_jobs(diagram: Landscape, aims: list[Aim]) -> tuple[list[Job], int]:
     """The jobs of the next round, and the steps that the goals would still take."""
     if not aims:
         return [], 0
-    shares = [_Share(phase, aims) for phase in diagram._phases]
+    shares = [_Share(phase, aims) for phase in diagram.free_energies]
     # no steps tell of states at which a phase does not hold
     floors = [2 * share.least_variances() for share in shares]
     wanted = np.concatenate([aim.allowed for aim in aims])
-    spent = sum(survey.steps for survey in diagram._surveys)
-    most = min(_GROWTH * spent, diagram._system.file.settings.goal.most_steps - spent)
+    spent = sum(survey.steps for survey in diagram.surveys)
+    most = min(_GROWTH * spent, diagram.system.file.settings.goal.most_steps - spent)
     if most > 0 and (sum(share.variances for share in shares) > wanted).any():
-        pairs = zip(diagram._phases, floors, strict=True)
+        pairs = zip(diagram.free_energies, floors, strict=True)
         if jobs := [job for x, own in pairs for job in _new_pressures(x, aims, own > wanted)]:
             return jobs, sum(job.steps for job in jobs) * len(
-                temperatures(*diagram._system.temperatures_K)
+                temperatures(*diagram.system.temperatures_K)
             )
     allowed = np.maximum(wanted, sum(floors))
     if (sum(share.variances for share in shares) <= allowed).all():
-        jobs = [job for phase in diagram._phases if phase.is_uneven for job in _doubled(phase)]
+        jobs = [
+            job for phase in diagram.free_energies if phase.is_uneven for job in _doubled(phase)
+        ]
         steps = sum(job.steps for job in jobs)
         return (jobs, steps) if steps <= most else ([], 0)
     total, of_round = 0.0, [share.added.copy() for share in shares]

@@ -25,7 +25,13 @@ from ..structures import _ice
 from ..structures._supercells import repeated
 from ..units import LAMMPS_UNITS
 from ._input import ICES, PhasesFile, PhaseTable, read_phases
-from ._molecules import Molecule, known_molecule, molecules_on, scaled_to, sorted_into_molecules
+from ._molecular.molecules import (
+    Molecule,
+    known_molecule,
+    molecules_on,
+    scaled_to,
+    sorted_into_molecules,
+)
 
 # Blocks of version 1 lack the kind of their change, and the fraction of steps outside the data.
 FACTS, FORMAT = "phase.json", Format("quorum-md phases", 2)

@@ -19,20 +19,20 @@ from ..checks import nearest
 from ..errors import QuorumError, progress
 from ..files import STOPPED, sha256_of
 from ._additions import failure, first_additions, further_additions, runner, start_of
-from ._anchor_run import anchor_start, run_anchor
-from ._box import Bench, StoppedError
-from ._checks import checked_facts
-from ._diagram import Diagram, surveys_of
-from ._molecule_anchor import molecular_start, run_molecular_anchor
+from ._fit.survey import Survey
+from ._landscape import Landscape, surveys_of
+from ._molecular.anchor import molecular_start, run_molecular_anchor
+from ._nuclei.term import Nuclei
+from ._output.report import standing
+from ._output.tables import write_tables
 from ._plan import Job, aims_of, first_jobs, further_jobs
-from ._potential import read_potential
-from ._quantum import Nuclei
-from ._report import standing
-from ._state_run import run_state
-from ._store import Store
-from ._survey import Survey
+from ._runs.anchor_run import anchor_start, run_anchor
+from ._runs.box import Bench, StoppedError
+from ._runs.checks import checked_facts
+from ._runs.potential import read_potential
+from ._runs.state_run import run_state
+from ._runs.store import Store
 from ._system import System, read_system
-from ._tables import write_tables
 
 Tell = Callable[[str], None]
 _CLOCK_STEPS = 50  # between two looks at the clock
@@ -94,7 +94,7 @@ class _Workflow(Groups):
             jobs += first_additions(Nuclei(survey, self.facts[survey.phase.name]["masses_Da"]))
         if jobs or only:
             return jobs
-        diagram = Diagram(self.system, self.potential, surveys, is_rough=True)
+        diagram = Landscape(self.system, self.potential, surveys, is_rough=True)
         write_tables(diagram)
         aims = aims_of(diagram)
         jobs, line = further_additions(diagram, aims)

@@ -20,9 +20,9 @@ from ase.io import read, write
 from .. import units
 from ..arrays import Array
 from ..errors import QuorumError
-from ..exchange.layout import read_forces, write_forces
 from ..files import CONTINUE, reading, write_atomically
 from ..lammps import scripts
+from ..lammps._forces import read_forces, write_forces
 from ..lammps.replica import F, Replica, X, check_masses
 from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, Restraint
 from ..runs._departures import Departure, of_looks

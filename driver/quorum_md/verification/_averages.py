@@ -496,7 +496,7 @@ def _of_larger_run(
                 f"{name}: has other parts in {where}; give options that suit both runs"
             )
         # a quantity is either independent of the size, or grows with the number of atoms
-        misses = {scale: _miss(ours, theirs, scale) for scale in (1.0, ratio)}
+        misses = {scale: scaled_miss(ours, theirs, scale) for scale in (1.0, ratio)}
         scale = min(misses, key=misses.__getitem__)
         if misses[scale] > 1:
             raise QuorumError(
@@ -509,7 +509,7 @@ def _of_larger_run(
     return moved
 
 
-def _miss(small: Result, large: Result, scale: float) -> float:
+def scaled_miss(small: Result, large: Result, scale: float) -> float:
     """The rms difference of two averages over what sampling and the size may explain."""
     errors = np.hypot(scale * small.sampling_error, large.sampling_error)
     allowed = 4 * np.linalg.norm(errors) + _OTHER_SIZE * np.linalg.norm(large.mean)

@@ -21,10 +21,7 @@ from ..arrays import Array
 from ..averages._result import PlainResult
 from ..averages.free_energy import SHIFT_DOUBTFUL
 from ..phases import Transition, TriplePoint
-from ..phases._balance import Balance
-from ..phases._grid import State
-from ..phases._report import _title
-from ..phases._surface import PRESSURE, TEMPERATURE
+from ..phases._inner import PRESSURE, TEMPERATURE, Balance, State, responses_of, title_of
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA, thermal_energy_eV
 from ._phase_cells import Place, SmallCells
 from ._sample import Sample
@@ -81,7 +78,7 @@ def boundaries_of(cells: SmallCells) -> list[Boundary]:
     triples = [_of_triple_point(point, cells) for point in diagram.triple_points]
     stable = [x for x in diagram.transitions if x.is_stable and x.kind != "critical"]
     if not (np.ptp(system.temperatures_K) and np.ptp(system.pressures_GPa)):
-        found = [alone(x, _title(x), cells) for x in stable]
+        found = [alone(x, title_of(x), cells) for x in stable]
     else:
         lines = defaultdict(list)
         for x in stable:
@@ -103,14 +100,16 @@ def _named_apart(boundaries: Sequence[Boundary]) -> Iterator[Boundary]:
 def alone(transition: Transition, name: str, cells: SmallCells) -> Boundary:
     """A transition with cells at its own state."""
     node = cells.state_near(transition.temperature_K, transition.pressure_GPa)
-    return Boundary([name], [transition], [transition._balance], [node], np.ones(1), np.zeros(1))
+    return Boundary(
+        [name], [transition], [responses_of(transition)[0]], [node], np.ones(1), np.zeros(1)
+    )
 
 
 def _of_triple_point(point: TriplePoint, cells: SmallCells) -> Boundary:
     results = point.temperature, point.pressure
     names = [f"{' + '.join(point.phases)}, {symbol}" for symbol in "TP"]
     node = cells.state_near(*(float(x.mean) for x in results))
-    return Boundary(names, results, point._responses, [node], np.ones(1), np.zeros(1))
+    return Boundary(names, results, responses_of(point), [node], np.ones(1), np.zeros(1))
 
 
 def _of_line(points: Sequence[Transition], cells: SmallCells) -> Iterator[Boundary]:
@@ -134,14 +133,14 @@ def _of_line(points: Sequence[Transition], cells: SmallCells) -> Iterator[Bounda
     at, units = np.array(nodes)[:, along], np.eye(len(nodes))
     for point, place in zip(points, places, strict=True):
         unit = "GPa" if along == PRESSURE else "K"
-        name, line = f"{_title(point)} at {place:.4g} {unit}", f"{_title(point)} {unit}"
+        name, line = f"{title_of(point)} at {place:.4g} {unit}", f"{title_of(point)} {unit}"
         if np.count_nonzero(places == place) > 1 or len(nodes) == 1:  # a line that turns back
             yield replace(alone(point, name, cells), line=line)
             continue
         smooth = np.asarray(barycentric_interpolate(at, units, place))
         chords = np.array([np.interp(place, at, row) for row in units])
         doubtful = _NEXT_DEGREE * (smooth - chords)
-        yield Boundary([name], [point], [point._balance], nodes, smooth, doubtful, line)
+        yield Boundary([name], [point], [responses_of(point)[0]], nodes, smooth, doubtful, line)
 
 
 def _factors(

@@ -9,7 +9,7 @@ import numpy as np
 from ..figures import BLUE, DARK, GREY, legend, new_panels
 from ..figures.draw import mark_verdicts
 from ..figures.quantities import quantity
-from ..phases._figure import draw_boundaries, draw_invariants
+from ..phases._inner import draw_boundaries, draw_invariants
 from ._results import Verification, Verified
 
 if TYPE_CHECKING:

@@ -16,8 +16,7 @@ from ..averages import MeltingPoint
 from ..averages.free_energy import SHIFT_DOUBTFUL
 from ..errors import QuorumError
 from ..pinning import analyse
-from ..pinning.input import read_pin
-from ..pinning.jobs import JOB
+from ..pinning._inner import JOB, read_pin
 from ..tables import PathLike
 from ._cells import MOST_RUNS, folder_of_cells
 from ._pin_cells import samples_of, small_crystal

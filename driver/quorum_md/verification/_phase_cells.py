@@ -13,13 +13,17 @@ from ase import Atoms
 
 from .._material.potential import SKIN, ForceField
 from ..elements import mass_Da
-from ..phases import Diagram
-from ..phases._box import timestep_fs
-from ..phases._free_energy import FreeEnergy
-from ..phases._grid import State
-from ..phases._store import Block
-from ..phases._surface import enthalpy_at
-from ..phases._system import Phase, System, system_of
+from ..phases._inner import (
+    Block,
+    FreeEnergy,
+    Landscape,
+    Phase,
+    State,
+    System,
+    enthalpy_at,
+    system_of,
+    timestep_fs,
+)
 from ..units import thermal_energy_eV
 from ._cells import (
     CELLS,
@@ -75,12 +79,12 @@ class SmallCells:
 
     def __init__(
         self,
-        diagram: Diagram,
+        diagram: Landscape,
         starts: Mapping[str, Start],
         folder: Path,
         tell: Tell,
     ) -> None:
-        self.diagram, self.system, self.starts = diagram, diagram._system, starts
+        self.diagram, self.system, self.starts = diagram, diagram.system, starts
         self.folder, self.tell = folder, tell
         kept = map(read_cells, sorted(folder.glob(f"*/*/{CELLS}")))
         self._states = [(x["temperature_K"], x.get("pressure_GPa", np.nan)) for x in kept]
@@ -102,7 +106,7 @@ class SmallCells:
 
     def state_of(self, place: Place) -> State:
         """The state of a place, with the fraction that a compound has."""
-        phase = self.diagram._phase(place.phase).survey.phase
+        phase = self.diagram.phase(place.phase).survey.phase
         return (
             place.state if phase.is_solution else place.state._replace(fraction=phase.fractions[0])
         )
@@ -110,7 +114,7 @@ class SmallCells:
     def folder_of(self, place: Place) -> Path:
         """The folder of the runs of a place, whether it is there or not."""
         phase, (kelvin, pressure_GPa, x) = (
-            self.diagram._phase(place.phase).survey.phase,
+            self.diagram.phase(place.phase).survey.phase,
             place.state,
         )
         formula = _filled(phase, self.starts[place.phase], x).get_chemical_formula()
@@ -118,7 +122,7 @@ class SmallCells:
 
     def enthalpy_eV(self, place: Place) -> float:
         """The enthalpy per atom, less the kinetic energy, that the large runs give for a place."""
-        own, state = self.diagram._phase(place.phase), self.state_of(place)
+        own, state = self.diagram.phase(place.phase), self.state_of(place)
         if np.ptp(self.system.temperatures_K):
             (enthalpy_eV,) = enthalpy_at(state).of(lambda at: own.known(at) + own.fit(at))
             return float(enthalpy_eV - 1.5 * thermal_energy_eV(state.temperature_K))
@@ -132,14 +136,14 @@ class SmallCells:
 
         Raises `UselessCells` if its runs fail or leave their phase.
         """
-        own, start = self.diagram._phase(place.phase), self.starts[place.phase]
+        own, start = self.diagram.phase(place.phase), self.starts[place.phase]
         phase, (kelvin, pressure_GPa, x) = own.survey.phase, place.state
         state = self.state_of(place)
         gap_eV = max(latent_eV / 2, _LEAST_GAP_KT * thermal_energy_eV(kelvin))
         block = _nearest_block(own, state)
         atoms = _like_block(phase, start, block, x)
         folder = self.folder_of(place)
-        fixed = self.system.fixed(self.diagram._potential, phase)
+        fixed = self.system.fixed(self.diagram.potential, phase)
         facts = [fixed[key] for key in ("potential", "structure", "volume_A3")], len(atoms)
         kept_temperature(folder, facts, kelvin, pressure_GPa=pressure_GPa)
         name = f"{phase.name} {atoms.get_chemical_formula()}" if phase.is_solution else phase.name
@@ -164,7 +168,7 @@ class SmallCells:
         """The potential with one mass for all atoms, as in the large runs."""
         angle = _ANGLE * self.system.file.settings.run.timestep_factor
         mass = float(np.mean([mass_Da(element) for element in phase.counts]))
-        potential = self.diagram._potential.followed_by(
+        potential = self.diagram.potential.followed_by(
             "neigh_modify every 1 delay 0 check yes", f"mass * {mass:.6g}"
         ).with_timestep(timestep_fs(mass, block["stiffness_eV_A2"], angle), digits=3)
         return replace(potential, text=f"{SKIN}\n{potential.text}")

@@ -9,10 +9,7 @@ from ase import Atoms
 
 from .._material.npt import FREEDOM_OF_BAROSTAT
 from ..errors import QuorumError
-from ..pinning.crystal import build_box
-from ..pinning.input import BoxTable, PinFile, _force_field
-from ..pinning.jobs import read_jobs
-from ..pinning.prepare import make_ready
+from ..pinning._inner import BoxTable, PinFile, build_box, force_field_of, make_ready, read_jobs
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
 from ._cells import HOT, Cell, Tell, kept_temperature, sample_of, with_volume
 from ._sample import Sample
@@ -36,7 +33,7 @@ def samples_of(
 ) -> list[Sample]:
     """Frames of a small crystal, whose barostat is "iso", "aniso" or "tri", and of its melt."""
     pressure_GPa, samples = file.settings.state.pressure_GPa, []
-    ready, potential = make_ready(file), _force_field(file)
+    ready, potential = make_ready(file), force_field_of(file)
     state = pressure_GPa, crystal.numbers.tolist()
     facts = potential.fingerprint(), ready.fixed["crystal"], file.settings.run.melt_K, *state
     kelvin = kept_temperature(folder, facts, melting_K, (ready.files(), *state))

@@ -20,7 +20,8 @@ from ._sample import Sample
 from ._shifts import Shift
 
 if TYPE_CHECKING:
-    from ..phases._binary import Binary, TieLine
+    from ..phases import TieLine
+    from ..phases._inner import Binary
 
 FEWEST_POINTS = 3
 USUAL_POINTS, _POINTS_INVALID = 20, 10  # fewer are doubtful, and invalid

@@ -18,9 +18,7 @@ from .._reasons import Kind, Reason
 from ..arrays import Array
 from ..averages._result import PlainResult
 from ..phases import TieLine, Transition
-from ..phases._balance import Balance
-from ..phases._binary import Binary
-from ..phases._surface import Polynomials, Surface, fitted
+from ..phases._inner import Balance, Binary, Polynomials, Surface, fitted, responses_of
 from ..units import BOLTZMANN_EV_K
 from ._boundaries import ENTROPY_K
 from ._phase_cells import Place, SmallCells
@@ -45,8 +43,8 @@ class ShiftedDiagram:
 
     def __init__(self, cells: SmallCells, samples: Mapping[Place, Sample], n: int | None) -> None:
         diagram, (low_K, high_K) = cells.diagram, cells.system.temperatures_K
-        assert diagram._binary is not None
-        self.of_model, self._diagram = diagram._binary, diagram
+        assert diagram.binary is not None
+        self.of_model, self._diagram = diagram.binary, diagram
         self._basis = Polynomials((low_K, 0.0, 0.0), (high_K, 0.0, 1.0), _DEGREES)
         self._shifts = [per_atom(sample, n) for sample in samples.values()]
         self._measured = {place.phase for place in samples}
@@ -75,7 +73,7 @@ class ShiftedDiagram:
     def _widths(self, curved_kT: float) -> Array:
         """Expected sizes of the coefficients in eV."""
         of_kelvin, _, of_fraction = self._basis.orders.T
-        low_K, high_K = self._diagram._system.temperatures_K
+        low_K, high_K = self._diagram.system.temperatures_K
         sizes_K = (high_K + low_K) / 2 * np.where(of_fraction > 1, curved_kT / _FALL, _LINEAR_KT)
         falls = _FALL ** (np.maximum(of_kelvin - 1, 0) + np.maximum(of_fraction - 1, 0))
         own_k = [ENTROPY_K * self._force_error] * len(self._diagram.phases)
@@ -94,9 +92,9 @@ class ShiftedDiagram:
             replace(
                 x.with_term("dft", Surface(self._basis, shared + c, exact)), shifts=None, third=None
             )
-            for x, c in zip(self._diagram._phases, own, strict=True)
+            for x, c in zip(self._diagram.free_energies, own, strict=True)
         ]
-        return Binary(self._diagram._system, phases, self.of_model.origin, by_members=True)
+        return Binary(self._diagram.system, phases, self.of_model.origin, by_members=True)
 
     @cached_property
     def transitions(self) -> list[Transition]:
@@ -109,7 +107,7 @@ class ShiftedDiagram:
         for line in self.binary.tie_lines(kelvin):
             like = [x.fractions for x in of_model if is_like(x, line)]
             ends = like[0] if like else [replace(x, **_UNKNOWN) for x in line.fractions]
-            first, second = map(self._verified, ends, line.fractions, line._responses)
+            first, second = map(self._verified, ends, line.fractions, responses_of(line))
             lines.append(replace(line, fractions=(first, second)))
         return lines
 
@@ -119,7 +117,7 @@ class ShiftedDiagram:
         if not alike:
             return None
         point = min(alike, key=lambda x: abs(x.fractions[0] - of_model.fractions[0]))
-        return self._verified(of_model, point, point._balance, _OF_FLUCTUATIONS)
+        return self._verified(of_model, point, responses_of(point)[0], _OF_FLUCTUATIONS)
 
     def _verified(
         self, of_model: PlainResult, shifted: PlainResult, response: Balance, share: float = 0.0

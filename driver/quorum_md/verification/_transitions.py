@@ -9,9 +9,8 @@ from typing import Any
 from ase import Atoms
 
 from ..errors import QuorumError
-from ..phases import Transition, analyse
-from ..phases._plan import first_jobs
-from ..phases._report import kelvins_of_table
+from ..phases import Transition
+from ..phases._inner import first_jobs, kelvins_of_table, read_landscape
 from ..tables import PathLike
 from ._boundaries import Boundary, Moved, boundaries_of, moved
 from ._cells import Tell, UselessCells, folder_of_cells
@@ -80,15 +79,15 @@ def verify_transitions(
 def _study(
     path: PathLike, folder: Path, n_atoms: int, n: int, tie_lines: bool, tell: Tell | None
 ) -> "DiagramStudy":
-    diagram, tell = analyse(str(path)), tell or (lambda _: None)
-    if any(first_jobs(survey) for survey in diagram._surveys):
+    diagram, tell = read_landscape(str(path)), tell or (lambda _: None)
+    if any(first_jobs(survey) for survey in diagram.surveys):
         raise QuorumError(f"{path}: has not been run to its end; run `quorum phases {path}` first")
-    if diagram._system.size > 1:
+    if diagram.system.size > 1:
         raise QuorumError(
             f"{path}: molecular phases have no small cells; verify free_energy of a run of each "
             "phase with --per-molecule, and divide their difference by Δs"
         )
-    cells = SmallCells(diagram, small_starts(diagram._system, n_atoms), folder, tell)
+    cells = SmallCells(diagram, small_starts(diagram.system, n_atoms), folder, tell)
     boundaries, others = boundaries_of(cells), places_of_tie_lines(cells) if tie_lines else []
     if not (boundaries or others):
         if not tie_lines and places_of_tie_lines(cells):
@@ -192,7 +191,7 @@ class DiagramStudy:
             notes.append(f"{', '.join(others)}: has no single points, so DFT may make it stable")
         row = [results[x.names[0]] for x in self.boundaries if len(x.names) == 1 and not x.line]
         for low, high in zip(row, row[1:], strict=False):
-            if high.mean < low.mean and not diagram._system.axis:
+            if high.mean < low.mean and not diagram.system.axis:
                 notes.append(
                     f"DFT puts {high.origin.name} below {low.origin.name}, so that the phase "
                     "between them is never stable"

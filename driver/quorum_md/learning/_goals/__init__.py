@@ -1,7 +1,7 @@
 """Kinds of goals of a loop. Each says which structures DFT gets, and which runs give its values."""
 
-from .._folder import Folder
 from .._plan import Plan
+from .._state.folder import Folder
 from .alloy import MoltenAlloy, SolidAlloy
 from .goal import Goal, Wanted
 from .melting_point import MeltingPoint

@@ -16,14 +16,14 @@ from ase.optimize import LBFGS
 from numpy.random import Generator
 
 from ...units import thermal_energy_eV
-from .._folder import Folder
 from .._plan import Plan
-from .._verified import n_points_of
+from .._runs.snapshots import CRYSTAL, MELT, STRAINED_MELT, Conditions, snapshot
+from .._state.folder import Folder
+from .._state.rounds import Value
+from .._state.verified import n_points_of
 from .._volume import compare_shapes, relaxed
 from ..cells import STRAINS, deformed, disordered, near_structures
 from ..labels import OutOfTime, is_held_out
-from ..rounds import Value
-from ..snapshots import CRYSTAL, MELT, STRAINED_MELT, Conditions, snapshot
 from .study import NotCovered, Study, as_cell
 
 if TYPE_CHECKING:
@@ -186,7 +186,7 @@ class Goal(ABC):
     @property
     def n_verifying(self) -> int:
         """Calculations of a verification, at least."""
-        is_on = self.folder.rounds._verifies
+        is_on = self.folder.rounds.verifies
         return self.n_samples * n_points_of(self.settings.dft) if is_on else 0
 
     @property

@@ -10,9 +10,9 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from ..._reasons import CURED_BY_LENGTH, OF_MEMBERS, kind_of, problem_in
-from ..averaged import AveragedRun
+from .._runs.averaged import AveragedRun
+from .._state.rounds import Value
 from ..labels import NeedsPerson
-from ..rounds import Value
 
 LONGEST = 32  # of a run, in units of [run] steps
 _LONGEST_FOR_MEMBERS = 4  # the same for a doubt on the members, which more data cure better

@@ -14,15 +14,13 @@ from ..._programs import search_path
 from ..._reasons import problem_in
 from ...lammps import plugin
 from ...pinning import analyse
-from ...pinning.input import read_pin
-from ...verification._cells import PATIENT_RUNS, UselessCells
-from ...verification._melting import shift_of_melting_point
-from ...verification._pin_cells import samples_of
-from .._by_phases import first_obstacle
+from ...pinning._inner import read_pin
+from ...verification._inner import PATIENT_RUNS, UselessCells, samples_of, shift_of_melting_point
 from .._plan import BOX_ATOMS
-from ..melting import MeltingRun, early_melting_point
-from ..rounds import Value
-from ..snapshots import CRYSTAL, MELT, STRAINED_MELT, Conditions
+from .._runs.by_phases import first_obstacle
+from .._runs.melting import MeltingRun, early_melting_point
+from .._runs.snapshots import CRYSTAL, MELT, STRAINED_MELT, Conditions
+from .._state.rounds import Value
 from .goal import MELT_ENERGY_WEIGHT, MELT_SIZES, Wanted
 from .study import NotCovered, Study, correction_of, upright
 from .transition import Transition
@@ -56,7 +54,7 @@ class MeltingPoint(Transition):
         method = self.settings.transition.method
         if method == "pinning":
             return "[transition] asks for it"
-        if self.folder.rounds._was_pinning and not method:
+        if self.folder.rounds.was_pinning and not method:
             return 'this folder was begun so; method = "auto" in [transition] is cheaper'
         return first_obstacle(self.settings, self.crystals)
 
@@ -81,7 +79,7 @@ class MeltingPoint(Transition):
         pinning, free = self._pinning(*given), self._by_phases(*given)
         value = early_melting_point(labels.frames, potential, state.temperature_K)
         most = _NEXT_RUN if self._found_K() and not self.is_last_chance else _FIRST_RUN
-        is_last = labels.n_left <= 0 or self.folder.rounds._is_flat_with([value], labels.n_done)
+        is_last = labels.n_left <= 0 or self.folder.rounds.is_flat_with([value], labels.n_done)
         has_begun = pinning.n_parts or free.n_parts
         if value.model_error > most * self.error_K and not (is_last or has_begun):
             return value

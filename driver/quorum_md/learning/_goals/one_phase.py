@@ -17,13 +17,12 @@ from ...errors import QuorumWarning
 from ...files import CONTINUE, writing
 from ...structures._write import write_frames
 from ...structures.read import read_frames
-from ...verification._cells import MELT_EDGES
-from ...verification._small_run import SmallRun
+from ...verification._inner import MELT_EDGES, SmallRun
 from .._observable import follows_atoms
-from ..averaged import ENGINES, AveragedRun, _Setup
+from .._runs.averaged import ENGINES, AveragedRun, _Setup
+from .._runs.snapshots import CRYSTAL, HALTED, MELT, STRAINED_MELT, Conditions, snapshot
+from .._state.rounds import Value
 from ..labels import is_held_out
-from ..rounds import Value
-from ..snapshots import CRYSTAL, HALTED, MELT, STRAINED_MELT, Conditions, snapshot
 from .goal import HOTTER, MELT_ENERGY_WEIGHT, MELT_SIZES, Goal, Wanted, lenient, reshaped
 from .lengths import LONGEST, Sampled, continued
 from .small_runs import Term, check_covered, opened, scale_of

@@ -11,11 +11,10 @@ from ..._reasons import problem_in
 from ...errors import QuorumError
 from ...observables import RECIPES
 from ...runs.lammps.script import ALIASES
-from ...verification._averages import _miss
-from ...verification._small_run import Judged, SmallRun
-from .._verified import Correction
-from ..averaged import AveragedRun, _Left
-from ..rounds import Value
+from ...verification._inner import Judged, SmallRun, scaled_miss
+from .._runs.averaged import AveragedRun, _Left
+from .._state.rounds import Value
+from .._state.verified import Correction
 from .study import NotCovered, correction_of, size_error
 
 _SHORTEST, _SETTLING = 10_000, 1000  # steps; those of the second are left out
@@ -83,7 +82,7 @@ def scale_of(observable: str, large: Value, small: Value, run: AveragedRun, rati
         return ratio
     if head in RECIPES and head not in ("volume", "cell"):
         return 1.0
-    misses = [_miss(small, large, scale) for scale in (1.0, ratio)]
+    misses = [scaled_miss(small, large, scale) for scale in (1.0, ratio)]
     if min(misses) > 1:
         raise NotCovered(
             f"it is {small.mean:.4g} in a cell of {len(run.crystal)} atoms, which is neither the "

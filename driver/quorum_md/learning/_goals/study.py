@@ -11,10 +11,9 @@ from ase import Atoms
 from ..._dft.inputs import bare, stated
 from ..._material.stability import unflipped
 from ..._reasons import verdict_of
-from ...verification._sample import Sample
-from ...verification._small_run import Judged
-from .._verified import Correction
-from ..rounds import Value
+from ...verification._inner import Judged, Sample
+from .._state.rounds import Value
+from .._state.verified import Correction
 
 
 class NotCovered(Exception):

@@ -14,21 +14,17 @@ from ase import Atoms
 from numpy.random import Generator
 
 from ..._reasons import as_reason, problem_in
-from ...verification._boundaries import alone
-from ...verification._cells import UselessCells
-from ...verification._phase_cells import SmallCells, Start
-from ...verification._small_run import Judged
-from ...verification._transitions import DiagramStudy
-from .._by_phases import PhasesRun, nearest_transition
+from ...verification._inner import DiagramStudy, Judged, SmallCells, Start, UselessCells, alone
 from .._plan import Plan
-from .._round import with_brief_departures_allowed
-from .._verified import Correction
+from .._runs.by_phases import PhasesRun, nearest_transition
+from .._runs.melting import shift_by_dft
+from .._runs.snapshots import _SECOND_CRYSTAL, CRYSTAL, HALTED, MELT, Conditions
+from .._state.round import with_brief_departures_allowed
+from .._state.rounds import Value
+from .._state.verified import Correction
 from .._volume import compare_shapes, relaxed
 from ..cells import STRAINS, disordered
 from ..labels import NeedsPerson
-from ..melting import shift_by_dft
-from ..rounds import Value
-from ..snapshots import _SECOND_CRYSTAL, CRYSTAL, HALTED, MELT, Conditions
 from .goal import N_FIRST, Goal, Wanted, reshaped
 from .study import NotCovered, Study, correction_of, upright
 

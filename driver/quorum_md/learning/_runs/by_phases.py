@@ -1,0 +1,322 @@
+"""The transition temperature of a committee, by runs of `quorum phases`."""
+
+from __future__ import annotations
+
+import math
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+from ase import Atoms
+from ase.geometry.dimensionality import analyze_dimensionality
+
+from ... import _limits
+from ..._material.cells import sites_of
+from ..._material.symmetry import is_disordered
+from ..._programs import environment, search_path
+from ..._reasons import Kind, Reason
+from ..._stored_reasons import with_details, with_reasons
+from ...errors import QuorumError
+from ...files import CONTINUE, STOPPED, write_atomically, write_json, writing
+from ...lammps._running import first_error, is_from_outside, start, watch
+from ...phases import Transition
+from ...phases._inner import (
+    TEMPERATURE,
+    Balance,
+    Landscape,
+    Survey,
+    first_jobs,
+    read_landscape,
+    responses_of,
+    why_none,
+)
+from ...structures._write import write_frames
+from .._state.formats import PHASES_PART_FORMAT
+from .._state.round import Value, _values_of, with_brief_departures_allowed
+from ..input import LearnInput
+from ..labels import OutOfTime
+from .melting import _time_limit, _with_held_out
+from .snapshots import MELT, Conditions
+
+FILE = "phases.toml"
+_WIDTH = 1.13  # the range of the runs reaches by this factor below and above their temperature
+_NEAR = 0.08  # a transition that is further from that temperature moves the runs
+_FARTHEST, _MOST_MOVES = 1.25, 5  # factor on the temperature in one move
+_ROUGH = 0.1  # error of the first part, and model error with which no move helps, over T
+_MOST_PARTS = 5
+_ATOMS = {True: 200, False: 400}  # with a melt, and of two crystals, whose entropies differ less
+_OF_COMMITTEE = (Kind.RUN_FAILS, Kind.BOILS, Kind.COLLAPSES)  # changes that more data prevent
+_PHASES = """# The transition of the committee of this round; go on with `quorum phases phases.toml`
+
+[potential]
+model = "../{model}"
+
+[state]
+temperatures_K = [{low_K:.0f}, {high_K:.0f}]
+pressure_GPa = {pressure_GPa:.10g}
+
+[phases]
+{phases}
+
+[goal]
+error_K = {error_K:.3g}
+
+[run]
+atoms = {n_atoms}
+seed = {seed}
+
+[output]
+folder = "runs"
+time_limit = "{time_limit}"
+"""
+
+
+class Part(NamedTuple):
+    """The outcome of runs to some error."""
+
+    value: Value  # with the middle of the range as its temperature
+    obstacle: str = ""  # the reason why free energies cannot tell the transition, if any
+    goal_K: float = math.inf  # the error that was asked for
+    size_error_K: float = 0.0  # the part of the sampling error that is due to the box
+    timestep_error_K: float = 0.0  # and to the time step
+
+
+@dataclass(frozen=True)
+class PhasesRun:
+    """Free energies of two phases around a temperature, in parts whose errors fall.
+
+    Each part leaves its outcome in part-NN.json. The range moves if the transition is far.
+    """
+
+    folder: Path
+    model: Path
+    crystals: Mapping[str, Atoms]  # one cell of each, by name; one alone stands against its melt
+    conditions: Conditions  # its temperature is a guess of the transition
+    settings: LearnInput
+    end: float = math.inf  # time limit, on the clock `time.monotonic`
+    shift_eV: tuple[float, float] = (math.nan, math.nan)  # as from `shift_by_dft`
+
+    @property
+    def names(self) -> list[str]:
+        """The names of both phases."""
+        return [*self.crystals, MELT][:2]
+
+    @property
+    def n_atoms(self) -> int:
+        """Least number of atoms of a phase."""
+        return self.settings.structure.atoms or _ATOMS[len(self.crystals) == 1]
+
+    @property
+    def n_parts(self) -> int:
+        """Number of parts that have ended."""
+        return len(list(self.folder.glob("part-*.json")))
+
+    def part(self) -> Part:
+        """The newest part."""
+        path = self.folder / f"part-{self.n_parts:02d}.json"
+        content = PHASES_PART_FORMAT.read(path, f"remove {self.folder}")
+        try:
+            return Part(Value(**with_reasons(content.pop("value"))), **content)
+        except (KeyError, TypeError) as error:
+            raise QuorumError(f"{path}: is damaged; remove it") from error
+
+    @property
+    def can_go_on(self) -> bool:
+        """True if further steps would lower the error of a transition."""
+        value, obstacle, goal_K, *_ = self.part()
+        has_met = value.sampling_error < 1.02 * goal_K or self.n_parts == 1
+        return (
+            value.verdict != "invalid" and not obstacle and has_met and self.n_parts < _MOST_PARTS
+        )
+
+    def go_on(self, error_K: float = math.inf) -> None:
+        """Run to this error, or begin; raises `OutOfTime` at the time limit."""
+        n_parts, tried_K = self.n_parts, []
+        kelvin = self.part().value.temperature_K if n_parts else self.conditions.temperature_K
+        for _ in range(_MOST_MOVES + 1):
+            tried_K.append(kelvin := round(kelvin))
+            part, next_K = self._run(kelvin, min(error_K, _ROUGH * kelvin))
+            kelvin = float(np.clip(next_K, kelvin / _FARTHEST, kelvin * _FARTHEST))
+            if any(abs(kelvin - x) <= _NEAR * x for x in tried_K):
+                break
+        content = part._asdict() | {"value": with_details(part.value)}
+        write_json(
+            self.folder / f"part-{n_parts + 1:02d}.json", PHASES_PART_FORMAT.stamped(content)
+        )
+
+    def diagram(self) -> Landscape:
+        """The results of all that has run."""
+        return read_landscape(str(self.folder / FILE))
+
+    def _run(self, kelvin: float, error_K: float) -> tuple[Part, float]:
+        """Run around a temperature; returns the outcome, and the temperature to run at."""
+        self.prepare(kelvin, error_K)
+        words, began = [sys.executable, "-m", "quorum_md.cli", "phases", FILE], time.monotonic()
+        process = start(words, self.folder, "output.txt", self.settings.run.ranks)
+        what = f"{' and '.join(self.names)} around {kelvin:g} K"
+        code = watch(process, None, what, "s", lambda: int(time.monotonic() - began))
+        if code == STOPPED:
+            raise OutOfTime
+        diagram, output = self.diagram(), self.folder / "output.txt"
+        if code not in (0, 1) or any(first_jobs(survey) for survey in diagram.surveys):
+            if is_from_outside(code, output):
+                raise QuorumError(f"{self.folder}: {first_error(output)}")
+            failure = Reason(
+                Kind.RUN_FAILS, f"{self.folder}: {first_error(output)}", level="invalid"
+            )
+            return Part(Value(kelvin, reasons=[failure]), failure), kelvin
+        part, next_K = self.outcome(diagram, kelvin)
+        return part._replace(goal_K=error_K), next_K
+
+    def prepare(self, kelvin: float, error_K: float) -> None:
+        """Write the files of `quorum phases`."""
+        with writing(self.folder, CONTINUE):
+            self.folder.mkdir(parents=True, exist_ok=True)
+        lines, held = [], ", hold_shape = true" if self.settings.transition.hold_shape else ""
+        for name, cell in self.crystals.items():
+            if not (path := self.folder / f"{name}.xyz").exists():
+                write_frames(path, [sites_of(cell)])
+            lines.append(f'{name} = {{ file = "{path.name}"{held} }}')
+        if len(self.crystals) == 1:
+            lines.append(f'{MELT} = {{ melt = "{cell.get_chemical_formula(empirical=True)}" }}')
+        text = _PHASES.format(
+            model=self.model.name,
+            low_K=math.floor(kelvin / _WIDTH),
+            high_K=math.ceil(kelvin * _WIDTH),
+            pressure_GPa=self.conditions.pressure_GPa,
+            phases="\n".join(lines),
+            error_K=error_K,
+            n_atoms=self.n_atoms,
+            seed=self.settings.run.seed,
+            time_limit=_time_limit(self.end),
+        )
+        write_atomically(self.folder / FILE, text)
+
+    def outcome(self, diagram: Landscape, kelvin: float) -> tuple[Part, float]:
+        """The outcome of runs around a temperature, and the temperature to run at."""
+
+        def without_value(reason: Reason, is_obstacle: bool = True) -> Part:
+            is_obstacle &= reason.kind not in _OF_COMMITTEE
+            return Part(Value(kelvin, unit="K", reasons=[reason]), reason if is_obstacle else "")
+
+        for survey in diagram.surveys:
+            if not _spread_eV(survey) < self.conditions.spread_eV:
+                fact = f"the members disagree on {survey.phase.name}"
+                return without_value(
+                    Reason(Kind.OUTSIDE_DATA, fact, level="invalid"), False
+                ), kelvin
+        for number, survey in enumerate(diagram.surveys):
+            if survey.phase.name not in diagram.phases:
+                reason = why_none(survey)
+                reason = reason.but(fact=f"{survey.phase.name} {reason.fact}", advice="")
+                is_cold = survey.phase.is_melt or (number and not survey.states)
+                is_cold = is_cold and reason.kind not in (Kind.MELTS, Kind.BOILS)
+                return without_value(reason), kelvin * (_FARTHEST if is_cold else 1 / _FARTHEST)
+        transition = nearest_transition(diagram, kelvin)
+        found_K, model_error_K = _estimate(diagram, transition, kelvin)
+        is_vague = model_error_K > max(_ROUGH * kelvin, abs(found_K - kelvin) / 2)
+        lost = next(filter(None, (_lost(survey, found_K) for survey in diagram.surveys)), None)
+        next_K = kelvin if is_vague or lost else found_K
+        if transition is not None:
+            (value,) = _values_of(transition, kelvin, self.settings.average._names[0])
+            ((_, of_second),) = (
+                x for x in responses_of(transition)[0].parts if x[0].name == self.names[1]
+            )
+            value = _with_held_out(value, self.shift_eV, 1 / float(of_second.weights.sum()))
+            obstacle = without_value(lost).obstacle if lost else ""
+            allowances_K = transition.size_error, transition.timestep_error
+            return Part(value, obstacle, math.inf, *allowances_K), next_K
+        low_K, high_K = diagram.system.temperatures_K
+        reason = Reason(
+            Kind.NO_TRANSITION,
+            f"{' and '.join(self.names)} have no transition from {low_K:g} to {high_K:g} K",
+            level="invalid",
+        )
+        if is_vague:  # more data may bring one
+            return Part(
+                Value(kelvin, model_error=model_error_K, unit="K", reasons=[reason])
+            ), kelvin
+        return without_value(lost or reason, bool(lost)), next_K
+
+
+def nearest_transition(diagram: Landscape, kelvin: float) -> Transition | None:
+    """The transition that is nearest to a temperature, if there is one."""
+    nearest = min(diagram.transitions, key=lambda x: abs(x.mean - kelvin), default=None)
+    return nearest and with_brief_departures_allowed(nearest)
+
+
+def _spread_eV(survey: Survey) -> float:
+    """The largest mean spread of the members at a held state, per atom."""
+    blocks = [x for state in survey.states for x in survey.store.blocks("state", state)]
+    spreads_eV = [block["gaps_eV"].std(axis=1, ddof=1).mean() for block in blocks]
+    return float(max(spreads_eV, default=0.0)) / survey.phase.n_atoms
+
+
+def _estimate(diagram: Landscape, found: Transition | None, kelvin: float) -> tuple[float, float]:
+    """A transition's temperature and model error; without one, those by straight lines."""
+    if found is not None:
+        return float(found.mean), float(found.model_error)
+    held_K = [[x.temperature_K for x in survey.states] for survey in diagram.surveys]
+    kelvin = float(np.median([kelvin, max(map(min, held_K)), min(map(max, held_K))]))
+    first, second = diagram.free_energies
+    gap = Balance.between(first, second, [kelvin, diagram.system.pressures_GPa[0], 0.0])
+    step = gap.times(-1 / gap.slope(TEMPERATURE))
+    return kelvin + float(step.value[0]), float(step.of_members()[0].std(ddof=1))
+
+
+def _lost(survey: Survey, kelvin: float) -> Reason | None:
+    """The change of a phase between its stable states and a temperature, if there is one."""
+    (column,) = survey.columns.values()
+    for end, sign in ((0, -1), (-1, 1)):
+        state = column.neighbour(end)
+        if sign * (kelvin - column.held[end].temperature_K) > 0 and state in column.changes:
+            where = f"{survey.phase.name} does not hold at {state.temperature_K:g} K"
+            return column.changes[state].about(where)
+    return None
+
+
+# --- Obstacles that are known before any run ------------------------------------------------------
+
+
+def first_obstacle(settings: LearnInput, crystals: Mapping[str, Atoms]) -> str:
+    """The reason why `quorum phases` cannot serve these crystals, or one and its melt; or ""."""
+    if settings.run.engine != "lammps":
+        return "free energies need LAMMPS as the engine"
+    if not _has_fix_gjf():
+        return "free energies need fix gjf, which LAMMPS has since 22 Jul 2025"
+    if len(crystals) == 1 and any(map(_has_molecules, crystals.values())):
+        return "the free energies of this loop are for melts of atoms, not of molecules"
+    if settings.average.temperatures_K[0] * _WIDTH > _limits.PHASE_K:
+        return f"free energies are for temperatures up to {_limits.PHASE_K} K"
+    if abs(settings.average.pressure_GPa) > _limits.PHASE_GPA:
+        return f"free energies are for pressures up to {_limits.PHASE_GPA} GPa"
+    if settings.structure.atoms > _limits.PHASE_ATOMS:
+        return f"free energies are for boxes of {_limits.PHASE_ATOMS} atoms at most"
+    for name, cell in crystals.items():
+        if len(cell) > _limits.CELL_ATOMS:
+            return f"the cell of {name} has more than {_limits.CELL_ATOMS} atoms"
+        if is_disordered(cell):
+            return f"{name} is disordered, and the dynamics keep this one arrangement"
+    return ""
+
+
+@cache
+def _has_fix_gjf() -> bool:
+    """False if LAMMPS lists its fixes, and gjf is not among them."""
+    if (program := shutil.which("lmp", path=search_path())) is None:
+        return True  # `check_programs` says so
+    listed = subprocess.run([program, "-h"], capture_output=True, text=True, env=environment())
+    return "langevin" not in listed.stdout or "gjf" in listed.stdout.split()
+
+
+def _has_molecules(cell: Atoms) -> bool:
+    """True if the bonds of a crystal join some atoms into finite groups."""
+    bonds = analyze_dimensionality(cell, method="RDA")[0]
+    return any(n == 0 and np.sum(bonds.components == k) > 1 for k, n in bonds.cdim.items())

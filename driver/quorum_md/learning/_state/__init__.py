@@ -1,0 +1,1 @@
+"""The state of a loop in its folder: rounds, values and verifications."""

@@ -1,0 +1,1 @@
+"""Transitions, triple points and tie lines from the free energies."""

@@ -1,0 +1,158 @@
+"""The stable phases of two elements: lower convex hulls of g(x), for one potential at a time."""
+
+from __future__ import annotations
+
+import copy
+import math
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+import numpy as np
+from scipy.interpolate import CubicSpline
+from scipy.optimize import isotonic_regression
+from scipy.special import expit, logit
+
+from ...arrays import Array
+from .._fit.free_energy import FreeEnergy
+from .._fit.surface import Function, states_of
+from .._fit.survey import OUTSIDE
+from .._system import System
+
+_N_KELVINS = 81
+_STEP, _DILUTE_STEP = 0.005, 0.2  # largest steps of the grid, in x and in ln[x/(1 − x)]
+_MOST_DILUTE = 1e-7
+_NEAREST_K = 1e-5  # of the range: temperatures between which a change is left
+
+
+def _fractions() -> Array:
+    """A grid from 0 to 1 whose steps shrink smoothly towards both ends."""
+    logits = np.linspace(1, -1, 4001) * logit(_MOST_DILUTE)
+    counts = expit(logits) / _STEP + logits / _DILUTE_STEP
+    even = np.linspace(counts[0], counts[-1], 2 * round(np.ptp(counts) / 2) + 1)
+    return np.r_[0, expit(np.interp(even, counts, logits)), 1]
+
+
+class Field(NamedTuple):
+    """A stretch of compositions in which one phase alone is stable."""
+
+    phase: int  # its number
+    low: float
+    high: float
+
+
+class Change(NamedTuple):
+    """A temperature at which the row of stable phases changes."""
+
+    temperature_K: float
+    below: list[Field]
+    above: list[Field]
+
+    @property
+    def ends(self) -> tuple[int, int]:
+        """Numbers of fields at the start and at the end that are the same on both sides."""
+
+        def n_alike(first: Sequence[Field], second: Sequence[Field], side: int) -> int:
+            alike = [
+                a.phase == b.phase and abs(a[side] - b[side]) < 0.01
+                for a, b in zip(first, second, strict=False)
+            ]
+            return [*alike, False].index(False)
+
+        start = n_alike(self.below, self.above, 1)
+        end = n_alike(self.below[::-1], self.above[::-1], 2)
+        return start, min(end, min(len(self.below), len(self.above)) - start)
+
+
+class Hulls:
+    """Free energies of all phases on a grid of temperatures and fractions."""
+
+    def __init__(self, system: System, phases: Sequence[FreeEnergy]) -> None:
+        self.phases, self.kelvins = phases, np.linspace(*system.temperatures_K, _N_KELVINS)
+        self.pressure_GPa = system.pressures_GPa[0]
+        ends = [x for phase in phases for x in phase.survey.phase.fractions]
+        self.fractions = np.unique(np.r_[_fractions(), ends].round(12))
+        self._places = []  # of each phase in `fractions`
+        for phase in phases:
+            low, high = phase.survey.phase.fractions
+            is_inside = (self.fractions > low - 1e-11) & (self.fractions < high + 1e-11)
+            self._places.append(np.flatnonzero(is_inside))
+        self._known = lru_cache(1024)(self._known_at)  # shared with the hulls of other potentials
+        self._energies_eV = self.on_grid(phases)
+        self._splines = [CubicSpline(self.kelvins, table) for table in self._energies_eV]
+
+    def _states(self, number: int, kelvins: Array) -> Array:
+        return states_of(
+            kelvins[..., None], self.pressure_GPa, self.fractions[self._places[number]]
+        )
+
+    def _known_at(self, kelvin: float) -> list[Any]:
+        """For each phase, which of its fractions are within its range at a temperature."""
+        states = (self._states(k, np.array(kelvin)) for k in range(len(self.phases)))
+        return [x.survey.standing(at) > OUTSIDE for x, at in zip(self.phases, states, strict=True)]
+
+    def on_grid(self, functions: Sequence[Function]) -> list[Array]:
+        """A function for each phase, at its states (temperatures, fractions)."""
+        return [function(self._states(k, self.kelvins)) for k, function in enumerate(functions)]
+
+    def shifted(self, shifts_eV: Sequence[Array]) -> Hulls:
+        """The hulls of another potential, whose free energies differ by these tables."""
+        other = copy.copy(self)
+        tables = (a + b for a, b in zip(self._energies_eV, shifts_eV, strict=True))
+        other._splines = [CubicSpline(self.kelvins, table) for table in tables]
+        return other
+
+    def fields(self, kelvin: float) -> list[Field]:
+        """The stable phases at a temperature, with rising x."""
+        table = np.full((len(self.phases), len(self.fractions)), np.inf)
+        for k, (is_known, spline) in enumerate(
+            zip(self._known(kelvin), self._splines, strict=True)
+        ):
+            table[k, self._places[k][is_known]] = spline(kelvin)[is_known]
+        places = np.flatnonzero(np.isfinite(table).any(axis=0))
+        numbers, energies_eV = table.argmin(axis=0)[places], table.min(axis=0)[places]
+        x = self.fractions[places]
+        if len(x) < 2:
+            return [Field(int(k), float(at), float(at)) for k, at in zip(numbers, x, strict=True)]
+        # the slopes of the lower hull are the rising fit to the slopes between the points
+        hull = isotonic_regression(np.diff(energies_eV) / np.diff(x), weights=np.diff(x))
+        corners, owners = places[hull.blocks].tolist(), numbers[hull.blocks].tolist()
+        ends = [float(x[0])]
+        ties = np.flatnonzero((np.diff(corners) > 1) | (np.diff(owners) != 0)).tolist()
+        for tie in ties:
+            slope_eV = hull.x[hull.blocks[tie]]
+            ends += [self._touching(table[owners[k]], corners[k], slope_eV) for k in (tie, tie + 1)]
+        ends = np.maximum.accumulate([*ends, x[-1]]).tolist()
+        stable = [owners[k] for k in (*ties, -1)]
+        return [Field(*field) for field in zip(stable, ends[::2], ends[1::2], strict=True)]
+
+    def _touching(self, energies_eV: Array, place: int, slope_eV: float) -> float:
+        """The x near a point of the grid at which a phase has this slope; its own at a limit."""
+        x, g = (
+            row[max(place - 1, 0) : place + 2].tolist() for row in (self.fractions, energies_eV)
+        )
+        if len(x) < 3 or math.inf in g:
+            return float(self.fractions[place])
+        left_eV, right_eV = ((g[k + 1] - g[k]) / (x[k + 1] - x[k]) for k in (0, 1))
+        share = min(max((slope_eV - left_eV) / max(right_eV - left_eV, 1e-12), 0.0), 1.0)
+        return float(x[0] + x[1] + share * (x[2] - x[0])) / 2
+
+    def changes(self) -> list[Change]:
+        """All changes of the row of stable phases, with rising temperature."""
+        nearest_K = _NEAREST_K * np.ptp(self.kelvins)
+
+        def between(
+            low_K: float, below: list[Field], high_K: float, above: list[Field]
+        ) -> list[Change]:
+            if [x.phase for x in below] == [x.phase for x in above]:
+                return []
+            middle_K = 0.5 * (low_K + high_K)
+            if high_K - low_K < nearest_K:
+                return [Change(middle_K, below, above)]
+            middle = self.fields(middle_K)
+            return between(low_K, below, middle_K, middle) + between(
+                middle_K, middle, high_K, above
+            )
+
+        rows = [(float(kelvin), self.fields(kelvin)) for kelvin in self.kelvins]
+        return [x for low, high in zip(rows, rows[1:], strict=False) for x in between(*low, *high)]

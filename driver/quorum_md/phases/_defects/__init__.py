@@ -1,0 +1,1 @@
+"""The free energy of formation of a vacancy."""

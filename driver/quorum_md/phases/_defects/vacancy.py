@@ -1,0 +1,249 @@
+"""The free energy of formation of a vacancy, from the blocks in which an atom is switched off.
+
+G_f = G(box with an empty site) − G(full box) + g, where g is that of an atom of the infinite
+crystal. The fraction of empty sites is exp(−G_f/kT).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cached_property
+from typing import NamedTuple
+
+import numpy as np
+from scipy.optimize import brentq
+from scipy.special import expit
+
+from ..._reasons import Kind, Reason, verdict_of
+from ...arrays import Array
+from ...averages._origin import Origin
+from ...averages._result import PlainResult, from_members
+from ...averages.timeseries import variance_of_mean
+from ...units import BOLTZMANN_EV_K, EV_A3_GPA, thermal_energy_eV
+from .._fit.balance import doubts_on_cumulants
+from .._fit.free_energy import FreeEnergy
+from .._fit.measurements import Cumulant, cumulant_of, cumulant_rows
+from .._fit.reference import of_momenta_eV
+from .._fit.smooth import Datum, Smooth, spread_states
+from .._fit.surface import Surface, of_values, value_at
+from .._fit.survey import Survey
+from .._grid import RUNG, State
+from .._runs.store import Block, outside_of
+
+KIND = "vacancy"
+# λ of the stages; they crowd at 0, where neighbours come close to the atom that is switched off
+COUPLINGS = tuple(((np.arange(8) / 7) ** 2).tolist())
+ROW_STEPS, SETTLING_STEPS = 4, 80  # between two rows; before the first one of a stage
+RELAXING_STEPS = 200  # before the first stage of a block
+_LEAST_OVERLAP = 0.05  # of two neighbouring stages; equal ones have 1
+_MOST_LAG = 4.0  # between the falling and the rising blocks, in errors
+_MOST_TOUCHES = 0.1  # part of the time in which a neighbour leans on its wall
+_DILUTE, _LEAST_ATOMS = 0.01, 100
+
+
+def _switched(energies_kT: Array) -> tuple[float, Array, float]:
+    """G(λ = 1) − G(λ = 0) over kT from ∂U/∂λ (rows, stages), by Bennett's acceptance ratio.
+
+    Also returns the effect of each of these numbers on it, and the least overlap of two stages.
+    """
+    total, effects, overlaps = 0.0, np.zeros_like(energies_kT), []
+    for k, width in enumerate(np.diff(COUPLINGS)):
+        pair = width * energies_kT[:, k : k + 2]
+
+        def accepted(change: float, pair: Array = pair) -> Array:
+            return np.asarray(expit((change - pair) * [1, -1]))
+
+        ends = pair.min() - 1, pair.max() + 1
+        change = brentq(lambda x: accepted(x).sum(axis=0) @ [1, -1], *ends, maxiter=1000)
+        chances = accepted(change)
+        slope = max((chances * (1 - chances)).mean(axis=0).sum(), 1e-12)
+        total += change
+        effects[:, k : k + 2] -= chances * [1, -1] / slope
+        overlaps.append(2 * slope)
+    return total, effects, min(overlaps)
+
+
+class Removal(NamedTuple):
+    """G of the positions in the box with an empty site less that in the full box, at one state."""
+
+    value_eV: float
+    datum: Datum
+    shifts: Cumulant | None  # of G_f of the members
+    third: Cumulant | None
+    doubts: list[Reason]  # their facts lack the subject, "the vacancy of …"
+
+
+def _rows(blocks: Sequence[Block], key: str) -> Array:
+    return np.concatenate([block[key] for block in blocks])
+
+
+def _removal_eV(blocks: Sequence[Block], kT_eV: float) -> tuple[float, float, float]:
+    """The value of a `Removal`, its variance, and the least overlap."""
+    change, effects, overlap = _switched(_rows(blocks, "energies_eV") / kT_eV)
+    of_ghost = -1.5 * np.log(2 * np.pi * kT_eV / blocks[0]["spring_eV_A2"])
+    # the sum over the stages is the steadier estimate, but lacks their correlation
+    variance = max(variance_of_mean(effects).sum(), float(variance_of_mean(effects.sum(axis=1))))
+    return -kT_eV * (change + of_ghost), kT_eV**2 * variance, overlap
+
+
+def good_blocks(survey: Survey, state: State) -> list[Block] | None:
+    """The blocks of a state in which the crystal held; None if over a quarter failed."""
+    blocks = survey.store.blocks(KIND, state)
+    good = [block for block in blocks if not block["change"]]
+    return good if len(good) >= 0.75 * len(blocks) else None
+
+
+def removal_of(survey: Survey, state: State) -> Removal | None:
+    """Sum up the blocks of a state; None unless it has one in each direction."""
+    blocks, n_atoms = good_blocks(survey, state) or [], survey.phase.n_atoms
+    directions = [[x for x in blocks if x["is_rising"] == rises] for rises in (0, 1)]
+    if not all(directions):
+        return None
+    kT_eV = thermal_energy_eV(state.temperature_K)
+    value_eV, variance, overlap = _removal_eV(blocks, kT_eV)
+    (falling, first, _), (rising, second, _) = (_removal_eV(x, kT_eV) for x in directions)
+    doubts = []
+    if (lag := abs(rising - falling) / (first + second) ** 0.5) > _MOST_LAG:
+        variance += (rising - falling) ** 2 / 4
+        doubts.append(
+            Reason(
+                Kind.IRREVERSIBLE,
+                f"differs by {lag:.1f} errors with the direction: it rebuilds slowly",
+            )
+        )
+    if overlap < _LEAST_OVERLAP:
+        doubts.append(
+            Reason(
+                Kind.IRREVERSIBLE,
+                "relaxes so far that its stages hardly overlap",
+                "let the range begin higher",
+            )
+        )
+    if (touches := _rows(blocks, "touches").mean()) > _MOST_TOUCHES:
+        doubts.append(
+            Reason(
+                Kind.UNBOUND_VACANCY,
+                f"is not bound to a site: a neighbour is half in it {touches:.0%} of the time",
+            )
+        )
+    doubts += outside_of(blocks).reasons("", advice="fit the model to vacancies too")
+    gaps_eV, shifts, third = _rows(blocks, "gaps_eV"), None, None
+    if gaps_eV.shape[2] > 1:
+        empty, full = (cumulant_rows(gaps_eV[:, end], kT_eV) for end in (0, 1))
+        share = (n_atoms - 1) / n_atoms
+        shifts, third = (cumulant_of(a - share * b) for a, b in zip(empty, full, strict=True))
+    steps = sum(int(block["recorded_steps"]) for block in blocks)
+    return Removal(value_eV, Datum(KIND, state, state, steps, 1.0, variance), shifts, third, doubts)
+
+
+def wanted_states(survey: Survey) -> list[State]:
+    """The states at which the vacancy of a phase is to be measured."""
+    if not survey.phase.table.vacancy:
+        return []
+    low_K, high_K = survey.system.temperatures_K
+    return spread_states(
+        survey,
+        3 if high_K < 1.5 * low_K else 5,
+        lambda x: not survey.states[x].has_strays and good_blocks(survey, x) is not None,
+    )
+
+
+class Vacancy:
+    """The vacancy of a crystal of one element. Its nuclei are classical."""
+
+    def __init__(self, crystal: FreeEnergy) -> None:
+        self.survey = survey = crystal.survey
+        self.name, self._masses_Da = crystal.name, crystal.nuclei.masses_Da
+        self._crystal = replace(crystal, terms={x: crystal.terms[x] for x in ("size", "timestep")})
+        found = {state: removal_of(survey, state) for state in survey.states}
+        self.removals = {state: x for state, x in found.items() if x is not None}
+
+    def _of_atom_eV(self, states: Array) -> Array:
+        """g of the positions in the perfect crystal."""
+        (element,) = self.survey.phase.counts
+        mass_Da = self._masses_Da[
+            self.survey.system.file.settings.potential.elements.index(element)
+        ]
+        return np.asarray(
+            self._crystal(states) - of_momenta_eV(mass_Da, BOLTZMANN_EV_K * states[..., 0])
+        )
+
+    @cached_property
+    def fit(self) -> Smooth:
+        """G_f in eV, with the errors of the removals."""
+        survey = self.survey
+        values = {
+            x: y.value_eV + float(self._of_atom_eV(np.array(x))) for x, y in self.removals.items()
+        }
+        volume_A3 = np.mean([means.volume_A3 for means in survey.states.values()])
+        sizes = (
+            BOLTZMANN_EV_K * np.ptp([x.temperature_K for x in survey.states]) + 1e-9,
+            volume_A3 * np.ptp(survey.system.pressures_GPa) / (4 * EV_A3_GPA),
+            0.0,
+        )
+        return Smooth(survey, values, [x.datum for x in self.removals.values()], sizes, True)
+
+    def _of_members(self, kind: str, states: Array) -> tuple[Array, Array]:
+        """The "shifts" or "third" terms (K, m) of the members, and their noise (m,)."""
+        terms = [getattr(removal, kind) for removal in self.removals.values()]
+        if terms[0] is None:
+            return np.empty((0, len(states))), np.zeros(len(states))
+        values, noises = map(np.array, zip(*terms, strict=True))
+        surface: Surface = of_values(np.array([*self.removals]), values, noises)
+        return surface(states).T, surface.variance(value_at(states)) ** 0.5
+
+    def crystal_variance(self, states: Array) -> Array:
+        """(m,) of g of the perfect crystal."""
+        surfaces = self._crystal.fit, *self._crystal.terms.values()
+        return np.asarray(sum(surface.variance(value_at(states)) for surface in surfaces))
+
+    def result(self, states: Array, origin: Origin) -> PlainResult:
+        """G_f in eV at states (…, 3)."""
+        shape, flat = states.shape[:-1], states.reshape(-1, 3)
+        mean = self.fit.surface(flat)
+        error = np.sqrt(self.fit.surface.variance(value_at(flat)) + self.crystal_variance(flat))
+        shifts, noise = self._of_members("shifts", flat)
+        doubts = [x for pair in zip(flat, mean, strict=True) for x in self._doubts_at(*pair)]
+        doubts += doubts_on_cumulants(shifts, *self._of_members("third", flat))
+        return from_members(
+            mean.reshape(shape)[()],
+            error.reshape(shape)[()],
+            (mean + shifts).reshape(-1, *shape),
+            noise.reshape(shape),
+            verdict=verdict_of(doubts),
+            reasons=list(dict.fromkeys(doubts)),
+            origin=replace(origin, name=f"G of a vacancy in {self.name}", unit="eV"),
+        )
+
+    def limits_K(self, pressure_GPa: float) -> tuple[float, float]:
+        """Lowest and highest temperature that was measured, at the nearest pressure."""
+        nearest = min((x.pressure_GPa for x in self.removals), key=lambda x: abs(x - pressure_GPa))
+        kelvins = [x.temperature_K for x in self.removals if x.pressure_GPa == nearest]
+        return min(kelvins), max(kelvins)
+
+    def _doubts_at(self, state: Array, value_eV: float) -> list[Reason]:
+        survey, phase, kelvin = self.survey, self.survey.phase, state[0]
+        spans = np.array([kelvin, np.ptp(survey.system.pressures_GPa) + 1e-9, 1.0])
+        nearest = min(self.removals, key=lambda x: np.abs((x - state) / spans).sum())
+        subject = f"the vacancy of {self.name}"
+        where = f"{subject} at {nearest.words(phase, survey.system)}"
+        doubts = [x.but(fact=f"{where} {x.fact}") for x in self.removals[nearest].doubts]
+        low_K, high_K = self.limits_K(state[1])
+        if not low_K / RUNG <= kelvin <= high_K * RUNG:
+            doubts.append(
+                Reason(
+                    Kind.EXTRAPOLATED, f"{subject} is extrapolated from {low_K:g} … {high_K:g} K"
+                )
+            )
+        if phase.n_atoms < _LEAST_ATOMS:
+            text = f"{subject} feels its images in a box of {phase.n_atoms} atoms"
+            doubts.append(Reason(Kind.FINITE_SIZE, text, f"give atoms = {_LEAST_ATOMS} or more"))
+        if value_eV < -np.log(_DILUTE) * thermal_energy_eV(kelvin):
+            doubts.append(
+                Reason(
+                    Kind.UNBOUND_VACANCY,
+                    f"over {_DILUTE:.0%} of the sites of {self.name} are empty: vacancies meet",
+                )
+            )
+        return [*self._crystal.doubts_at(state), *doubts]

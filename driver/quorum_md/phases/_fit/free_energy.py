@@ -1,0 +1,284 @@
+"""The free energy per atom of one phase, as a function of the state, for every member."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any
+
+import numpy as np
+from scipy.special import chdtrc
+
+from ..._reasons import Kind, Reason, kind_of
+from ...arrays import Array
+from ...units import BOLTZMANN_EV_K, EV_A3_GPA
+from .._grid import RUNG, State
+from .._nuclei.term import Nuclei
+from .._runs.anchor_run import AGAINST_STICKING, STICKS
+from .measurements import Cumulant, Mean
+from .reference import SIZE_ERROR_KT, TIMESTEP_ERROR_KT, of_mixing_eV, of_momenta_eV
+from .surface import Fit, Function, Polynomials, Stencil, Surface, fitted, of_values, value_at
+from .survey import NEAR, Survey
+
+_FLAT_EV = 1e4  # expected size of what the data alone decide
+_POOLED = 30.0  # weight of a phase's mean inefficiency against a state's own, in independent rows
+_MISFIT_CHANCE, _MISFIT_DOUBTFUL = 0.01, 3.0  # of χ², and χ² per degree of freedom
+_OPEN_LOOP = 4.0  # largest difference of an anchor from all the rest, in errors
+LEAST_MELT = 200  # atoms, or molecules
+_SHEAR_GPA = 0.3
+
+
+@dataclass(frozen=True)
+class Source:
+    """A job whose steps lower the error of a free energy."""
+
+    kind: str  # "state" or "anchor"
+    state: State
+    steps: int  # that count so far
+    rows: Array  # (m, p) of the fit, over the errors of its data
+
+
+@dataclass(frozen=True)
+class FreeEnergy:
+    """g = `known` + `fit` + `terms`. Member k has g + `shifts`[k]."""
+
+    survey: Survey
+    known: Function
+    fit: Surface
+    sources: list[Source]
+    # Corrections by name, whose errors no further steps lower. Those of `_allowances` are 0.
+    terms: Mapping[str, Surface]
+    shifts: Surface | None  # None without a committee
+    third: Surface | None  # the term of the third cumulant, which `shifts` leaves out
+    nuclei: Nuclei  # `terms` and `shifts` have what they add
+    doubts: list[Reason] = field(default_factory=list)  # at all states
+
+    @property
+    def name(self) -> str:
+        return self.survey.phase.name
+
+    @property
+    def is_uneven(self) -> bool:
+        """True if the means of its states disagree so much that its verdict is doubtful."""
+        return any(reason.kind == Kind.UNEVEN_STATES for reason in self.doubts)
+
+    def __call__(self, states: Array) -> Array:
+        return self.known(states) + sum(term(states) for term in (self.fit, *self.terms.values()))
+
+    def with_term(self, name: str, term: Surface, *doubts: Reason) -> FreeEnergy:
+        """The same with a correction that all members share."""
+        return replace(self, terms={**self.terms, name: term}, doubts=[*self.doubts, *doubts])
+
+    def doubts_at(self, state: Array) -> list[Reason]:
+        """Reasons against the free energy at one state (3,)."""
+        survey, doubts = self.survey, [*self.doubts]
+        if (standing := survey.standing(state)) <= NEAR:
+            words = State(*state).words(survey.phase, survey.system)
+            level = "doubtful" if standing == NEAR else "invalid"
+            text = f"{self.name} has not held at {words}, where its free energy is extrapolated"
+            doubts.append(Reason(Kind.EXTRAPOLATED, text, survey.phase.how_to_keep, level=level))
+        spans = np.array([np.log(RUNG), np.ptp(survey.system.pressures_GPa) / 3 + 1e-9, 0.1])
+        for means in survey.states.values():
+            gaps = np.r_[np.log(means.state[0] / state[0]), np.subtract(means.state, state)[1:]]
+            if means.outside.finding and (np.abs(gaps) < spans).all():
+                words = means.planned.words(survey.phase, survey.system)
+                doubts += means.outside.reasons(self.name, f"at {words}")
+        return doubts
+
+
+def free_energy_of(survey: Survey, masses_Da: Mapping[str, float]) -> FreeEnergy | None:
+    """Fit the free energy to the states and anchors of a phase; None if it has no anchor."""
+    if not survey.anchors:
+        return None
+    phase, states = survey.phase, [*survey.states.values()]
+    start = partial(_start_eV, survey, next(iter(survey.anchors.values())).value_eV)
+    basis, data = _basis(survey), _data(survey)
+    rows = [np.vstack([x.of(basis) / error for x, _, error in parts]) for *_, parts in data]
+    values = [(value - x.of(start)) / error for *_, parts in data for x, value, error in parts]
+    rates: list[Any] = [(0.15, 0.3, 0.55), np.geomspace(0.02, 0.45, 6), (0.15, 0.22, 0.33, 0.5)]
+    rates = [
+        tried if degree else (1.0,) for tried, degree in zip(rates, basis.degrees, strict=True)
+    ]
+    fit = fitted(basis, np.vstack(rows), np.ravel(values), partial(_widths, survey, basis), rates)
+    widening, doubts = _judged(survey, fit)
+    sources = [Source(*job[:3], x / widening) for job, x in zip(data, rows, strict=True)]
+
+    def known(at: Array) -> Array:
+        kT_eV, composition = BOLTZMANN_EV_K * at[..., 0], phase.composition_at(at[..., 2])
+        momenta = sum(c * of_momenta_eV(masses_Da[name], kT_eV) for name, c in composition.items())
+        residual = kT_eV * phase.residual_entropy_k
+        return np.asarray(start(at) + momenta - residual)
+
+    places = np.array([means.state for means in states])
+    shifts = _of_members(places, [means.shifts for means in states])
+    third = _of_members(places, [means.third for means in states])
+    surface = replace(fit.surface, root=widening * fit.surface.root)
+    nuclei = Nuclei(survey, masses_Da)
+    terms, shifts = {**_allowances(survey), **nuclei.terms}, nuclei.shifts(shifts)
+    return FreeEnergy(
+        survey, known, surface, sources, terms, shifts, third, nuclei, doubts + _doubts(survey)
+    )
+
+
+def _mixing_eV(survey: Survey, states: Array) -> Array:
+    """Ideal mixing of a melt or a solution."""
+    phase, kT_eV = survey.phase, BOLTZMANN_EV_K * states[..., 0]
+    composition = phase.composition_at(np.clip(states[..., 2], 0, 1))
+    mixes = (phase.is_melt and not phase.molecule) or phase.is_solution
+    return np.asarray(of_mixing_eV(composition.values(), kT_eV) if mixes else 0 * kT_eV)
+
+
+def _start_eV(survey: Survey, offset_eV: float, states: Array) -> Array:
+    """The part of g of the positions that is not fitted: ideal mixing, and a harmonic crystal."""
+    kelvins, middle_K = states[..., 0], np.mean(survey.system.temperatures_K)
+    harmonic_eV = -1.5 * BOLTZMANN_EV_K * kelvins * np.log(kelvins / middle_K)
+    return np.asarray(offset_eV + harmonic_eV + _mixing_eV(survey, states))
+
+
+def _basis(survey: Survey) -> Polynomials:
+    every = np.array([state for column in survey.columns.values() for state in column.states])
+    held_K = [state.temperature_K for state in survey.states]
+    lows, highs = every.min(axis=0), every.max(axis=0)
+    has_range = highs > lows
+    lows[0], highs[0] = min(held_K) / RUNG, max(held_K) * RUNG
+    degrees = np.where(has_range, (7 if has_range.sum() == 1 else 5, 8, 10), 0)
+    return Polynomials(tuple(lows), tuple(highs), tuple(degrees.tolist()), of_enthalpy=True)
+
+
+def _widths(survey: Survey, basis: Polynomials, *rates: float) -> Array:
+    """Expected sizes of the coefficients in eV, if they fall at these rates along the axes."""
+    orders, halves = basis.orders, np.subtract(basis.highs, basis.lows) / 2
+    kT_eV = BOLTZMANN_EV_K * (basis.lows[0] + halves[0])
+    volume_A3 = np.mean([means.volume_A3 for means in survey.states.values()])
+    falls = np.prod(np.array(rates) ** np.maximum(orders - 1, 0), axis=1)
+    of_enthalpy = np.where(orders[:, 1], volume_A3 * halves[1] / EV_A3_GPA, 10 * kT_eV)
+    of_heat_capacity = 2 * BOLTZMANN_EV_K * halves[0] * np.where(orders[:, 1:].any(axis=1), 0.5, 1)
+    sizes = falls * np.where(orders[:, 0], of_heat_capacity, of_enthalpy)
+    return np.where((orders[:, 0] == 0) & (orders.sum(axis=1) <= 1), _FLAT_EV, sizes)
+
+
+_Datum = tuple[Stencil, float, float]  # with its value and its error
+
+
+def _data(survey: Survey) -> list[tuple[str, State, int, list[_Datum]]]:
+    """Kind, state, steps and data of every job; the anchors come first."""
+    data = []
+    for state, anchor in survey.anchors.items():
+        value_eV = anchor.value_eV + float(_mixing_eV(survey, np.array(anchor.state)))
+        datum = value_at(anchor.state), value_eV, anchor.variance_eV2**0.5
+        data.append(("anchor", state, anchor.steps, [datum]))
+    every = [mean for means in survey.states.values() for mean in means.means]
+    has_range = len(set(survey.system.temperatures_K)) > 1
+    for state, means in survey.states.items():
+        useful = [mean for mean in means.means if has_range or mean.kind != "enthalpy"]
+        if parts := [(x.stencil, x.value_eV, _error_eV(x, every)) for x in useful]:
+            data.append(("state", state, means.steps, parts))
+    return data
+
+
+def _error_eV(mean: Mean, every: list[Mean]) -> float:
+    """The error of a mean. A short run's inefficiency leans on those of the phase's other runs."""
+    pooled = np.median([other.inefficiency for other in every if other.kind == mean.kind])
+    own = mean.n_rows / mean.inefficiency
+    leaning = (own * mean.inefficiency + _POOLED * pooled) / (own + _POOLED)
+    # slow relaxation at one state, as near freezing, must not be averaged away
+    inefficiency = max(leaning, 0.7 * mean.inefficiency)
+    return float(np.sqrt(mean.variance_eV2 * inefficiency / mean.n_rows)) + 1e-9
+
+
+def _judged(survey: Survey, fit: Fit) -> tuple[float, list[Reason]]:
+    """The factor by which errors are widened as the data disagree, and the doubts on that."""
+    name, free = survey.phase.name, 1 - fit.leverages
+    chi2, freedom = float(fit.residuals @ fit.residuals), float(free.sum())
+    is_off = freedom > 0.5 and chdtrc(freedom, chi2) < _MISFIT_CHANCE
+    widening = (chi2 / freedom) ** 0.5 if is_off else 1.0
+    scores = np.abs(fit.residuals) / np.sqrt(np.maximum(free, 1e-3))
+    doubts: list[Reason] = []
+    if (worst := scores[: len(survey.anchors)].max()) > _OPEN_LOOP:
+        text = (
+            f"the anchors of {name} and the enthalpies between them disagree by {worst:.1f} errors"
+        )
+        where, advice = "within the range", "take a narrower one"
+        if survey.phase.is_solution:
+            state = [*survey.anchors][scores[: len(survey.anchors)].argmax()]
+            text += f", most at {state.words(survey.phase, survey.system)}"
+            where, advice = "near there", "narrow its fractions or the temperatures"
+        level = "invalid" if worst > 2 * _OPEN_LOOP else "doubtful"
+        fact = f"{text}: it may change unseen {where}"
+        doubts.append(Reason(Kind.OPEN_CYCLE, fact, advice, level))
+    elif widening**2 > _MISFIT_DOUBTFUL and scores.max() > _OPEN_LOOP:
+        text = f"the states of {name} lie {widening:.1f} errors from a smooth free energy"
+        doubts.append(
+            Reason(
+                Kind.UNEVEN_STATES,
+                f"{text}: it may change unseen within the range",
+                "take a narrower one",
+            )
+        )
+    return widening, doubts
+
+
+def _doubts(survey: Survey) -> list[Reason]:
+    phase, doubts = survey.phase, []
+    if phase.is_melt and phase.n_atoms < (least := LEAST_MELT * phase.size):
+        text = f"a melt of {phase.n_atoms // phase.size} {survey.system.per}s orders in part"
+        doubts.append(
+            Reason(
+                Kind.FINITE_SIZE, text, f"give {phase.name} atoms = {least} or more, and a new name"
+            )
+        )
+    if jumped := [x.planned for x in survey.anchors.values() if x.has_jumped]:
+        text = (
+            f"the periods of the anchor of {phase.name} at {jumped[0].words(phase, survey.system)}"
+        )
+        doubts.append(
+            Reason(
+                Kind.IRREVERSIBLE,
+                f"{text} scatter far more than they dissipate: something jumps on the way",
+            )
+        )
+    shear_GPa = np.median([means.shear_GPa for means in survey.states.values()])
+    if phase.table.hold_shape and shear_GPa > _SHEAR_GPA:
+        text = f"the held shape of {phase.name} strains it by {shear_GPa:.2g} GPa"
+        doubts.append(
+            Reason(
+                Kind.STRAINED,
+                f"{text}, which raises its free energy",
+                "give it the ratios of its free cell",
+            )
+        )
+    periods = (x for state in survey.states for x in survey.store.blocks("anchor", state))
+    # atoms that stick in one period may do so unseen in others
+    if phase.is_melt and any(kind_of(x["change"]) == Kind.STICKS for x in periods):
+        doubts.append(
+            Reason(
+                Kind.STICKS,
+                f"in an anchor of {phase.name}, {STICKS}",
+                AGAINST_STICKING,
+                level="invalid",
+            )
+        )
+    return doubts
+
+
+def _allowances(survey: Survey) -> dict[str, Surface]:
+    """Errors of the box and the time step. A melt of one element has all its terms in 1/N."""
+    phase, factor = survey.phase, survey.system.file.settings.run.timestep_factor
+    is_derived = phase.is_melt and len(phase.counts) == phase.size == 1 and phase.freedom != "fixed"
+    errors_kT = {
+        "size": 0.0 if is_derived else SIZE_ERROR_KT / phase.n_atoms,
+        "timestep": TIMESTEP_ERROR_KT * factor**2,
+    }
+    return {
+        name: Surface(lambda at: BOLTZMANN_EV_K * at[..., :1], np.zeros(1), np.array([[error_kT]]))
+        for name, error_kT in errors_kT.items()
+    }
+
+
+def _of_members(states: Array, terms: list[Cumulant | None]) -> Surface | None:
+    known = [term for term in terms if term is not None]
+    if not known:
+        return None
+    values, noises = (np.array(column) for column in zip(*known, strict=True))
+    return of_values(states, values, noises)

@@ -1,0 +1,226 @@
+"""The numbers that the blocks of a state and of an anchor give, per atom, with their errors."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+from scipy.special import chdtrc
+
+from ..._material.symmetry import FREEDOMS
+from ...arrays import Array
+from ...averages.timeseries import variance_of_mean
+from ...runs._departures import Outside
+from ...units import EV_A3_GPA, thermal_energy_eV
+from .._grid import State
+from .._runs.store import Block, outside_of
+from .._runs.swaps import KAPPA_KT
+from .._system import Phase
+from .reference import of_fluid_eV, of_springs_eV
+from .surface import FRACTION, PRESSURE, Stencil, differentiated, enthalpy_at, value_at
+
+_SHORTEST_LEG = 0.2  # of the periods that count, over the longest: their bias is the largest
+_SCATTER_CHANCE, _JUMP_CHANCE = 0.05, 1e-3
+
+
+class Mean(NamedTuple):
+    """The mean of a series, which is a derivative of g (of the positions) at a state."""
+
+    kind: str
+    stencil: Stencil
+    value_eV: float
+    variance_eV2: float  # of one row
+    n_rows: int
+    inefficiency: float  # rows per independent row
+
+
+class Cumulant(NamedTuple):
+    """A term of g_k − g for all members."""
+
+    values_eV: Array  # (K,)
+    noise_eV2: float  # variance over the members that sampling alone would give
+
+
+@dataclass(frozen=True)
+class StateMeans:
+    """A state at which the phase has held."""
+
+    planned: State
+    state: State  # with the mean fraction of its run
+    steps: int  # that were recorded
+    volume_A3: float
+    means: list[Mean]  # hardly correlated with each other
+    shifts: Cumulant | None  # first and second cumulant; None without a committee
+    third: Cumulant | None
+    outside: Outside
+    has_strays: bool
+    shear_GPa: float  # largest difference of the pressures along two axes
+
+
+def rows_of(blocks: Sequence[Block], key: str) -> Array:
+    """The rows of a series, without the first tenth if the run was extended."""
+    rows = np.concatenate([block[key] for block in blocks])
+    return rows[len(rows) // 10 if len(blocks) > 1 else 0 :]
+
+
+def _without(series: Array, others: Sequence[Array]) -> tuple[Array, Array]:
+    """A series less its linear dependence on others, with its mean; and the slopes."""
+    if not others:
+        return series, np.empty(0)
+    centred = np.column_stack(others) - np.mean(others, axis=1)
+    slopes = np.linalg.lstsq(centred, series - series.mean(axis=0), rcond=None)[0]
+    return series - centred @ slopes, slopes
+
+
+def _mean(kind: str, stencil: Stencil, series: Array) -> Mean:
+    variance = float(series.var(ddof=1)) + 1e-20
+    inefficiency = max(float(variance_of_mean(series)) * len(series) / variance, 0.2)
+    return Mean(kind, stencil, float(series.mean()), variance, len(series), inefficiency)
+
+
+def state_means(
+    phase: Phase, planned: State, blocks: Sequence[Block], by_pressure: bool
+) -> StateMeans:
+    """Sum up the blocks of a state; with `by_pressure` its volume is one of the means."""
+    n, kT_eV, state = phase.n_atoms, thermal_energy_eV(planned.temperature_K), planned
+    enthalpies_eV, volumes_A3 = (rows_of(blocks, key) / n for key in ("enthalpy_eV", "volume_A3"))
+    has_strays = any(block.get("has_strays", False) for block in blocks)
+    means, fractions = [], []
+    if "fraction" in blocks[0]:
+        fractions = [rows_of(blocks, "fraction")]
+        state = planned._replace(fraction=float(fractions[0].mean()))
+        means.append(_of_swaps(planned, fractions[0], float(blocks[0]["mu_eV"]), n))
+    if not phase.is_melt:
+        # the box lacks the three modes of its centre of mass, and has those of its cell
+        enthalpies_eV += (3 - FREEDOMS[phase.freedom]) * kT_eV / (2 * n)
+    if not phase.is_melt and not has_strays:
+        # the virial has the mean 0, and follows the harmonic part of the energy
+        enthalpies_eV += rows_of(blocks, "virial_eV") / (2 * n)
+    enthalpies_eV, stencil = _without(enthalpies_eV, fractions)[0], enthalpy_at(state)
+    if by_pressure:
+        volume = differentiated(value_at(state), PRESSURE)
+        energies_eV = _without(volumes_A3, fractions)[0] / EV_A3_GPA  # times 1 GPa
+        means.append(_mean("volume", volume, energies_eV))
+        (slope,) = _without(enthalpies_eV, [energies_eV])[1]
+        enthalpies_eV, stencil = (
+            enthalpies_eV - slope * energies_eV,
+            stencil.plus(volume.times(-slope)),
+        )
+    means.append(_mean("enthalpy", stencil, enthalpies_eV))
+    gaps_eV = rows_of(blocks, "gaps_eV")
+    shifts, third = (
+        cumulants(_without(gaps_eV, fractions)[0], kT_eV, n)
+        if gaps_eV.shape[1] > 1
+        else (None, None)
+    )
+    n_rows = [len(block["volume_A3"]) for block in blocks]
+    pressures_GPa = np.average([block["pressures_GPa"] for block in blocks], axis=0, weights=n_rows)
+    outside = outside_of(blocks)
+    steps = sum(int(block["recorded_steps"]) for block in blocks)
+    return StateMeans(planned, state, steps, float(volumes_A3.mean()), means, shifts, third,
+                      outside, has_strays, float(np.ptp(pressures_GPa)))  # fmt: skip
+
+
+def _of_swaps(planned: State, fractions: Array, mu_eV: float, n_atoms: int) -> Mean:
+    """∂g/∂x at the mean fraction of the swaps."""
+    kT_eV, x = thermal_energy_eV(planned.temperature_K), float(fractions.mean())
+    stiffness = 2 * KAPPA_KT + 1 / (x * (1 - x))  # of an ideal solution with the constraint, in kT
+    slope_eV = mu_eV - 2 * KAPPA_KT * kT_eV * (x - planned.fraction)
+    # the constraint takes away fluctuations, which the infinite solution has
+    slope_eV -= kT_eV * (1 - 2 * x) / (2 * n_atoms * x * (1 - x)) * 2 * KAPPA_KT / stiffness
+    # Rare swaps may still be on their way. Those up and down are then as exp(force / kT) to 1.
+    steps = n_atoms * np.diff(fractions)
+    n_swaps = float(steps @ steps) + 1
+    slope_eV -= 2 * kT_eV * np.arctanh(np.clip(steps.sum() / n_swaps, -0.99, 0.99))
+    stencil = differentiated(value_at(planned._replace(fraction=x)), FRACTION)
+    mean = _mean("slope", stencil, fractions)
+    # a solution that orders is stiffer, and its x varies less
+    stiffness = max(stiffness, 1 / (n_atoms * mean.variance_eV2))
+    # n swaps tell the force to 2kT/√n at best, however short the memory of the series looks
+    least = 4 * n_atoms / stiffness * len(steps) / n_swaps - 1
+    return mean._replace(
+        value_eV=float(slope_eV),
+        variance_eV2=kT_eV**2 * stiffness / n_atoms,
+        inefficiency=max(mean.inefficiency, least),
+    )
+
+
+def cumulants(gaps_eV: Array, kT_eV: float, n_atoms: int) -> tuple[Cumulant, Cumulant]:
+    """g_k − g by two cumulants of the gaps U_k − U (rows, K), and the term of the third."""
+    shifts, third = (cumulant_of(x / n_atoms) for x in cumulant_rows(gaps_eV, kT_eV))
+    return shifts, third
+
+
+def cumulant_rows(gaps_eV: Array, kT_eV: float) -> tuple[Array, Array]:
+    """Series (rows, K) whose means are the terms of `cumulants` for the whole box."""
+    centred = gaps_eV - gaps_eV.mean(axis=0)
+    squares = centred**2 + variance_of_mean(gaps_eV)  # about the true mean
+    cubes = centred**3 - 3 * squares.mean(axis=0) * centred  # with the noise of the mean
+    return gaps_eV - squares / (2 * kT_eV), cubes / (6 * kT_eV**2)
+
+
+def cumulant_of(series: Array) -> Cumulant:
+    """The mean of one of the `cumulant_rows`."""
+    own = series - series.mean(axis=1, keepdims=True)
+    noise = variance_of_mean(own).sum() / (series.shape[1] - 1)
+    return Cumulant(series.mean(axis=0), float(noise))
+
+
+@dataclass(frozen=True)
+class Anchor:
+    """The free energy of the positions at one state, by the periods of its anchor."""
+
+    planned: State
+    state: State
+    value_eV: float
+    variance_eV2: float
+    steps: int  # of the legs that count
+    longest_leg: int
+    dissipated_eV: float  # in such a leg
+    spring_eV_A2: float  # NaN for a melt
+    has_jumped: bool  # the periods scatter far more than their dissipation allows
+    has_failed: bool  # a further period has left the phase
+
+
+def anchor_of(phase: Phase, planned: State, blocks: Sequence[Block]) -> Anchor | None:
+    """Sum up the periods of an anchor; None unless two of them, and most, have kept the phase.
+
+    A leg of L steps dissipates d = D/L per atom, and the mean of two has the variance kT d / N.
+    D is the most likely one, for the differences of the legs and the scatter of their means.
+    """
+    good = [block for block in blocks if not block["change"]]
+    if len(good) < max(2, 0.75 * len(blocks)):
+        return None
+    legs = np.array([block["leg_steps"] for block in good], dtype=float)
+    counts = legs >= _SHORTEST_LEG * np.sort(legs)[-2]
+    falling, rising = np.array([block["works_eV"] for block in good])[counts].T
+    legs, works, losses = legs[counts], (rising + falling) / 2, (rising - falling) / 2
+    state, n = State(*good[0]["state"].tolist()), phase.n_atoms
+    kT_eV, work_eV = thermal_energy_eV(state.temperature_K), np.average(works, weights=legs)
+    unit, scatter, freedom = kT_eV / n, legs @ (works - work_eV) ** 2, 2 * len(legs) - 1
+    a, c = (1 / legs).sum() / unit, (legs @ losses**2 + scatter) / unit
+    friction = max(2 * c / (freedom + np.sqrt(freedom**2 + 4 * a * c)), 1e-12)
+    chi2 = scatter / (unit * friction)
+    chance = chdtrc(len(legs) - 1, chi2)
+    factor = chi2 / (len(legs) - 1) if chance < _SCATTER_CHANCE else 1.0
+    volume_A3 = np.linalg.det(good[0]["cell_A"]) / n
+    if phase.molecule:
+        reference_eV = good[0]["reference_eV"]
+    elif phase.is_melt:
+        reference_eV = of_fluid_eV(volume_A3, kT_eV, n, good[0]["structure_factor"])
+    else:
+        reference_eV = of_springs_eV(good[0]["spring_eV_A2"], kT_eV, n)
+    return Anchor(
+        planned,
+        state,
+        float(reference_eV + work_eV + state.pressure_GPa / EV_A3_GPA * volume_A3),
+        float(factor * unit * friction / legs.sum()),
+        int(2 * legs.sum()),
+        int(legs.max()),
+        float(friction / legs.max()),
+        float(good[0].get("spring_eV_A2", np.nan)),
+        bool(chance < _JUMP_CHANCE),
+        len(good) < len(blocks),
+    )

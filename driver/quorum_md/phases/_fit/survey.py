@@ -1,0 +1,185 @@
+"""Where a phase has held, by the blocks in its folder, and which states and anchors it lacks."""
+
+from __future__ import annotations
+
+import itertools
+from dataclasses import dataclass, field
+from typing import Any
+
+import numpy as np
+
+from ..._reasons import Kind, Reason, kind_of
+from ...arrays import Array
+from .._grid import State, first_columns
+from .._runs.store import Store
+from .._system import System
+from .measurements import Anchor, StateMeans, anchor_of, state_means
+
+OUTSIDE, NEAR, HELD = 0, 1, 2  # a state beside those at which the phase has held
+_COMPRESSION = 1.07  # largest ratio of the volumes at two neighbouring pressures
+_MOST_HALVINGS = 3
+_TOO_HOT = (Kind.BOILS, Kind.BREAKS_MOLECULE, Kind.RUN_FAILS)
+_NARROWEST = 1 / 8  # gap between two pressures, over their range, that is not halved for a goal
+
+
+@dataclass
+class Column:
+    """The temperatures of one pressure and fraction."""
+
+    states: list[State]  # rising
+    held: list[State] = field(default_factory=list)  # the longest unbroken row of them
+    changes: dict[State, Reason] = field(default_factory=dict)
+    lacking: list[tuple[State, State | None]] = field(default_factory=list)  # with their start
+
+    def neighbour(self, end: int) -> State:
+        """The state beyond the lowest (0) or highest (−1) held one; that one if it is the last."""
+        place = self.states.index(self.held[end]) + (1 if end else -1)
+        return self.states[min(max(place, 0), len(self.states) - 1)]
+
+    def limits_K(self) -> list[float]:
+        """Lowest and highest temperature that held, then those of their neighbours; or NaN."""
+        if not self.held:
+            return [np.nan] * 4
+        ends = self.held[0], self.held[-1], self.neighbour(0), self.neighbour(-1)
+        return [state.temperature_K for state in ends]
+
+
+class Survey:
+    """All that has run of one phase. `update` reads what is new."""
+
+    def __init__(self, system: System, store: Store) -> None:
+        self.system, self.store, self.phase = system, store, store.phase
+        self._means: dict[tuple[State, int], StateMeans] = {}
+        self.update()
+
+    def update(self) -> None:
+        first = first_columns(self.phase, self.system)
+        columns = {key: self._column(*key, kelvins) for key, kelvins in first.items()}
+        for halving in range(_MOST_HALVINGS if len(set(self.system.pressures_GPa)) > 1 else 0):
+            for (low, x), (high, _) in itertools.pairwise(sorted(columns)):
+                middle = self._column((low + high) / 2, x, next(iter(first.values())))
+                has_begun = middle.held or middle.changes
+                if has_begun or self._is_far(columns[low, x], columns[high, x], halving):
+                    columns[(low + high) / 2, x] = middle
+        self.columns = dict(sorted(columns.items()))
+        self.states = {x: self._means_at(x) for column in columns.values() for x in column.held}
+        self.anchors: dict[State, Anchor] = {}
+        for state in self.states:
+            if anchor := anchor_of(self.phase, state, self.store.blocks("anchor", state)):
+                self.anchors[state] = anchor
+
+    def _column(self, pressure_GPa: float, fraction: float, kelvins: list[float]) -> Column:
+        """A crystal begins at every state from its sites. A melt is cooled until it changes."""
+        column = Column([State(kelvin, pressure_GPa, fraction) for kelvin in kelvins])
+        rows: list[list[State]] = [[]]
+        for state in reversed(column.states):
+            blocks = self.store.blocks("state", state)
+            change: Any = next((block["change"] for block in blocks if block["change"]), "")
+            if blocks and not change:
+                rows[-1].insert(0, state)
+                continue
+            if blocks:
+                column.changes[state] = change
+            else:
+                start = rows[-1][0] if self.phase.is_melt and rows[-1] else None
+                column.lacking.append((state, start))
+            is_too_hot = not rows[-1] and kind_of(change) in _TOO_HOT
+            if self.phase.is_melt and not is_too_hot:
+                break
+            rows.append([])
+        column.held = max(reversed(rows), key=len)
+        return column
+
+    def _is_far(self, low: Column, high: Column, halving: int) -> bool:
+        """True if two neighbouring pressures need one between them."""
+        if low.lacking or high.lacking:
+            return False
+        if bool(low.held) != bool(high.held):
+            return halving < 2
+
+        def volumes_A3(column: Column) -> dict[float, Any]:
+            blocks = {x.temperature_K: self.store.blocks("state", x)[0] for x in column.held}
+            return {kelvin: block["volume_A3"].mean() for kelvin, block in blocks.items()}
+
+        larger, smaller = volumes_A3(low), volumes_A3(high)
+        ratios = [larger[kelvin] / smaller[kelvin] for kelvin in larger.keys() & smaller.keys()]
+        return bool(ratios) and min(ratios) > _COMPRESSION
+
+    @property
+    def between_pressures(self) -> list[State]:
+        """The hottest states in the middle of the widest gaps between pressures, if wide."""
+        columns = [*self.columns.values()]
+        pressures = np.array([column.states[-1].pressure_GPa for column in columns])
+        gaps = np.diff(pressures)
+        if gaps.max(initial=0.0) <= 1.001 * _NARROWEST * np.ptp(pressures):
+            return []
+        middles = ((pressures[:-1] + pressures[1:]) / 2)[gaps > 0.999 * gaps.max()].tolist()
+        return [columns[0].states[-1]._replace(pressure_GPa=pressure) for pressure in middles]
+
+    def _means_at(self, state: State) -> StateMeans:
+        blocks = self.store.blocks("state", state)
+        if (key := (state, len(blocks))) not in self._means:
+            by_pressure = len(set(self.system.pressures_GPa)) > 1
+            self._means[key] = state_means(self.phase, state, blocks, by_pressure)
+        return self._means[key]
+
+    @property
+    def lacking_states(self) -> list[tuple[State, State | None]]:
+        """States that can run now, each with the state whose last frame it begins with, if any."""
+        return [pair for column in self.columns.values() for pair in column.lacking]
+
+    @property
+    def lacking_anchors(self) -> list[State]:
+        """States that need the first periods of an anchor, once all states have run."""
+        wanted = [] if self.lacking_states else [next(iter(x), None) for x in self._candidates()]
+        return list(dict.fromkeys(x for x in wanted if x is not None and x not in self.anchors))
+
+    def _candidates(self) -> list[list[State]]:
+        """States for each anchor, the best first: the corners of the range, and then inwards."""
+        columns = [column for column in self.columns.values() if column.held]
+        if self.phase.is_solution and not self.phase.is_melt:
+            columns = [column for column in columns if column.held[0].fraction in (0, 1)]
+        if not columns:
+            return []
+        corners = [(columns[0], 0), (columns[-1], -1)]
+        if self.phase.is_solution:
+            chosen = columns[0], columns[len(columns) // 2], columns[-1]
+            corners = [*((column, -1) for column in chosen), (columns[0], 0)]
+        every = []
+        for column, end in corners:
+            states = column.held[::-1] if end else column.held
+            if column.neighbour(end) in column.changes:  # the last one may change at any time
+                states = [*states[1:], states[0]]
+            every.append([state for state in states if self._may_anchor(state)])
+        return every
+
+    def _may_anchor(self, state: State) -> bool:
+        has_failed = any(block["change"] for block in self.store.blocks("anchor", state))
+        return state in self.anchors or not (has_failed or self.states[state].has_strays)
+
+    @property
+    def steps(self) -> int:
+        """Steps of all blocks within the range."""
+        states = [state for column in self.columns.values() for state in column.states]
+        jobs = itertools.product(("state", "anchor"), states)
+        return sum(int(block["steps"]) for job in jobs for block in self.store.blocks(*job))
+
+    def standing(self, states: Array) -> Any:
+        """(…) `HELD` between the states that held, `NEAR` up to the next ones, else `OUTSIDE`."""
+        axis = 2 if self.phase.is_solution else 1
+        places = np.array([key[axis - 1] for key in self.columns])
+        limits_K = np.array([column.limits_K() for column in self.columns.values()])
+        index = np.interp(states[..., axis], places, np.arange(len(places)))
+        left, right = np.floor(index + 1e-9).astype(int), np.ceil(index - 1e-9).astype(int)
+        share = np.clip(index - left, 0, 1)[..., None]
+        between = (1 - share) * limits_K[left] + share * limits_K[right]
+        has_both = ~np.isnan(between[..., 0])
+        nearest = limits_K[np.rint(index).astype(int)]
+        low, high, lowest, highest = np.moveaxis(
+            np.where(has_both[..., None], between, nearest), -1, 0
+        )
+        kelvins = states[..., 0]
+        is_held = has_both & (kelvins > low - 1e-6) & (kelvins < high + 1e-6)
+        is_near = (kelvins > lowest - 1e-6) & (kelvins < highest + 1e-6)
+        is_near &= np.abs(states[..., axis] - np.clip(states[..., axis], *places[[0, -1]])) < 1e-9
+        return np.where(is_near, np.where(is_held, HELD, NEAR), OUTSIDE)

@@ -1,0 +1,1 @@
+"""Phases of molecules: their start, their reference system and their stability."""

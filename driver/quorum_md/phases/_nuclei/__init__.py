@@ -1,0 +1,1 @@
+"""The contribution of quantum nuclei to a free energy."""

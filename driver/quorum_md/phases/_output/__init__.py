@@ -1,0 +1,1 @@
+"""The results as text, JSON, figures and files for other programs."""

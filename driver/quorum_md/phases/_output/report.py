@@ -1,0 +1,506 @@
+"""The results and the status of `quorum phases`, as text and as numbers."""
+
+from __future__ import annotations
+
+import math
+import textwrap
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import numpy as np
+
+from ..._material.stability import LEAVES_SITES
+from ..._material.symmetry import symmetry_of
+from ..._reasons import Kind, Reason
+from ..._text_table import aligned
+from ...averages._result import Result
+from ...averages._rounding import rounded
+from ...averages.verdict import worst
+from .._additions import has_spent
+from .._boundaries.transitions import Transition, cut_off, lowest_at, rivals_of, unseen_of
+from .._fit.free_energy import LEAST_MELT
+from .._fit.surface import states_of
+from .._fit.survey import HELD, Survey
+from .._grid import State, first_columns
+from .._landscape import Landscape
+from .._plan import Aim, aims_of, first_jobs, further_jobs
+from .._runs.anchor_run import AGAINST_STICKING
+from .._system import System
+from .additions import (
+    added_notes,
+    added_numbers,
+    added_shortfalls,
+    added_status,
+    added_tables,
+    advice_on_nuclei,
+    left_to_add,
+)
+
+_ROOM = 0.5  # part of a goal that the box may take, and the time step too
+_N_ROWS = 5  # of the tables of stable phases and of tie lines
+_FREEDOMS = {
+    "fixed": "box fixed",
+    "volume": "volume free",
+    "axis": "a and c free",
+    "edges": "three edges free",
+    "all": "edges and angles free",
+}
+
+
+def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str]:
+    """Lines on the boxes and states of a run, from the facts of `check`."""
+    rows = [["phase", "space group", "atoms", "Å³ at rest", "cell", "states", "from … to / K"]]
+    for phase in system.phases:
+        columns = [*first_columns(phase, system).values()]
+        volume, kelvins = phase.size * facts[phase.name]["volume_at_rest_A3"], columns[0]
+        n_states, ends = sum(map(len, columns)), f"{kelvins[0]:g} … {kelvins[-1]:g}"
+        rows.append(
+            [
+                phase.name,
+                "–" if phase.is_melt else str(symmetry_of(phase.lattice)),
+                str(phase.n_atoms),
+                f"{volume:.2f}",
+                _FREEDOMS[phase.freedom],
+                str(n_states),
+                ends,
+            ]
+        )
+    n_members = next(iter(facts.values()))["n_members"]
+    committee = f"{n_members} members" if n_members > 1 else "no committee, so no model error"
+    axis = f"; x is the fraction of {system.axis[1]}" if system.axis else ""
+    molecules = "; volumes are per molecule, and first guesses" if system.size > 1 else ""
+    return [*aligned(rows), f"{committee}{axis}{molecules}"]
+
+
+def standing(diagram: Landscape, aims: Sequence[Aim], steps: int) -> str:
+    """A line on the aim that is farthest from its goal."""
+    aim = max(aims, key=lambda aim: aim.error / aim.goal)
+    spent = sum(survey.steps for survey in diagram.surveys)
+    found = [x.mean for x in diagram.transitions if x._balance is aim.balance]
+    value = f" {rounded(found[0], aim.error, np.nan, 0.0)[0]}" if found else ""
+    errors = f"± {aim.error:.2g} {aim.unit}".rstrip() + f", goal {aim.goal:.2g}"
+    return (
+        f"after {spent} steps: {aim.name}{value} {errors}; about {float(f'{steps:.2g}'):.0f} more"
+    )
+
+
+def status(diagram: Landscape) -> list[str]:
+    """A line for each phase, and what is left to do."""
+    rows = [["number", "phase", "states held", "changed", "anchors", "steps"]]
+    for number, survey in enumerate(diagram.surveys):
+        n_changed = sum(len(column.changes) for column in survey.columns.values())
+        counts = len(survey.states), n_changed, len(survey.anchors), survey.steps
+        rows.append([str(number), survey.phase.name, *map(str, counts)])
+    command = f"quorum phases {diagram.system.file.path}"
+    left = _left(diagram)
+    return [
+        *aligned(rows),
+        *added_status(diagram),
+        "",
+        f"{left}: {command}" if left else f"Nothing is left to run: {command} --analyse",
+    ]
+
+
+def _left(diagram: Landscape) -> str:
+    if any(first_jobs(survey) for survey in diagram.surveys):
+        return "Some states or anchors have not run"
+    aims = aims_of(diagram)
+    if left := left_to_add(diagram, aims):
+        return left
+    jobs, steps = further_jobs(diagram, aims)
+    return standing(diagram, aims, steps) if jobs else ""
+
+
+def shortfalls(diagram: Landscape) -> list[str]:
+    """Sentences on what the run file asks for and has not got."""
+    path = diagram.system.file.path
+    if left := _left(diagram):
+        return [f"not finished ({left[0].lower()}{left[1:]}); go on with `quorum phases {path}`"]
+    lacking = (x for x in diagram.surveys if x.phase.name not in diagram.phases)
+    sentences: list[str] = [why_none(x).about(x.phase.name) for x in lacking]
+    sentences += [*_unseen(diagram), *added_shortfalls(diagram)]
+    is_spent = has_spent(diagram)
+    missed = [x for x in aims_of(diagram) if x.error > 1.001 * x.goal and (x.is_asked or is_spent)]
+    if missed:
+        aim = max(missed, key=lambda aim: aim.error / aim.goal)
+        advice = advice_on_nuclei(aim) or _advice_on_allowances(aim)
+        if is_spent:
+            advice = f"raise most_steps in [goal] of {path}"
+        error = f"{aim.error:.2g} {aim.unit}".rstrip()
+        sentences.append(f"{aim.name}: has the error {error}, not {aim.goal:.2g}: {advice}")
+    return sentences
+
+
+def _advice_on_allowances(aim: Aim) -> str:
+    """The box and the time step with which a goal is within reach."""
+    size, step = (float(aim.balance.term_variance(x).max() ** 0.5) for x in ("size", "timestep"))
+    if math.hypot(size, step) <= 0.8 * aim.goal:
+        return "a phase does not hold near enough to it"
+    causes, keys, room = [], [], _ROOM * aim.goal
+    if size > room:
+        n_atoms = max(phase.survey.phase.n_atoms for phase, _ in aim.balance.parts)
+        causes.append(f"{size:.2g} is due to the size of the box")
+        keys.append(f"atoms = {100 * math.ceil(n_atoms * size / room / 100)}")
+    if step > room:
+        factor = aim.balance.parts[0][0].survey.system.file.settings.run.timestep_factor
+        causes.append(f"{step:.2g} is due to the time step")
+        factor = max(math.floor(10 * factor * (room / step) ** 0.5) / 10, 0.1)
+        keys.append(f"timestep_factor = {factor:g}")
+    return f"{', '.join(causes)}; give [run] {' and '.join(keys)}, and another [output] folder"
+
+
+def _unseen(diagram: Landscape) -> list[str]:
+    """Sentences on transitions of a single range that lie where a phase has not held."""
+    return [
+        f"{first.name} and {lost.name} "
+        + (
+            "hold at no common state"
+            if place is None
+            else f"would cross near {place:.4g} {unit}, where {lost.name} has not held"
+        )
+        + f"; {lost.survey.phase.how_to_keep}"
+        for first, lost, place, unit in unseen_of(diagram.system, diagram.free_energies)
+    ]
+
+
+def why_none(survey: Survey) -> Reason:
+    """The reason why a phase has no free energy, with the kind of its change.
+
+    Its fact lacks the name of the phase.
+    """
+    phase = survey.phase
+    if survey.states:
+        periods = [x for state in survey.states for x in survey.store.blocks("anchor", state)]
+        change: Reason = next((x["change"] for x in periods if x["change"]), LEAVES_SITES)
+        if phase.is_solution and not phase.is_melt and not periods:
+            change = Reason(Kind.NOT_RUN, "it does not hold as a pure element", level="invalid")
+        advice = "raise the range" if phase.is_melt else "let the range begin lower"
+        if change.kind == Kind.BREAKS_MOLECULE:
+            advice = "lower the range, or fit the model to hotter molecules"
+        elif phase.is_melt and change.kind in (Kind.STICKS, Kind.RUN_FAILS):
+            advice = AGAINST_STICKING
+        fact = f"has no free energy, as it cannot be anchored: {change}"
+        return change.but(fact=fact, advice=advice)
+    changes = [pair for column in survey.columns.values() for pair in column.changes.items()]
+    state, change = changes[0] if phase.is_melt else changes[-1]
+    advice = "give a range in which it does"
+    if change.kind not in (Kind.MELTS, Kind.BOILS, Kind.BREAKS_MOLECULE, Kind.DOES_NOT_FLOW):
+        advice += f", or {phase.how_to_keep}"
+    if change.kind == Kind.BOILS and phase.is_melt:
+        advice += "; a gas needs [state] volume_A3 in place of a pressure"
+    if change.kind == Kind.FREEZES and phase.n_atoms < (least := LEAST_MELT * phase.size) / 2:
+        advice = f"so small a melt can look frozen when it is not; give it atoms = {least}"
+    where = state.words(phase, survey.system)
+    return change.but(fact=f"holds nowhere in the range (at {where} {change})", advice=advice)
+
+
+def _cells(result: Result, factor: float = 1.0) -> list[str]:
+    numbers = result.mean, result.sampling_error, result.model_error, result.model_error_bound
+    return [*rounded(*(factor * float(x) for x in numbers))]
+
+
+def _middle(survey: Survey) -> Any:
+    """The held state that is nearest to the middle of the ranges."""
+    ranges = np.array(
+        [survey.system.temperatures_K, survey.system.pressures_GPa, survey.phase.fractions]
+    )
+    middle, spans = ranges.mean(axis=1), np.ptp(ranges, axis=1) + 1e-9
+    if survey.standing(middle) == HELD:
+        return middle
+    return np.array(min(survey.states, key=lambda x: np.abs((x - middle) / spans).sum()))
+
+
+def _phase_rows(diagram: Landscape) -> list[str]:
+    symbol = "F" if diagram.system.file.settings.state.volume_A3 else "G"
+    rows, reasons = (
+        [
+            [
+                "phase",
+                "atoms",
+                "held / K",
+                "at",
+                f"{symbol} / eV",
+                "± sampling",
+                "± model",
+                "verdict",
+            ]
+        ],
+        [],
+    )
+    for phase in diagram.free_energies:
+        survey, state = phase.survey, _middle(phase.survey)
+        kelvins = sorted(x.temperature_K for x in survey.states)
+        result = diagram.free_energy(phase.name, *state)
+        words = State(*state).words(survey.phase, survey.system)
+        held = f"{kelvins[0]:g} … {kelvins[-1]:g}"
+        rows.append(
+            [phase.name, str(survey.phase.n_atoms), held, words, *_cells(result), result.verdict]
+        )
+        reasons.append(result.reasons)
+    return aligned(rows, reasons)
+
+
+def title_of(transition: Transition) -> str:
+    names, fractions = transition.phases, transition.fractions
+    if transition.kind == "transition":
+        where = f" at x = {fractions[0]:.3g}" if fractions else ""
+        return " → ".join(names) + where + ("" if transition.is_stable else " (metastable)")
+    if transition.kind == "congruent":
+        return f"{' → '.join(names)} at x = {fractions[0]:.3g}"
+    parts = ", ".join(f"{name} {x:.3f}" for name, x in zip(names, fractions, strict=True))
+    return f"{transition.kind}: {parts}"
+
+
+def _transition_rows(diagram: Landscape, unit: str) -> list[str]:
+    system, found = diagram.system, [x for x in diagram.transitions if x.unit == unit]
+    if not found:
+        return []
+    is_line = bool(np.ptp(system.pressures_GPa) and np.ptp(system.temperatures_K))
+    given, value = ("P / GPa", "T / K") if unit == "K" else ("T / K", "P / GPa")
+    n_members = len(found[0].members)
+    head = [
+        "transition",
+        given,
+        value,
+        "± sampling",
+        "± model",
+        "Δs / k",
+        "Δv / Å³",
+        "members",
+        "verdict",
+    ]
+    rows = [head]
+    for x in found:
+        other = f"{x.pressure_GPa if unit == 'K' else x.temperature_K:.4g}"
+        entropy = "" if x.kind == "critical" else f"{x.entropy_k:.3g}"
+        changes = entropy, f"{x.volume_A3:.3g}", f"{x.n_crossing} of {n_members}"
+        rows.append([title_of(x), other, *_cells(x), *changes, x.verdict])
+    shown = [
+        True,
+        is_line,
+        *[True] * 3,
+        bool(np.ptp(system.temperatures_K)),
+        bool(np.ptp(system.pressures_GPa)),
+        n_members > 0,
+        True,
+    ]
+    rows = [[cell for cell, is_shown in zip(row, shown, strict=True) if is_shown] for row in rows]
+    return ["", *aligned(rows, [x.reasons for x in found])]
+
+
+def _triple_rows(diagram: Landscape) -> list[str]:
+    rows = [
+        [
+            "triple point",
+            "T / K",
+            "± sampling",
+            "± model",
+            "P / GPa",
+            "± sampling",
+            "± model",
+            "verdict",
+        ]
+    ]
+    for point in diagram.triple_points:
+        cells = [*_cells(point.temperature), *_cells(point.pressure)]
+        rows.append([" + ".join(point.phases), *cells, point.temperature.verdict])
+    reasons = [point.temperature.reasons for point in diagram.triple_points]
+    return ["", *aligned(rows, reasons)] if reasons else []
+
+
+def stabilities(diagram: Landscape) -> list[dict[str, Any]]:
+    """At some states along a single range: the lowest phase, its lead, and the members' choices."""
+    system, phases, found = diagram.system, diagram.free_energies, []
+    if (
+        system.axis
+        or len(phases) < 2
+        or (np.ptp(system.temperatures_K) and np.ptp(system.pressures_GPa))
+    ):
+        return []
+    kelvins, pressures = (
+        np.linspace(*x, _N_ROWS) for x in (system.temperatures_K, system.pressures_GPa)
+    )
+    for state in np.unique(states_of(kelvins, pressures, 0.0), axis=0):
+        energies_eV = lowest_at(phases, state)
+        known = [phases[k].name for k in np.argsort(energies_eV) if np.isfinite(energies_eV[k])]
+        if len(known) > 1:
+            members = np.array([diagram.free_energy(name, *state).members for name in known])
+            shares = np.bincount(members.argmin(axis=0), minlength=len(known)) / max(
+                members.shape[1], 1
+            )
+            found.append({
+                "temperature_K": state[0], "pressure_GPa": state[1], "phases": known,
+                "lead": diagram.difference(*known[:2], *state),
+                "shares": dict(zip(known, shares.tolist(), strict=True)) if members.size else None,
+            })  # fmt: skip
+    return found
+
+
+def _stability_rows(diagram: Landscape) -> list[str]:
+    stable = [x for x in diagram.transitions if x.is_stable]
+    found = (
+        []
+        if stable and all(x.n_crossing == len(x.members) for x in stable)
+        else stabilities(diagram)
+    )
+    rows = [
+        ["at", "lowest", "next", "above it / meV", "± sampling", "± model", "lowest for members"]
+    ]
+    for x in found:
+        at = (
+            f"{x['pressure_GPa']:.4g} GPa"
+            if np.ptp(diagram.system.pressures_GPa)
+            else f"{x['temperature_K']:.4g} K"
+        )
+        shares = ", ".join(
+            f"{name} {share:.0%}" for name, share in (x["shares"] or {}).items() if share
+        )
+        rows.append([at, *x["phases"][:2], *_cells(x["lead"], 1e3), shares or "–"])
+    return ["", *aligned(rows, [x["lead"].reasons for x in found])] if found else []
+
+
+def kelvins_of_table(diagram: Landscape) -> list[float]:
+    """The temperatures at which tie lines are printed."""
+    return [*map(float, np.linspace(*diagram.system.temperatures_K, 2 * _N_ROWS - 1))]
+
+
+def _tie_rows(diagram: Landscape) -> list[str]:
+    found = [line for kelvin in kelvins_of_table(diagram) for line in diagram.tie_lines(kelvin)]
+    rows = [["tie line at", *["phase", "x", "± sampling", "± model"] * 2, "verdict"]]
+    alike = defaultdict(list)  # a line between compounds is the same at many temperatures
+    for line in found:
+        ends = zip(line.phases, line.fractions, strict=True)
+        cells = [cell for name, x in ends for cell in (name, *_fraction_cells(x))]
+        alike[(*cells, worst(*(x.verdict for x in line.fractions)))].append(line)
+    for row, own in alike.items():
+        ends_K = dict.fromkeys(f"{own[k].temperature_K:.4g}" for k in (0, -1))
+        rows.append([f"{' … '.join(ends_K)} K", *row])
+    reasons = [
+        [*dict.fromkeys(r for line in own for x in line.fractions for r in x.reasons)]
+        for own in alike.values()
+    ]
+    return ["", *aligned(rows, reasons)] if found else []
+
+
+def _fraction_cells(result: Result) -> list[str]:
+    numbers = result.mean, result.sampling_error, result.model_error_or_bound
+    rarer = min(result.mean, 1 - result.mean)
+    digits = min(max(1 - math.floor(math.log10(rarer)), 3), 7) if rarer > 0 else 3
+    return ["–" if np.isnan(x) else f"{x:.{digits}f}" for x in numbers]
+
+
+def _notes(diagram: Landscape) -> list[str]:
+    system, notes = diagram.system, []
+    stable = [x for x in diagram.transitions if x.is_stable]
+    for x in stable if len(stable) <= _N_ROWS else ():
+        if len(x.members) and x.n_crossing == len(x.members):
+            shift = float(np.mean(x.members)) - x.mean
+            notes.append(
+                f"{title_of(x)}: the mean of the members is {shift:+.2g} {x.unit} from the value "
+                "above, which is that of their mean potential"
+            )
+    seen = {name for x in stable for name in x.phases}
+    for name, rival in {x.name: x for x in rivals_of(diagram.free_energies, stable)}.items():
+        if name not in seen:
+            notes.append(
+                f"{name} may be stable at {rival.transition.origin.name}, as it lies less than two "
+                "sampling errors above; a smaller error in [goal] may tell"
+            )
+    if any(x.n_crossing < len(x.members) for x in stable):
+        notes.append(
+            "where some members have no transition in the range, the model error is the spread of "
+            "the free energies over their slope"
+        )
+    if (
+        len(diagram.phases) > 1
+        and not stable
+        and not _unseen(diagram)
+        and not system.axis
+        and (np.ptp(system.temperatures_K) or np.ptp(system.pressures_GPa))
+    ):
+        notes.append(
+            "no transition lies in the range; a wider range in the same folder keeps what has run"
+        )
+    if diagram.phases and np.ptp(system.temperatures_K) and np.ptp(system.pressures_GPa):
+        kelvins, pressures = (
+            np.linspace(*x, 41) for x in (system.temperatures_K, system.pressures_GPa)
+        )
+        states = states_of(kelvins[:, None], pressures, 0.0)
+        for phase, edge in zip(
+            diagram.free_energies, cut_off(lowest_at(diagram.free_energies, states)), strict=True
+        ):
+            if edge.any():
+                kelvin, pressure, _ = np.median(states[edge], axis=0)
+                notes.append(
+                    f"{phase.name} ends near {kelvin:.0f} K and {pressure:.3g} GPa while it is "
+                    f"stable, so that its lines there are missing; {phase.survey.phase.how_to_keep}"
+                )
+    if system.size > 1 and diagram.phases:
+        notes.append("energies, entropies and volumes are per molecule")
+    if system.axis:
+        notes.append(f"x is the fraction of {system.axis[1]}")
+    return [*notes, *added_notes(diagram, title_of)]
+
+
+def lines(diagram: Landscape) -> list[str]:
+    """The results as tables, with notes."""
+    tables = _phase_rows(diagram) if diagram.phases else []
+    tables += [*_transition_rows(diagram, "K"), *_transition_rows(diagram, "GPa")]
+    tables += [*_triple_rows(diagram), *_stability_rows(diagram), *_tie_rows(diagram)]
+    tables += [line for table in added_tables(diagram, _cells) for line in ("", *aligned(*table))]
+    notes = [
+        textwrap.fill(x, 98, subsequent_indent="  ", break_on_hyphens=False)
+        for x in (*_notes(diagram), *shortfalls(diagram))
+    ]
+    return [*tables, *([""] if tables and notes else []), *notes]
+
+
+def numbers(diagram: Landscape) -> dict[str, Any]:
+    """All results for JSON."""
+    kelvins = np.linspace(*diagram.system.temperatures_K, 4 * _N_ROWS + 1)
+    return {
+        "elements": diagram.system.axis,
+        "per": diagram.system.per,
+        "phases": {
+            survey.phase.name: _phase_numbers(diagram, survey) for survey in diagram.surveys
+        },
+        "transitions": [x.numbers() for x in diagram.transitions],
+        "triple_points": [x.numbers() for x in diagram.triple_points],
+        "tie_lines": [line.numbers() for kelvin in kelvins for line in diagram.tie_lines(kelvin)],
+        "stability": [x | {"lead": x["lead"].numbers()} for x in stabilities(diagram)],
+        **added_numbers(diagram),
+        "shortfalls": shortfalls(diagram),
+    }
+
+
+def _phase_numbers(diagram: Landscape, survey: Survey) -> dict[str, Any]:
+    name, held = survey.phase.name, np.array([*survey.states]).reshape(-1, 3)
+    changes = [pair for column in survey.columns.values() for pair in column.changes.items()]
+    size = survey.phase.size
+    return {
+        "n_atoms": survey.phase.n_atoms,
+        "n_molecules": survey.phase.n_atoms // size if size > 1 else None,
+        "steps": survey.steps,
+        "held": [
+            x._asdict() | {"volume_A3": size * means.volume_A3}
+            for x, means in survey.states.items()
+        ],
+        "changed": [
+            state._asdict() | {"change": change, "change_kind": change.kind.value}
+            for state, change in changes
+        ],
+        "anchors": [
+            x.state._asdict()
+            | {
+                "sampling_error_eV": size * x.variance_eV2**0.5,
+                "dissipated_eV": size * x.dissipated_eV,
+                "spring_eV_A2": x.spring_eV_A2,
+                "steps": x.steps,
+            }
+            for x in survey.anchors.values()
+        ],
+        "free_energy": diagram.free_energy(name, *held.T).numbers()
+        if name in diagram.phases
+        else None,
+    }

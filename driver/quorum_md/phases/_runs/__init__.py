@@ -1,0 +1,1 @@
+"""The dynamics of a phase in LAMMPS, and the blocks that they store."""

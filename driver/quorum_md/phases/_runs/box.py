@@ -1,0 +1,138 @@
+"""A box of atoms in LAMMPS, which the jobs of `quorum phases` command and look into.
+
+All atoms have one mass. No classical average depends on it, and the centre of mass then moves
+apart from everything else.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+
+from ..._material.box import FilledBox, Frame
+from ..._material.potential import ForceField
+from ...arrays import Array, Integers
+from ...elements import mass_Da
+from ...runs._departures import Outside, of_looks
+from ...units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV
+from .._grid import State
+from .._system import System
+from .store import Store
+
+_FS = ATOMIC_TIME_FS / BOHR_A * (DALTON_ELECTRON_MASSES * HARTREE_EV) ** 0.5  # in √(Da Å²/eV)
+_FORCES = "quorum_forces"
+
+
+class StoppedError(Exception):
+    """A signal or the time limit ends a block, which is then not kept."""
+
+
+@dataclass(frozen=True)
+class Bench:
+    """The things that every job of a phase works with."""
+
+    system: System
+    potential: ForceField
+    store: Store
+    comm: Any  # the ranks of the job
+    after_steps: Callable[[int], None] = lambda _: None  # may raise `StoppedError`
+
+    def generator(self, kind: str, state: State, number: int) -> np.random.Generator:
+        """Random numbers of one block."""
+        name = f"{self.store.phase.name}/{self.store.folder(kind, state).name}"
+        seed = self.system.file.settings.run.seed
+        return np.random.default_rng([seed, zlib.crc32(name.encode()), number])
+
+    def types_of(self, symbols: Sequence[str]) -> Integers:
+        elements = self.system.file.settings.potential.elements
+        return np.array([elements.index(symbol) + 1 for symbol in symbols])
+
+
+def timestep_fs(mass_Da: float, stiffness_eV_A2: float, angle: float) -> float:
+    """The time in which an atom on a spring of this stiffness turns by the angle."""
+    return float(angle * _FS * (mass_Da / stiffness_eV_A2) ** 0.5)
+
+
+def seed_of(generator: np.random.Generator) -> int:
+    """A seed that LAMMPS takes."""
+    return int(generator.integers(1, 800_000_000))
+
+
+class Box(FilledBox):
+    """The box of a job, with the potential and on the ranks of its bench."""
+
+    def __init__(
+        self, bench: Bench, label: str, log: Any, frame: Frame, commands: Sequence[str] = ()
+    ) -> None:
+        super().__init__(bench.comm, bench.potential, label, log, frame, commands)
+        self.bench, self.may_shear = bench, bench.store.phase.freedom == "all"
+
+    def _fill(self) -> None:
+        super()._fill()
+        n_types = len(self.potential.table.elements)
+        self.masses_Da = self._lmp.numpy.extract_atom("mass")[1 : n_types + 1].copy()
+        self.mass_Da = float(np.mean([mass_Da(name) for name in self.bench.store.phase.counts]))
+        self.do(f"mass * {self.mass_Da!r}", f"fix {_FORCES} all store/force")
+        self._find_members()
+        self.do("thermo_style custom step pe vol pxx pyy pzz", "thermo_modify norm no", "thermo 0")
+
+    def has_fix(self, style: str) -> bool:
+        return bool(self._lmp.has_style("fix", style))
+
+    def steps(self, n: int) -> None:
+        """Go on with the dynamics that `set_up` has begun."""
+        self.advance(n)
+        self.bench.after_steps(n)
+
+    def set_timestep(self, stiffness_eV_A2: float, angle: float) -> None:
+        """Take the `timestep_fs` of these atoms, times the factor of the run file."""
+        factor = self.bench.system.file.settings.run.timestep_factor
+        step_fs = timestep_fs(self.mass_Da, stiffness_eV_A2, factor * angle)
+        self.do(f"timestep {step_fs / self.units.time_fs!r}")
+
+    def draw_velocities(self, kelvin: float, generator: np.random.Generator) -> None:
+        self.do(f"velocity all create {kelvin} {seed_of(generator)} mom yes dist gaussian")
+
+    def start_langevin(self, move: str, kelvin: float, generator: np.random.Generator) -> None:
+        """Give new velocities, the integrator `move` as fix quorum_move, and fix quorum_bath."""
+        self.draw_velocities(kelvin, generator)
+        steps = 20 * self.bench.store.phase.slowness("state")
+        bath = f"langevin {kelvin} {kelvin} $({steps}*dt) {seed_of(generator)} zero yes"
+        self.do(f"fix quorum_move all {move}", f"fix quorum_bath all {bath}")
+
+    def look(self) -> tuple[Frame, Array]:
+        """The current frame, and the forces (N, 3) of the potential in eV/Å."""
+        n_local = int(self._lmp.extract_setting("nlocal"))
+        forces = self._lmp.numpy.extract_fix(_FORCES, 1, 2) if n_local else np.empty((0, 3))
+        columns = [self._local(name) for name in ("id", "type", "x")]
+        rows = self._all(np.column_stack([*columns, forces[:n_local]]))
+        rows, cell_A = rows[np.argsort(rows[:, 0])], self.cell_A
+        scaled = (rows[:, 2:5] - self.box()[:3]) @ np.linalg.inv(cell_A)
+        return Frame(cell_A, scaled, rows[:, 1].astype(int)), rows[:, 5:] * self.units.energy_eV
+
+    def gaps_eV(self) -> Array:
+        """(K,) energies of the members less the driving one."""
+        return self._member_energies_eV() - self.energy_eV()
+
+    def outside(self, since_step: int) -> dict[str, Any]:
+        """The keys of a block that say how the steps after this one left the data of the model.
+
+        It ends the log. Only the first rank, which writes the block, reads that.
+        """
+        self.do("log none")
+        lines = self.log.read_text(errors="replace").splitlines() if self.comm.rank == 0 else []
+        found = Outside.at(of_looks(lines), np.arange(since_step, self.step + 1))
+        return {"outside": found.finding, "outside_share": found.share}
+
+    def thermo(self, keyword: str) -> float:
+        return float(self._get(lambda: self._lmp.get_thermo(keyword)))
+
+    def scalar_of_fix(self, name: str) -> float:
+        return float(self._get(lambda: self._lmp.extract_fix(name, 0, 0)))
+
+    def scalar_of_compute(self, name: str) -> float:
+        return float(self._get(lambda: self._lmp.extract_compute(name, 0, 0)))

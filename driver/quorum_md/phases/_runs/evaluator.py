@@ -1,0 +1,46 @@
+"""A box in LAMMPS that only gives forces, for dynamics that are integrated elsewhere."""
+
+from __future__ import annotations
+
+import numpy as np
+
+from ...arrays import Array
+from ...units import EV_A3_GPA
+from .box import Box
+
+_VOIGT = np.array([[0, 3, 4], [3, 1, 5], [4, 5, 2]])  # LAMMPS has xx yy zz xy xz yz
+
+
+class Evaluator(Box):
+    """Evaluates one configuration after the other. Every rank of the job gets the same numbers."""
+
+    _cell_A: Array | None = None
+
+    def evaluate(self, cell_A: Array, positions_A: Array) -> tuple[float, Array]:
+        """Energy in eV and forces (N, 3) in eV/Å; raises `QuorumError` if they are not finite.
+
+        The cell (3, 3) is a lower triangle. The positions (N, 3) need not lie in it.
+        """
+        is_new = self._cell_A is None or not np.array_equal(cell_A, self._cell_A)
+        if is_new:
+            if self._cell_A is None:
+                self.do("echo none")
+            self.set_cell(cell_A)
+            self._cell_A, self._inverse = cell_A.copy(), np.linalg.inv(cell_A)
+            self._places = self._local("id").ravel() - 1
+        # the nearest images keep the neighbour lists valid
+        own = self._local("x")
+        steps = (positions_A[self._places] - own) @ self._inverse
+        own += (steps - steps.round()) @ cell_A
+        # no fix moves the atoms, so a step is one evaluation, without the cost of a set-up
+        self.do("run 0 post no" if is_new else "run 1 pre no post no")
+        forces, self._places = np.zeros((self.n_atoms, 3)), self._local("id").ravel() - 1
+        forces[self._places] = self._local("f") * self.units.energy_eV
+        return self.energy_eV(), self.comm.allreduce(forces) if self.comm.size > 1 else forces
+
+    def virial_eV(self) -> Array:
+        """(3, 3) pressure of the last evaluation, times the volume."""
+        assert self._cell_A is not None
+        pressures = self._get(lambda: self._lmp.numpy.extract_compute("thermo_press", 0, 1))
+        factor = self.units.pressure_GPa / EV_A3_GPA * self._cell_A.diagonal().prod()
+        return np.asarray(pressures[_VOIGT] * factor)

@@ -1,0 +1,114 @@
+"""The files of a phase: phase.json, and a folder of numbered blocks for each state and anchor.
+
+A block is written whole when it ends, and never changed. So it is its own checkpoint.
+"""
+
+from __future__ import annotations
+
+import io
+import zipfile
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from ... import files
+from ..._reasons import kind_of
+from ..._stored_reasons import restored
+from ...errors import QuorumError
+from ...runs._departures import Outside
+from .._grid import State
+from .._system import FACTS, FORMAT, Phase, System
+
+Block = Mapping[str, Any]  # arrays and numbers by name; "change" says how the phase was left, or ""
+
+
+class Store:
+    """The folder of a phase. It keeps the blocks that it has read."""
+
+    def __init__(self, system: System, phase: Phase) -> None:
+        self.phase, self.path = phase, system.file.folder / phase.name
+        self._input = system.file.path
+        self._read: dict[Path, Block] = {}
+
+    def folder(self, kind: str, state: State) -> Path:
+        """The folder of a job; `kind` is "state" or "anchor"."""
+        return self.path / f"{kind}-{state.name(self.phase)}"
+
+    def blocks(self, kind: str, state: State) -> list[Block]:
+        """The blocks of a job in their order; raises `QuorumError` if one is damaged."""
+        return [self._block(path) for path in self._paths(kind, state)]
+
+    def next_number(self, kind: str, state: State) -> int:
+        return max((int(path.stem) + 1 for path in self._paths(kind, state)), default=0)
+
+    def _paths(self, kind: str, state: State) -> list[Path]:
+        return sorted(self.folder(kind, state).glob("[0-9][0-9][0-9][0-9][0-9].npz"))
+
+    def _block(self, path: Path) -> Block:
+        if path not in self._read:
+            try:
+                with open(path, "rb") as stream, np.load(stream) as content:
+                    self._read[path] = _restored({key: content[key][()] for key in content})
+            except (
+                OSError,
+                ValueError,
+                EOFError,
+                zipfile.BadZipFile,
+                NotImplementedError,
+            ) as error:
+                raise QuorumError(
+                    f"{path}: is damaged ({error}); put it back from a copy, or remove it"
+                ) from error
+        return self._read[path]
+
+    def write(self, kind: str, state: State, number: int, block: Block) -> None:
+        buffer = io.BytesIO()
+        np.savez(buffer, **block, change_kind=kind_of(block["change"]).value)
+        folder = self.folder(kind, state)
+        with files.writing(folder, files.CONTINUE):
+            folder.mkdir(parents=True, exist_ok=True)
+        files.write_atomically(folder / f"{number:05d}.npz", buffer.getvalue())
+
+    def lock(self) -> Any:
+        """Create the folder and lock it against other runs, until the result is closed."""
+        with files.writing(self.path, files.CONTINUE):
+            self.path.mkdir(parents=True, exist_ok=True)
+        return files.lock(self.path / ".lock")
+
+    def facts(self, fixed: Mapping[str, Any]) -> dict[str, Any]:
+        """Content of phase.json, if any; `QuorumError` if the runs had other `fixed` input."""
+        path, cure = self.path / FACTS, "give another [output] folder"
+        if not path.exists():
+            if any(self.path.glob("*/*.npz")):
+                raise QuorumError(f"{path}: is missing; put it back from a copy, or {cure}")
+            return {}
+        stored = FORMAT.read(path, f"put it back from a copy, or {cure}")
+        for key, value in fixed.items():
+            if stored.get(key) != value and any(self.path.glob("*/*.npz")):
+                is_plain = isinstance(value, int | float)
+                was = f"{key} {stored.get(key)}, not {value}" if is_plain else f"another {key}"
+                cure = "give the phase a new name" if key in ("atoms", "structure") else cure
+                changed = "the potential" if key == "potential" else self._input
+                raise QuorumError(
+                    f"{self.path}: was run with {was}; change {changed} back, or {cure}"
+                )
+        return stored
+
+    def write_facts(self, facts: Mapping[str, Any]) -> None:
+        content = {**facts, "hold_shape": self.phase.table.hold_shape}
+        files.write_json(self.path / FACTS, FORMAT.stamped(content))
+
+
+def _restored(block: dict[str, Any]) -> Block:
+    """A block from a file, in the newest version, and with its change as a reason."""
+    block.setdefault("outside_share", np.nan if block.get("outside") else 0.0)
+    text, kind = str(block["change"]), str(block.pop("change_kind", ""))
+    return block | {"change": text and restored(text, "invalid", kind)}
+
+
+def outside_of(blocks: Sequence[Block]) -> Outside:
+    """How the recorded steps of some blocks left the data of the model."""
+    parts = [Outside(str(x["outside"]), float(x["outside_share"])) for x in blocks]
+    return Outside.joined(parts, [int(x["recorded_steps"]) for x in blocks])
