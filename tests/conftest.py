@@ -42,6 +42,13 @@ def waiting_ranks_sleep():
     os.environ["MPIR_CVAR_DEVICE_COLLECTIVES"] = "none"
 
 
+@pytest.fixture(scope="session", autouse=True)
+def watched_for_progress(tmp_path_factory):
+    import hangs
+
+    hangs.folders.append(tmp_path_factory.getbasetemp())
+
+
 @pytest.fixture(scope="session")
 def lj_file(tmp_path_factory):
     """Lennard-Jones committee of 5 for Ar in (Å, eV): σ = 3 Å, ε = 0.1 eV, cutoff 6.5 Å."""

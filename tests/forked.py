@@ -17,6 +17,8 @@ import sys
 import tempfile
 from pathlib import Path
 
+import hangs
+
 HERE = Path(__file__).parent
 BIN = Path(sys.executable).parent
 SCRIPTS = [str(BIN / name) for name in ("quorum", "i-pi", "i-pi-driver-py")]
@@ -107,5 +109,5 @@ def command(words, env=None):
 
 
 def run(words, **options):
-    """As `subprocess.run`."""
-    return subprocess.run(command(words, options.get("env")), **options)
+    """As `hangs.run`."""
+    return hangs.run(command(words, options.get("env")), **options)

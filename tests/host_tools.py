@@ -2,21 +2,12 @@
 
 import shutil
 import subprocess
-import time
 from contextlib import contextmanager
 
 import pytest
 
 LIFE_S = 1800  # hosts and their daemons end after this time, even if pytest is killed
 UNSHARE = ["unshare", "--net", "--uts", "--mount"]
-
-
-def until(condition, timeout_s=180):
-    """Wait for `condition()` to be true."""
-    end = time.monotonic() + timeout_s
-    while not condition():
-        assert time.monotonic() < end, f"waited {timeout_s} s in vain"
-        time.sleep(0.1)
 
 
 @contextmanager

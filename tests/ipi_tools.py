@@ -10,6 +10,7 @@ from ase import Atoms
 from ase.build import bulk
 
 import forked
+import hangs
 from quorum_md.units import BOLTZMANN_EV_K
 from toy_models import export
 from toy_oscillators import Oscillators
@@ -142,13 +143,13 @@ def start(folder: Path, *words: object, fork: bool = True) -> subprocess.Popen[s
 
 
 def finish(process: subprocess.Popen[str], limit_s: float = TIME_LIMIT_S) -> tuple[int, str, str]:
-    """Exit code, stdout and stderr; kills the process after *limit_s* and fails."""
+    """Exit code, stdout and stderr; kills and fails after *limit_s* without progress."""
     try:
-        out, err = process.communicate(timeout=limit_s)
+        out, err = hangs.communicate(process, timeout=limit_s)
     except subprocess.TimeoutExpired:
         process.kill()
         out, err = process.communicate()
-        raise AssertionError(f"still running after {limit_s} s:\n{out}\n{err}") from None
+        raise AssertionError(f"no progress for {limit_s} s:\n{out}\n{err}") from None
     return process.returncode, out, err
 
 

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from host_tools import daemon, host, until
+from hangs import until
+from host_tools import daemon, host
 
 PACKAGES = Path(__file__).parents[1] / "build" / "slurm"
 LIBRARIES = PACKAGES / "usr" / "lib" / f"{platform.machine()}-linux-gnu"

@@ -8,6 +8,7 @@ import sys
 import pytest
 
 import forked
+import hangs
 
 STATE = """
 import os, sys
@@ -45,7 +46,7 @@ def test_a_signal_ends_the_fork(number):
     with subprocess.Popen(forked.command(words, env), env=env, stdout=subprocess.PIPE) as process:
         process.stdout.readline()
         process.send_signal(number)
-        process.communicate(timeout=60)
+        hangs.communicate(process, timeout=60)
     assert process.returncode == -number
 
 

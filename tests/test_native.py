@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+import hangs
 from quorum_md import native
 from quorum_md.errors import QuorumError
 
@@ -168,7 +169,7 @@ def test_jobs_that_start_at_once(sources, locks, processes, monkeypatch):
     ]
     os.killpg(killed.pid, signal.SIGKILL)
     killed.wait()
-    assert [job.communicate(timeout=500)[0] for job in several] == ["3\n"] * processes
+    assert [hangs.communicate(job, timeout=500)[0] for job in several] == ["3\n"] * processes
     if locks == "locks":  # each build calls it twice: for its runtime, and to compile
         assert len(calls.read_text()) <= 4
 

@@ -1,7 +1,6 @@
 """The verdict on transport coefficients: runs that are too short, repeated, or of another flux."""
 
 import json
-import subprocess
 from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
@@ -10,6 +9,7 @@ import numpy as np
 import pytest
 from test_transport import KAPPA, axes, liquid_mixture, relaxing, table
 
+import hangs
 from lammps_tools import BIN
 from quorum_md.analysis._species import species_in
 from quorum_md.analysis.transport import (
@@ -393,7 +393,7 @@ def test_liquid_argon(tmp_path):
     """A run of this length gave 0.105 ± 0.016 W/(m K); with the kinetic stress it is half more."""
     (tmp_path / "in.argon").write_text(ARGON)
     command = [BIN / "lmp", "-in", "in.argon", "-screen", "none"]
-    subprocess.run(command, cwd=tmp_path, check=True, timeout=120)
+    hangs.run(command, cwd=tmp_path, check=True, timeout=120)
     runs = runs_at_constant_energy([tmp_path / "log.lammps"])
     right, by_formula, wrong = (
         measure(runs, CONDUCTIVITY, x, None) for x in (None, "v_J", "c_wrong")
@@ -433,7 +433,7 @@ def test_five_ps_of_a_crystal_are_not_ok(tmp_path):
     for seed in range(1, 7):
         (tmp_path / "in.si").write_text(SILICON.format(potential=potential, seed=seed))
         command = [BIN / "lmp", "-in", "in.si", "-screen", "none"]
-        subprocess.run(command, cwd=tmp_path, check=True, timeout=120)
+        hangs.run(command, cwd=tmp_path, check=True, timeout=120)
         measured.append(conductivity(*runs_at_constant_energy([tmp_path / "log.lammps"])))
     assert sum(x.verdict == "ok" for x in measured) <= 1
     assert any("more than a third" in doubt for x in measured for doubt in x.doubts)

@@ -3,12 +3,12 @@
 import os
 import re
 import shutil
-import subprocess
 
 import pytest
 from ase.build import bulk
 from ase.io import write
 
+import hangs
 from quorum_md.cli import main
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
@@ -48,7 +48,7 @@ def shown(page, *options):
     if os.geteuid() == 0:  # the browser does not start as root with its sandbox
         command.append("--no-sandbox")
     command += ["--virtual-time-budget=20000", "--dump-dom", page.as_uri()]
-    text = subprocess.run(command, capture_output=True, text=True, timeout=400).stdout
+    text = hangs.run(command, capture_output=True, text=True, timeout=400).stdout
     return re.sub(r"(?s)<(script|noscript)\b.*?</\1>", "", text)
 
 

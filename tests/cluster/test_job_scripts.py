@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
 import ase.io
@@ -11,7 +10,8 @@ import pytest
 from ase.build import bulk
 from ase.calculators.emt import EMT
 
-from host_tools import until
+import hangs
+from hangs import until
 from lammps_tools import BIN, environment
 from pin_tools import write_run as write_pin
 from quorum_md.pinning.jobs import read_jobs
@@ -219,7 +219,7 @@ def test_copies_by_srun_without_pmi_are_noticed(tmp_path, env):
     def srun(*words):
         command = ["srun", "-n", "2", "quorum", *words]
         options = {"capture_output": True, "text": True, "timeout": 180}
-        return subprocess.run(command, cwd=tmp_path, env=env, **options).stderr
+        return hangs.run(command, cwd=tmp_path, env=env, **options).stderr
 
     ladder(tmp_path)
     assert "2 processes were started" in srun("remd", "run.toml")

@@ -2,12 +2,12 @@
 
 import os
 import shutil
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+import hangs
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.ipi.run import run_ipi
 from quorum_md.mpi import _warn_of_shared_cores
@@ -28,7 +28,7 @@ sys.exit(main())
 
 def run(words, folder):
     options = {"capture_output": True, "text": True, "timeout": 120}
-    return subprocess.run(words, cwd=folder, env=environment(), **options)
+    return hangs.run(words, cwd=folder, env=environment(), **options)
 
 
 @pytest.fixture

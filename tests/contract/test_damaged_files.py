@@ -216,7 +216,7 @@ def tried(path, data, read, unchanged=None):
     with path.open("r+b") as stream:  # truncating a file first takes longer than reading it
         stream.write(data)
         stream.truncate()
-    start = time.monotonic()
+    start = time.process_time()
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
@@ -225,7 +225,7 @@ def tried(path, data, read, unchanged=None):
         assert len(str(error)) < 1000
         return 1
     finally:
-        assert time.monotonic() - start < SLOWEST_S
+        assert time.process_time() - start < SLOWEST_S
     assert unchanged is None or found == unchanged
     return 0
 

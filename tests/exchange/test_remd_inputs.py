@@ -12,6 +12,7 @@ import numpy as np
 import pytest
 
 import forked
+import hangs
 from lammps_tools import BIN, environment
 from quorum_md.exchange.input import read_remd
 from quorum_md.runs.read import read_records
@@ -45,7 +46,7 @@ def test_a_chain_of_jobs(folder):
     scripts = environment() | {"SLURM_NTASKS": "2", "PATH": f"{BIN}:{os.environ['PATH']}"}
 
     def job():
-        done = subprocess.run(
+        done = hangs.run(
             ["bash", "remd.sh"],
             cwd=folder,
             env=scripts,

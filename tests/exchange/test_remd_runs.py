@@ -12,6 +12,7 @@ import numpy as np
 import pytest
 
 import forked
+import hangs
 from lammps_tools import ODD_NAME
 from quorum_md.exchange.records import read_exchange
 from quorum_md.runs.records import read_records
@@ -111,10 +112,10 @@ def start(folder, ranks=2, *arguments):
 
 
 def wait_for(path, process, seconds=60.0):
-    end = time.monotonic() + seconds
+    guard = hangs.Guard(seconds)
     while not path.exists():
         assert process.poll() is None, process.communicate()[0]
-        assert time.monotonic() < end
+        assert not guard.has_expired()
         time.sleep(0.02)
 
 
@@ -134,7 +135,7 @@ def test_a_killed_rank_ends_the_job(tmp_path):
     try:
         wait_for(folder / "remd" / "checkpoints" / "000020", process)
         os.kill(ranks_of(process.pid)[-1], signal.SIGKILL)
-        process.communicate(timeout=10)
+        hangs.communicate(process, timeout=10)
     finally:
         process.kill()
     assert process.returncode != 0
@@ -162,7 +163,7 @@ def test_a_signal_leaves_a_checkpoint(number, tmp_path):
         while journal.stat().st_size < 5000:
             time.sleep(0.02)
         process.send_signal(number)
-        output = process.communicate(timeout=30)[0]
+        output = hangs.communicate(process, timeout=30)[0]
     finally:
         process.kill()
     assert process.returncode == 3, output
@@ -205,7 +206,7 @@ def test_one_run_in_a_folder(tmp_path):
         assert "another run is writing here" in remd(folder, 1, "--resume", code=2)
     finally:
         first.send_signal(signal.SIGTERM)
-        first.communicate(timeout=60)
+        hangs.communicate(first, timeout=60)
     assert first.returncode == 3
     steps = [frame.info["attempt"] for frame in ase.io.read(path, ":")]
     assert steps == list(range(5, len(rows(folder)) + 1, 5))
@@ -362,7 +363,7 @@ def test_mistakes_in_scripts_are_sentences(tmp_path):
 def test_launchers_of_another_mpi(tmp_path):
     """Processes that do not know of each other would all write the same run."""
     folder = alloy(tmp_path)
-    done = subprocess.run(
+    done = hangs.run(
         command(1)[3:],
         cwd=folder,
         env=environment() | {"OMPI_COMM_WORLD_SIZE": "4"},

@@ -12,6 +12,7 @@ import time
 import numpy as np
 import pytest
 
+import hangs
 from ipi_tools import finish, simulation, start
 from quorum_md.errors import QuorumError
 from quorum_md.ipi.client import Client
@@ -142,9 +143,9 @@ def run(folder, name, port, events=(), steps=800, program=OURS):
     try:
         while not any(folder.glob("*simulation.out")) and server.poll() is None:
             time.sleep(0.01)
-        deadline = time.monotonic() + TIME_LIMIT_S
+        guard = hangs.Guard(TIME_LIMIT_S)
         for event in rng.permutation(events):
-            while not flock.at_work() and server.poll() is None and time.monotonic() < deadline:
+            while not flock.at_work() and server.poll() is None and not guard.has_expired():
                 flock.tend()
                 time.sleep(0.001)
             time.sleep(rng.exponential(0.01))
@@ -152,8 +153,8 @@ def run(folder, name, port, events=(), steps=800, program=OURS):
                 break
             flock.strike(rng.choice(flock.at_work()), event)
             came += 1
-        deadline = time.monotonic() + TIME_LIMIT_S
-        while server.poll() is None and time.monotonic() < deadline:
+        guard = hangs.Guard(TIME_LIMIT_S)
+        while server.poll() is None and not guard.has_expired():
             flock.tend()
             time.sleep(0.01)
         code, out, err = finish(server, 1)

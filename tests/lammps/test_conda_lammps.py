@@ -11,6 +11,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+import hangs
 from lammps_tools import NIOBIUM
 from plumed_tools import needs_kernel
 from quorum_md import load_runs
@@ -118,7 +119,7 @@ def example(folder, steps):
     """The rows of the example's table, with and without the bias: mean and both errors."""
     given = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
     command = ["bash", EXAMPLE, folder / "run", str(steps)]
-    done = subprocess.run(command, env=given, capture_output=True, text=True, timeout=1200)
+    done = hangs.run(command, env=given, capture_output=True, text=True, timeout=1200)
     assert done.returncode == 0, done.stdout + done.stderr
     return np.array(re.findall(r"(?m)^with\D+(\S+) +(\S+) +(\S+)", done.stdout), dtype=float)
 

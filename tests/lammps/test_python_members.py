@@ -4,13 +4,13 @@ import os
 import re
 import signal
 import subprocess
-import time
 
 import numpy as np
 import pytest
 from test_fix_swap import blocks, check
 from test_pair_quorum import compare
 
+from hangs import until
 from lammps_structures import structures
 from lammps_tools import LMP, environment, run_lammps, single_point, write_data
 from quorum_md.models import load_potential
@@ -209,12 +209,12 @@ def test_python_ends_with_lammps(tmp_path):
         [LMP, "-in", "in.test"], cwd=tmp_path, env=environment(), stdout=subprocess.DEVNULL
     )
     pid = tmp_path / "pid"
-    _wait_until(lambda: pid.exists() and pid.read_text())
+    until(lambda: pid.exists() and pid.read_text())
     number = int(pid.read_text())
     os.kill(number, 0)  # it is there
     lmp.send_signal(signal.SIGKILL)
     lmp.wait()
-    _wait_until(lambda: not _is_running(number))
+    until(lambda: not _is_running(number))
 
 
 def _is_running(number):
@@ -223,10 +223,3 @@ def _is_running(number):
             return file.read().rsplit(")")[1].split()[0] != "Z"
     except OSError:
         return False
-
-
-def _wait_until(true, seconds=30):
-    end = time.monotonic() + seconds
-    while not true():
-        assert time.monotonic() < end
-        time.sleep(0.1)

@@ -1,6 +1,5 @@
 """Commands of LAMMPS that use a pair style in ways of their own, and physics."""
 
-import subprocess
 import sys
 
 import numpy as np
@@ -8,6 +7,7 @@ import pytest
 from ase import Atoms
 from ase.build import bulk
 
+import hangs
 from lammps_structures import structures
 from lammps_tools import environment, read_dump, run_lammps, write_data
 from quorum_md.averages.timeseries import variance_of_mean
@@ -393,7 +393,7 @@ print(b.get_thermo("pe"))
 b.close()
 a.close()
 """
-    done = subprocess.run(
+    done = hangs.run(
         [sys.executable, "-c", code],
         cwd=tmp_path,
         env=environment(),

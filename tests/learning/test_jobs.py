@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from hangs import until
 from quorum_md._dft.code import Code
 from quorum_md._dft.jobs import Job, side_by_side
 from quorum_md._programs import ProcessGroup
@@ -20,14 +21,6 @@ from quorum_md._programs import ProcessGroup
 WAITS = "echo $$ >> starts; until [ -e go ]; do sleep 0.05; done; echo done > unfinished.extxyz"
 RUN = "import sys, pathlib; from quorum_md._dft.jobs import Job; "
 RUN += "Job(sys.argv[1:], pathlib.Path.cwd()).run()"
-
-
-def until(condition):
-    end = time.monotonic() + 120
-    while not (found := condition()):
-        assert time.monotonic() < end
-        time.sleep(0.05)
-    return found
 
 
 def starts(folder):

@@ -1,5 +1,8 @@
 """The test of sanity: exact curves, planted faults, and sound models that it must not condemn."""
 
+import itertools
+import time
+
 import numpy as np
 import pytest
 from ase import Atoms
@@ -205,3 +208,13 @@ def test_emt(monkeypatch):
     assert result.stretches[0].cohesion_eV == pytest.approx(3.51, abs=0.01)
     with pytest.raises(QuorumError, match="give --elements or a structure"):
         examine(load_quietly(EMT()))
+
+
+def test_a_busy_node_gives_the_same_result(monkeypatch):
+    """An hour of wall time passes at each reading of the clock."""
+    idle = examine(copper(species=["Ni", "Cu"])).numbers()
+    hours = itertools.count(step=3600.0)
+    for clock in ("monotonic", "time", "perf_counter"):
+        monkeypatch.setattr(time, clock, lambda: next(hours))
+    assert examine(copper(species=["Ni", "Cu"])).numbers() == idle
+    assert idle["hot_run"]["duration_ps"] > 0 and len(idle["dimers"]) == 3

@@ -1,13 +1,13 @@
 """Files written by real i-PI and real LAMMPS, as ASE reads them."""
 
 import os
-import subprocess
 
 import numpy as np
 import pytest
 from ase.build import bulk
 from ase.io import read, write
 
+import hangs
 from ipi_tools import argon, direct, simulation, system
 from ipi_tools import read_properties as ipi_columns
 from quorum_md.observables import Trajectory, compute, compute_many
@@ -148,7 +148,7 @@ run 200
     libraries = f"{BIN.parent / 'lib'}:{os.environ.get('LD_LIBRARY_PATH', '')}"
     environment = os.environ | {"LD_LIBRARY_PATH": libraries, "OMP_NUM_THREADS": "1"}
     command = [str(BIN / "mpiexec"), "-n", "2", str(LMP), "-in", "in.test", "-log", "none"]
-    done = subprocess.run(
+    done = hangs.run(
         command, cwd=folder, env=environment, capture_output=True, text=True, timeout=120
     )
     assert done.returncode == 0, done.stdout + done.stderr

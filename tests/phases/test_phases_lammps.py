@@ -14,6 +14,7 @@ from ase.build import bulk
 from ase.neighborlist import neighbor_list
 from mpi4py import MPI
 
+import hangs
 from quorum_md._material import stability
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
@@ -287,7 +288,8 @@ def test_signal_stops_two_ranks_and_one_goes_on(tmp_path):
     while child.poll() is None and not any(tmp_path.glob("phases/fcc/state-*/*.npz")):
         time.sleep(0.01)
     child.send_signal(signal.SIGUSR1)
-    assert child.wait(120) == 3
+    hangs.communicate(child, timeout=120)
+    assert child.returncode == 3
     kept = {x: x.read_bytes() for x in tmp_path.glob("phases/fcc/*/*.npz")}
     assert main(["phases", path]) == 0
     assert all(x.read_bytes() == content for x, content in kept.items())

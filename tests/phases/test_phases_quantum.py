@@ -22,6 +22,7 @@ from scipy.optimize import brentq
 from test_phases_lammps import FCC
 from test_phases_lammps import write as write_for_lammps
 
+import hangs
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import _additions, _workflow, analyse, run
@@ -255,8 +256,9 @@ def test_compound_of_two_masses_with_free_edges_on_two_ranks_after_a_stop(tmp_pa
     while child.poll() is None and not any(tmp_path.glob("phases/fcc/paths-*/*.npz")):
         time.sleep(0.01)
     child.send_signal(signal.SIGUSR1)
-    assert child.wait(300) == 3
-    assert subprocess.run(command, timeout=900, check=False).returncode == 0
+    hangs.communicate(child, timeout=300)
+    assert child.returncode == 3
+    assert hangs.run(command, timeout=900, check=False).returncode == 0
     diagram = analyse(path)
     assert diagram._landscape.system.phases[0].freedom == "edges"
     assert abs(score(diagram, [2000, 2000, 200, 200] * 8)) < 3

@@ -2,11 +2,11 @@
 
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
 
+import hangs
 from lammps_tools import BIN
 from lammps_tools import environment as with_plugin
 from pin_tools import pin
@@ -71,7 +71,7 @@ def test_job_scripts(folder):
     scripts = with_plugin() | {"SLURM_NTASKS": "1", "PATH": f"{BIN}:{os.environ['PATH']}"}
 
     def job(script, **more):
-        done = subprocess.run(
+        done = hangs.run(
             ["bash", script],
             cwd=folder,
             env=scripts | more,

@@ -13,6 +13,7 @@ import numpy as np
 import pytest
 
 import forked
+import hangs
 from pin_tools import BIN, EPSILON_EV, SIGMA_A, command, environment, pin, series, write_run
 from quorum_md.files import read_json, write_json
 from quorum_md.pinning.jobs import COLUMNS, read_job
@@ -166,7 +167,7 @@ def start(folder, *arguments, ranks=1):
 
 def wait_for_block(path, block, process, seconds=120.0):
     """Until a job has so many blocks."""
-    end = time.monotonic() + seconds
+    guard = hangs.Guard(seconds)
     while True:
         try:
             if json.loads(path.read_text())["block"] >= block:
@@ -174,7 +175,7 @@ def wait_for_block(path, block, process, seconds=120.0):
         except (OSError, ValueError):
             pass
         assert process.poll() is None, process.communicate()[0]
-        assert time.monotonic() < end
+        assert not guard.has_expired()
         time.sleep(0.01)
 
 
@@ -210,7 +211,7 @@ def test_a_killed_rank_ends_all(tmp_path):
     try:
         wait_for_block(folder / "pin" / NAMES[0] / "checkpoint.json", 2, process)
         os.kill(ranks_of(process.pid)[-1], signal.SIGKILL)
-        process.communicate(timeout=60)
+        hangs.communicate(process, timeout=60)
     finally:
         if process.poll() is None:
             os.killpg(process.pid, signal.SIGKILL)
@@ -227,7 +228,7 @@ def test_a_signal_leaves_a_checkpoint(tmp_path):
         wait_for_block(path, 4, process)  # in the production, whose only block is long
         time.sleep(0.5)
         process.send_signal(signal.SIGTERM)
-        output = process.communicate(timeout=60)[0]
+        output = hangs.communicate(process, timeout=60)[0]
     finally:
         if process.poll() is None:
             os.killpg(process.pid, signal.SIGKILL)

@@ -1,6 +1,5 @@
 """A thermostat on each atom makes observables of motion invalid, unless its time is long enough."""
 
-import subprocess
 from dataclasses import replace
 
 import h5py
@@ -8,6 +7,7 @@ import numpy as np
 import pytest
 from scipy.signal import lfilter
 
+import hangs
 from lammps_tools import BIN
 from quorum_md.analysis import average, averages_of, load_runs
 from quorum_md.runs.ipi_files import read_ipi_input
@@ -173,7 +173,7 @@ def test_liquid_argon(tmp_path):
     for thermostat in ("temp/csvr 120 120 0.1 4", "langevin 120 120 0.1 3 zero yes"):
         (tmp_path / "in.argon").write_text(ARGON.format(bath=thermostat))
         command = [BIN / "lmp", "-in", "in.argon", "-screen", "none"]
-        subprocess.run(command, cwd=tmp_path, check=True, timeout=120)
+        hangs.run(command, cwd=tmp_path, check=True, timeout=120)
         runs = load_runs(tmp_path / "log.lammps", discard=20)
         name = "diffusion:Ar,window_ps=(1.5,4)"
         results.append(average(runs, name, trajectories=tmp_path / "argon.dump"))

@@ -46,8 +46,6 @@ from ..structures.read import read_frames
 from . import write_report
 from .structures import unsaid
 
-_SANITY_S = 1.5  # most time for the dimers after a fit, and again for the hot run
-
 
 def run_fit(args: argparse.Namespace) -> None:
     out = Path(args.output)
@@ -106,7 +104,7 @@ def run_fit(args: argparse.Namespace) -> None:
     report = result.numbers()
     if out.is_file():  # a pipe cannot be read again
         saved = open_file(out)
-        sanity = examine(saved, frames, elements=saved.species, seconds=_SANITY_S)
+        sanity = examine(saved, frames, elements=saved.species, seconds=math.inf)
         say(sanity.conclusion())
         report["sanity"] = sanity.numbers()
     for doubt in result.doubts:

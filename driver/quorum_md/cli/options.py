@@ -184,7 +184,13 @@ def add_check(parser: Parser, add: Add) -> None:
     chosen = "elements to test [all]; with STRUCTURE, that of each type in a LAMMPS dump"
     add("--elements", **_SHARED["--elements"] | {"help": chosen})
     add("--temperature", type=KELVIN, metavar="K", help="of the hot run [about the melting point]")
-    add("--seconds", type=SECONDS, default=30.0, metavar="S", help="most time for each test [30]")
+    add(
+        "--seconds",
+        type=SECONDS,
+        default=30.0,
+        metavar="S",
+        help="processor time for each test [30]",
+    )
     add("--strict", action="store_true", help="exit code 1 unless the verdict is sane")
     add_figure(add, "draw the curves and the run: .png, .pdf or .svg")
     _add_report_before_inputs(add)

@@ -8,7 +8,6 @@ J. Chem. Phys. 153, 114107 (2020), doi:10.1063/5.0020514.
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -22,6 +21,7 @@ from ..neighbours import NeighborList, periodic_box
 from ..structures._lengths import MOST_GROWTH
 from ..structures._supercells import barely_repeated
 from ..units import ATOMIC_TIME_FS, BOHR_A, BOLTZMANN_EV_K, DALTON_ELECTRON_MASSES, HARTREE_EV
+from ._processor_time import processor_s
 from .potential import Potential
 
 N_STEPS, BLOCK = 2000, 20  # steps of a whole run, and between two looks at it
@@ -97,12 +97,12 @@ def hot_run(
             time step and the barostat
         molecular: whether it has elements that form molecules
         temperature_K: None for about the melting point
-        seconds: time after which the run is cut short
+        seconds: processor time after which the run is cut short
 
     Raises:
         QuorumError: the potential refuses the structure at the start.
     """
-    deadline = time.monotonic() + seconds
+    deadline = processor_s() + seconds
     atoms = atoms.copy()
     atoms.set_constraint()
     atoms = barely_repeated(atoms, ATOMS_LEAST)
@@ -151,7 +151,7 @@ def hot_run(
                     if not state[1] < 100 * scale_eV:  # the next step might lose the atoms
                         break
                     bar.update(1)
-                    if time.monotonic() > deadline:
+                    if processor_s() > deadline:
                         return result(rows, "")
             except QuorumError:
                 return result([*rows, (math.nan, math.nan)], "the model gave no finite forces")

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import math
 import textwrap
-import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations, groupby
@@ -23,6 +22,7 @@ from ase.data.cohesive_energies import cohesive_energy_kittel2005
 from ..errors import QuorumError, few, progress
 from ._curves import Curves, Dimer, Stretch
 from ._hot_run import MOLECULAR, N_STEPS, HotRun, hot_run, nearest_A
+from ._processor_time import processor_s
 from .calculators import elemental_crystal
 from .potential import Potential
 
@@ -186,7 +186,7 @@ def examine(
             of the elements stand in, and their alloy if no element forms molecules.
         elements: those to test; None for those of the structures, or else of the potential
         temperature_K: of the hot run; None for about the melting point
-        seconds: time after which each of the three tests is cut short
+        seconds: processor time after which each of the three tests is cut short
 
     Raises:
         QuorumError: the elements are not known, or the potential refuses them.
@@ -224,13 +224,13 @@ def examine(
 
 
 def within(seconds: float, items: Sequence[T], what: str) -> Iterator[T]:
-    """Items with a progress bar, until the time is up; at least one."""
-    deadline = time.monotonic() + seconds
+    """Items with a progress bar, until so much processor time is spent; at least one."""
+    deadline = processor_s() + seconds
     with progress(len(items), what, what) as bar:
         for item in items:
             yield item
             bar.update(1)
-            if time.monotonic() > deadline:
+            if processor_s() > deadline:
                 return
 
 

@@ -26,6 +26,7 @@ from ..errors import QuorumError
 from . import member_files
 from ._alarm import alarm_of
 from ._data_range import common as common_range
+from ._processor_time import add_delegated
 from .frozen import Frozen, JoinedFrozen, near_rows
 from .member_files import CalculatorResults, results_of
 from .potential import Evaluation, Potential, WeightedBaseline, check_gpu
@@ -303,12 +304,13 @@ class _OtherPython:
             try:
                 if request:
                     self.connection.send(request)
-                answer = self.connection.recv()
+                answer, spent_s = self.connection.recv()
             except (EOFError, OSError) as error:
                 raise QuorumError("the other Python has ended; does it have ase?") from error
             except BaseException:  # a late answer would be taken for that to the next request
                 self.connection.close()
                 raise
+        add_delegated(spent_s)
         if isinstance(answer, str):
             raise QuorumError(answer)
         return answer

@@ -12,6 +12,7 @@ import importlib
 import os
 import re
 import sys
+import time
 from abc import abstractmethod
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -250,7 +251,8 @@ def problem_of(error: Exception, path: str) -> str:
 def _serve(connection: Connection, path: str) -> None:
     """Answer requests until the connection ends.
 
-    Arrays are sent as lists, which every version of numpy can read.
+    Arrays are sent as lists, which every version of numpy can read. Each answer comes with the
+    processor time that it took, in seconds.
     """
     try:
         defined, align, files = run_file(path)
@@ -260,15 +262,16 @@ def _serve(connection: Connection, path: str) -> None:
             if calculator is None:
                 raise TypeError(f"expected ASE calculators, got {type(member).__name__}")
             members += split_ensemble(calculator)
-        connection.send(([facts_of(member) for member in members], align, files))
+        connection.send((([facts_of(member) for member in members], align, files), 0.0))
     except Exception as error:  # noqa: BLE001 - the other process reports it
-        connection.send(problem_of(error, path))
+        connection.send((problem_of(error, path), 0.0))
         return
     while True:
         try:
             number, properties, requests = connection.recv()
         except (EOFError, OSError):
             return
+        began_s = time.thread_time()
         try:
             structures = [Atoms(**facts) for facts in requests]
             each = results_of(members[number], structures, properties)
@@ -276,7 +279,7 @@ def _serve(connection: Connection, path: str) -> None:
         except Exception as error:  # noqa: BLE001 - the other process reports it
             answer = problem_of(error, path)
         try:
-            connection.send(answer)
+            connection.send((answer, time.thread_time() - began_s))
         except OSError:
             return
 
