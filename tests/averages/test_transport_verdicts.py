@@ -63,7 +63,7 @@ def test_long_runs_are_ok_and_short_ones_are_not():
             if measured.verdict == "ok":
                 z.append((value - KAPPA * power) / error)
             elif time == 50:
-                assert "relaxation times, fewer than 50" in measured.doubts[0]
+                assert measured.doubts[0].kind == "short_run"
             elif time == 3:  # by chance, in one of 200 such runs
                 assert seed == 6 and error > value / 3 and len(measured.doubts) == 1
     assert verdicts[3].count("ok") == 11 and "ok" not in verdicts[50] + verdicts[300]

@@ -115,7 +115,7 @@ def test_geometric_ladder(folder):
             '[exchange]: sed: there is no such key; did you mean "seed"?',
         ),
         ("[exchange]", "[exchanges]", 'exchanges: there is no such key; did you mean "exchange"?'),
-        ("seed = 4711", "", "[exchange]: seed: this key is missing; add it"),
+        ("seed = 4711", "", "[run]: seed: this key is missing; add it"),
         ("steps = 10", "steps = 1.5", "steps: got 1.5, expected a whole number"),
         ("steps = 10", "steps = true", "steps: got True, expected a whole number"),
         ("steps = 10", "steps = 0", "[exchange]: steps: got 0, expected a whole number of at"),

@@ -82,6 +82,6 @@ def test_a_barostat_keeps_the_temperature_of_its_start(tmp_path):
     first = "fix move all nph iso 0 0 0.5\n" + LANGEVIN + equilibration
     run = silicon(tmp_path, first, runs=[2])
     assert run.steps[0] >= 3000
-    assert "the barostat samples another ensemble" in run.doubts[0]
+    assert run.doubts[0].kind == "wrong_ensemble"
     again = "unfix move\nfix move all nph iso 0 0 0.5\n"
     assert not silicon(tmp_path, first + again, runs=[2]).doubts

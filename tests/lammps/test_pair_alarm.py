@@ -11,6 +11,7 @@ from ase.data import covalent_radii
 
 from alarm_tools import ELEMENTS, alloy, range_of, with_free_atom, with_range
 from lammps_tools import environment, run_lammps, write_data
+from quorum_md.analysis.free_energy import free_energies_of
 from quorum_md.cli import main
 from quorum_md.models import _alarm, load_potential
 from quorum_md.models._data_range import DataRange, ElementRange
@@ -204,7 +205,10 @@ def test_records_of_a_replica_exchange_know_the_state_that_left(cold, tmp_path, 
     said = remd(tmp_path)
     assert said.count("warning: state 1 (2500 K): the run left the data of the model at step") == 1
     cool, hot = read_records(next(tmp_path.glob("*/records.h5")), discard=0)
-    assert not cool.departures and "left the data" in hot.reweight("potential").reasons[0]
+    assert not cool.departures and hot.reweight("potential").reasons[0].kind == "outside_data"
+    for kelvin, is_outside in ((50, False), (2500, True)):
+        energies = free_energies_of([*tmp_path.glob("*/records.h5")], temperature_K=kelvin)
+        assert ("outside_data" in [x.kind for x in energies.reasons]) == is_outside
 
 
 def test_files_with_several_models_and_atoms_of_other_styles(cold, tmp_path):

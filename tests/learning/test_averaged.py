@@ -127,12 +127,12 @@ def test_observables_of_motion_have_a_global_thermostat(tmp_path, monkeypatch, n
     """Friction on each atom would make them invalid in every round."""
 
     def refuse(*_, **__):
-        raise InterruptedError
+        raise NotImplementedError
 
     monkeypatch.setattr("quorum_md.lammps._running.ProcessGroup", refuse)
     state, model = Conditions(900.0, 0.0, 1.0, 32), find_model("nbmotaw")
     for engine, kind in ENGINES.items():
-        with pytest.raises(InterruptedError):
+        with pytest.raises(NotImplementedError):
             kind(tmp_path / engine, model, CUBE, state, Dynamics(), name).go_on(100)
     (script,), (xml,) = tmp_path.glob("lammps/*.in"), tmp_path.glob("i-pi/*.xml")
     assert ("all langevin 900" if damps else "all temp/csvr 900") in script.read_text()

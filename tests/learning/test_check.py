@@ -36,7 +36,7 @@ def template(tmp_path, monkeypatch):
         ("learn.toml", CALCULATOR, 'command = "sh no.sh {input} {output}"', "no.sh is not there"),
         ("learn.toml", CALCULATOR, 'command = "cat < {input} > {output}"', "no shell"),
         ("learn.toml", CALCULATOR, 'command = "sh -c \'{input} {output}"', "quotes"),
-        ("learn.toml", "# atoms = 64 ", "atoms = 1000000000", "at most"),
+        ("learn.toml", "# [run]\n# atoms = 64 ", "[run]\natoms = 1000000000", "at most"),
         ("learn.toml", "atoms = 8 ", "atoms = 2", "the cell has 4"),
         ("learn.toml", "# k_points = [8, 8, 8]", "k_points = [3, 3, 3]", "multiples of 2"),
         ("learn.toml", 'folder = "learn"', 'folder = "dft.py/learn"', "no folder"),
@@ -58,7 +58,7 @@ def test_the_plane_of_a_melting_point_is_checked(capsys):
     ]:  # fmt: skip
         change("learn.toml", old, new)
     assert main(["learn", "learn.toml", "--check"]) == 2
-    assert "learn.toml: [structure]: interface" in capsys.readouterr().err
+    assert "learn.toml: [phases]: fcc: interface" in capsys.readouterr().err
 
 
 def test_a_plugin_that_cannot_be_built_is_told(monkeypatch, capsys):

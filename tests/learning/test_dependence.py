@@ -149,9 +149,9 @@ def test_another_guess_of_the_volume_is_the_same_crystal_but_other_k_points_are_
 
 def test_a_newer_format_is_refused(begun):
     content = read_json(path := begun / "learn" / "rounds.json", "")
-    assert (content["format"], content["version"]) == ("quorum-md rounds", 4)
-    write_json(path, content | {"version": 5})
-    with pytest.raises(QuorumError, match="version 5.*update quorum-md"):
+    assert (content["format"], content["version"]) == ("quorum-md rounds", 5)
+    write_json(path, content | {"version": 6})
+    with pytest.raises(QuorumError, match="version 6.*update quorum-md"):
         run_loop(begun)
 
 

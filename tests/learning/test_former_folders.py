@@ -43,7 +43,7 @@ def test_it_opens_without_new_work():
     assert "version" not in before
     for options in (["--status"], [], ["--status"]):
         assert main(["learn", "learn.toml", *options]) == 0
-    assert content()["version"] == 4 and n_calculations() == n_before
+    assert content()["version"] == 5 and n_calculations() == n_before
     for now, then in zip(content()["rounds"], before["rounds"], strict=True):
         (value,), (former,) = now.pop("values"), then.pop("values")
         np.testing.assert_equal([now, {key: value[key] for key in former}], [then, former])

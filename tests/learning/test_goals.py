@@ -46,7 +46,7 @@ def template(tmp_path, monkeypatch):
 
 
 def edit(structure="", observable=OBSERVABLE, error="0.003", atoms=8):
-    change("learn.toml", "[structure]\n", f"[structure]\n{structure}\n")
+    change("learn.toml", "\nfile = ", f"\n{structure}\nfile = ")
     change("learn.toml", f"observable = {OBSERVABLE}", f"observable = {observable}")
     change("learn.toml", "error = 0.003", f"error = {error}")
     change("learn.toml", "atoms = 8 ", f"atoms = {atoms} ")
@@ -328,6 +328,9 @@ def test_a_value_is_a_result():
 
 def test_a_reason_of_an_old_folder_has_the_words_of_today(template):
     keep("learn.toml", [Value(300.0, reasons=["the run left what the committee knows"])])
+    content = json.loads((path := Path("learn/rounds.json")).read_text())
+    del content["rounds"][0]["values"][0]["reason_details"]
+    path.write_text(json.dumps(content | {"version": 4}))
     assert "far from the training data" in Rounds(read_learn("learn.toml"), {}).lines(0)[1]
 
 

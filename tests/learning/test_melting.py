@@ -109,7 +109,7 @@ def test_runs_move_to_a_melting_point_that_is_far(tmp_path, monkeypatch, guess_K
     melting.go_on(1000)
     assert calls == [*((kelvin, 1000) for kelvin in runs_K), (runs_K[-1], 2000)]
     assert melting.n_parts == 2 and not melting.has_left
-    assert json.loads((melting.folder / "part-02.json").read_text())["version"] == 2
+    assert json.loads((melting.folder / "part-02.json").read_text())["version"] == 3
 
 
 DFT = """from ase.calculators.eam import EAM

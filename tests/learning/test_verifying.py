@@ -171,7 +171,7 @@ def with_model_errors(*errors_A):
     ],
 )
 def test_the_model_error_is_flat_if_half_as_much_data_again_do_not_lower_it(errors_A, is_flat):
-    assert with_model_errors(*errors_A)._is_flat_with() == is_flat
+    assert with_model_errors(*errors_A).is_flat_with() == is_flat
 
 
 def test_a_flat_model_error_ends_the_loop_until_the_committee_is_changed():

@@ -234,7 +234,7 @@ def test_lammps_columns_units_and_order(tmp_path, positions):
     np.testing.assert_array_equal(frames.cells[3], cell)
     with pytest.raises(QuorumError, match="its units are not in the file"):
         Trajectory(path, elements=elements).read()
-    with pytest.raises(QuorumError, match=r"does not say the elements .*--elements"):
+    with pytest.raises(QuorumError, match=r"does not say the elements .*elements="):
         Trajectory(path, units="metal").read()
     with pytest.raises(QuorumError, match="has 3 LAMMPS types, but the elements are Mo Nb"):
         Trajectory(path, units="metal", elements=["Mo", "Nb"]).read()
@@ -261,7 +261,7 @@ def test_lammps_columns_units_and_order(tmp_path, positions):
     assert not Trajectory(path).read().tracked  # rows come in any order
     for space in ("", " "):  # wrapped by a cell that is not there
         path.write_text(f"1\n{space}Atoms. Timestep: 70\nH 1.0 2.0 3.0\n")
-        with pytest.raises(QuorumError, match="has no cell, but is from LAMMPS; give --cell"):
+        with pytest.raises(QuorumError, match="has no cell, but is from LAMMPS; give cell="):
             Trajectory(path).read()
         frames = Trajectory(path, cell=[5, 6, 7]).read()
         assert not frames.tracked and frames.steps == [70] and frames.pbc.all()

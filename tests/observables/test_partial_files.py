@@ -61,7 +61,7 @@ def test_types_in_place_of_names(tmp_path):
     atoms.info["step"] = 0
     write(path := tmp_path / "ovito.xyz", atoms, format="extxyz")
     path.write_text(path.read_text().replace("\nHe ", "\n2 ").replace("\nH ", "\n1 "))
-    with pytest.raises(QuorumError, match="types .* give --elements"):
+    with pytest.raises(QuorumError, match="types .* .*elements="):
         read_frames(path)
     found = read_frames(path, elements=("Nb", "Mo"))
     assert str(found[0].symbols) == "NbMo"

@@ -62,7 +62,8 @@ def state_block(model, bench, state, number, n_steps):
     n, rows = phase.n_atoms, n_steps // 10
     if change := model.change(*state):
         return {"change": change, "steps": 100}
-    block = {"change": "", "steps": n_steps, "recorded_steps": n_steps, "outside": ""}
+    block = {"change": "", "steps": n_steps, "recorded_steps": n_steps}
+    block |= {"outside": "", "outside_share": 0.0}
     if phase.is_solution and 0 < x < 1:
         slope = (model.g(phase, T, P, x + 1e-6) - model.g(phase, T, P, x - 1e-6)) / 2e-6
         stiffness = 2 * KAPPA_KT + 1 / (x * (1 - x))

@@ -11,6 +11,7 @@ from made_up_phases import K, Model, diagram_of, rms, use
 from scipy.optimize import brentq, fsolve
 from scipy.special import xlogy
 
+from quorum_md._material.stability import FREEZES, MELTS
 from quorum_md.cli import main
 from quorum_md.phases._boundaries.binary import _judged_if_dilute
 from quorum_md.phases._fit.surface import states_of
@@ -67,12 +68,12 @@ def test_eutectic_for_every_member(monkeypatch, tmp_path):
     changes_eV = np.linspace(-0.02, 0.02, 5)
     crystal = replace(
         regular(0.3),
-        change=lambda T, P, x: "it melts" * int(T > 1600 - 1800 * x * (1 - x)),
+        change=lambda T, P, x: MELTS if T > 1600 - 1800 * x * (1 - x) else "",
         offsets=lambda *_: 0 * changes_eV,
     )
     melt = replace(
         molten(0.13, 1350, 1230),
-        change=lambda T, P, x: "it freezes" * int(T < 1100 - 1100 * x * (1 - x)),
+        change=lambda T, P, x: FREEZES if T < 1100 - 1100 * x * (1 - x) else "",
         offsets=lambda T, P, x: changes_eV * x * (1 - x),
     )
     exact, scores, models = eutectic(crystal, melt), [], {"fcc": crystal, "melt": melt}

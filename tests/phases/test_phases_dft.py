@@ -17,6 +17,7 @@ from test_phases_binary import SOLUTIONS, eutectic, molten, potentials, regular
 
 from described_keys import undescribed
 from quorum_md import QuorumError
+from quorum_md._reasons import kind_of
 from quorum_md.cli import main
 from quorum_md.figures import save
 from quorum_md.units import EV_A3_GPA
@@ -323,10 +324,10 @@ def test_the_command_in_two_steps_while_the_run_goes_on(melting, tmp_path, capsy
 def test_a_shift_beyond_the_range_asks_for_a_wider_one(melting, tmp_path):
     code = melting(-0.02)
     (result,) = verify_transitions("phases.toml", code).results.values()
-    assert result.verdict == "invalid" and "beyond temperatures_K" in " ".join(result.reasons)
+    assert result.verdict == "invalid" and "extrapolated" in map(kind_of, result.reasons)
     diagram_of(tmp_path, FCC + BCC + MELT, "temperatures_K = [1000, 1350]")
     (result,) = verify_transitions("phases.toml", code).results.values()
-    assert result.verdict == "doubtful" and "more than 10%" in result.reasons[0]
+    assert result.verdict == "doubtful" and result.reasons[0].kind == "far_from_dft"
     assert abs(score(result, 1250 - 0.02 / 1.2 / K)) < 3
 
 
@@ -359,5 +360,5 @@ def test_refusals(use, tmp_path, capsys):
     assert "has no transition to verify" in refusal("phases.toml")
     assert "--observable: is not for phases.toml" in refusal("phases.toml", "--observable", "vol")
     (tmp_path / "learn.toml").write_text("[dft]\natoms = 8\n")
-    assert "has no table [phases] or [crystal]" in refusal("learn.toml")
+    assert "is for `quorum learn`" in refusal("learn.toml")
     assert not (tmp_path / "verify").exists()

@@ -10,6 +10,8 @@ import pytest
 from made_up_phases import Alone, K, Model, diagram_of, rms, use, write
 from scipy.optimize import brentq, fsolve
 
+from quorum_md._material.stability import BOILS, FREEZES, MELTS, SHEARS
+from quorum_md._reasons import kind_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import _plan, _workflow, analyse, run
@@ -54,7 +56,10 @@ def test_a_crossing_of_parallel_free_energies_is_doubtful(monkeypatch, tmp_path)
     for seed in range(12):
         run(path := write(tmp_path / str(seed), TWO, RANGE, f"[run]\nseed = {seed}"), Alone())
         found += analyse(path).transitions
-    assert len(found) > 1 and sum("parallel" in "".join(x.reasons) for x in found) > len(found) / 2
+    assert (
+        len(found) > 1
+        and sum("unresolved_crossing" in map(kind_of, x.reasons) for x in found) > len(found) / 2
+    )
 
 
 @pytest.mark.slow
@@ -84,10 +89,10 @@ def test_melting_point_has_true_errors(melting, tmp_path):
 )
 def test_advice_on_box_and_time_step_reaches_the_goal(melting, tmp_path, run_table, keys):
     more = f"[goal]\nerror_K = 2.2\n[run]\n{run_table}"
-    (sentence,) = shortfalls(diagram_of(tmp_path / "first", TWO, RANGE, more))
+    (sentence,) = shortfalls(diagram_of(tmp_path / "first", TWO, RANGE, more)._landscape)
     assert f"give [run] {keys}," in sentence
     more += "\n" + keys.replace(" and ", "\n")
-    assert not shortfalls(diagram_of(tmp_path / "second", TWO, RANGE, more))
+    assert not shortfalls(diagram_of(tmp_path / "second", TWO, RANGE, more)._landscape)
 
 
 @pytest.mark.slow
@@ -103,7 +108,11 @@ def test_third_phase_within_the_first_errors_is_not_missed(melting, tmp_path, le
         gap = diagram.difference("fcc", "bcc", 1300)
         assert gap.sampling_error < max(3e-4, abs(gap.mean) / 2)
         is_stable = any("bcc" in x.phases for x in diagram.transitions if x.is_stable)
-        assert is_stable == (lead_eV > 0) != ("bcc may be stable" in " ".join(lines(diagram)))
+        assert (
+            is_stable
+            == (lead_eV > 0)
+            != ("bcc may be stable" in " ".join(lines(diagram._landscape)))
+        )
 
 
 def test_free_energy_has_the_momenta_and_true_errors_far_from_its_anchors(melting, tmp_path):
@@ -154,14 +163,14 @@ def test_members_have_two_cumulants(melting, tmp_path):
     assert rms((found.members - found.mean - exact) / found.model_error_noise) < 1.6
     assert found.model_error == pytest.approx(exact.std(ddof=1), rel=0.1)
     assert (found.n_crossing, found.verdict) == (12, "ok")
-    assert "the mean of the members is -2" in " ".join(lines(diagram))
+    assert "the mean of the members is -2" in " ".join(lines(diagram._landscape))
 
 
 def test_skewed_members_are_doubted(melting, tmp_path):
     melting |= with_members(np.linspace(-0.004, 0.004, 12), 0.015, skew=1.0)
     (found,) = diagram_of(tmp_path, TWO, RANGE).transitions
     assert found.verdict != "ok"
-    assert "third cumulant" in found.reasons[0]
+    assert found.reasons[0].kind == "higher_orders"
 
 
 def test_members_that_do_not_cross_are_not_dropped(melting, tmp_path):
@@ -171,12 +180,12 @@ def test_members_that_do_not_cross_are_not_dropped(melting, tmp_path):
     (found,) = diagram.transitions
     assert (found.n_crossing, len(found.members)) == (3, 9)
     assert found.model_error == pytest.approx(offsets_eV.std(ddof=1) / 1e-4, rel=0.06)
-    assert "fcc 67%, melt 33%" in "\n".join(lines(diagram))
+    assert "fcc 67%, melt 33%" in "\n".join(lines(diagram._landscape))
 
 
 def test_range_of_a_phase_ends_where_it_changes(melting, tmp_path):
-    melting["fcc"] = replace(FCC, change=lambda T, P, x: "it melts" * int(T > 1550))
-    melting["melt"] = replace(MELT, change=lambda T, P, x: "it freezes" * int(T < 1100))
+    melting["fcc"] = replace(FCC, change=lambda T, P, x: MELTS if T > 1550 else "")
+    melting["melt"] = replace(MELT, change=lambda T, P, x: FREEZES if T < 1100 else "")
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [600, 2400]")
     (found,) = diagram.transitions
     assert abs(score(found, 1300)) < 3
@@ -190,7 +199,7 @@ def test_unseen_change_opens_the_loop_of_two_anchors(melting, tmp_path):
     melting["fcc"] = replace(FCC, anchor_offset=lambda T, P, x: 0.01 * (T > 1300))
     (found,) = diagram_of(tmp_path, TWO, RANGE).transitions
     assert found.verdict != "ok"
-    assert "anchors of fcc" in found.reasons[0]
+    assert found.reasons[0].kind == "open_cycle"
 
 
 @pytest.mark.parametrize(("short", "verdict"), [(_plan._SHORT, "ok"), (0, "doubtful")])
@@ -215,14 +224,14 @@ def test_crystal_whose_atoms_diffuse_is_anchored_colder(melting, tmp_path):
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [1000, 1500]")
     assert max(diagram._landscape.surveys[0].anchors).temperature_K < 1150
     assert abs(score(diagram.transitions[0], 1300)) < 3
-    (sentence,) = shortfalls(diagram_of(tmp_path, TWO, "temperatures_K = [1200, 1500]"))
+    (sentence,) = shortfalls(diagram_of(tmp_path, TWO, "temperatures_K = [1200, 1500]")._landscape)
     assert "cannot be anchored" in sentence
 
 
 def test_periods_that_scatter_beyond_their_dissipation_widen_the_error(melting, tmp_path):
     melting["melt"] = replace(MELT, jumps_eV=0.01)
     (found,) = diagram_of(tmp_path, TWO, RANGE, "[goal]\nerror_K = 10").transitions
-    assert "something jumps" in " ".join(found.reasons)
+    assert "uneven_states" in map(kind_of, found.reasons)
     assert abs(score(found, 1300)) < 3
 
 
@@ -287,10 +296,10 @@ def test_pressures_are_added_where_their_gaps_limit_the_error(melting, tmp_path)
 
 
 def test_line_that_a_stable_phase_does_not_reach_is_said_to_be_missing(melting, tmp_path):
-    melting["fcc"] = replace(FCC, change=lambda T, P, x: "it melts" * int(T > 1200))
+    melting["fcc"] = replace(FCC, change=lambda T, P, x: MELTS if T > 1200 else "")
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [1100, 1500]\npressure_GPa = [1, 2]")
     assert not diagram.transitions
-    assert "fcc ends near 12" in " ".join(lines(diagram))
+    assert "fcc ends near 12" in " ".join(lines(diagram._landscape))
 
 
 def test_transition_along_the_pressure(melting, tmp_path):
@@ -310,7 +319,7 @@ def blocks_in(folder):
 def test_smaller_error_wider_range_and_further_phase_keep_what_has_run(melting, tmp_path):
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [1000, 1200]")
     assert not diagram.transitions
-    assert "a wider range" in " ".join(lines(diagram))
+    assert "a wider range" in " ".join(lines(diagram._landscape))
     before = blocks_in(tmp_path)
     diagram = diagram_of(tmp_path, THREE, "temperatures_K = [1000, 1400]", "[goal]\nerror_K = 4")
     assert diagram.transitions[0].sampling_error <= 4
@@ -349,7 +358,7 @@ def test_damaged_block_is_named_and_its_removal_helps(melting, tmp_path):
             analyse(path)
         block.unlink()
         assert run(path, Alone()) == 0
-        assert not shortfalls(analyse(path))
+        assert not shortfalls(analyse(path)._landscape)
 
 
 @pytest.mark.parametrize(
@@ -366,21 +375,24 @@ def test_goal_that_is_out_of_reach_ends_with_advice(melting, tmp_path, capsys, g
     ("n_atoms", "advice"), [(32, "give it atoms = 200"), (200, "give a range")]
 )
 def test_a_small_melt_that_seems_to_freeze_needs_more_atoms(melting, tmp_path, n_atoms, advice):
-    melting["melt"] = replace(MELT, change=lambda *_: "it freezes")
+    melting["melt"] = replace(MELT, change=lambda *_: FREEZES)
     phases = TWO.replace("melt = {", f"melt = {{ atoms = {n_atoms},")
-    assert advice in shortfalls(diagram_of(tmp_path, phases, RANGE))[0]
+    assert advice in shortfalls(diagram_of(tmp_path, phases, RANGE)._landscape)[0]
 
 
 def test_a_gas_is_told_to_take_a_volume(melting, tmp_path):
-    melting["melt"] = replace(MELT, change=lambda *_: "it boils")
-    assert "a gas needs [state] volume_A3" in shortfalls(diagram_of(tmp_path, TWO, RANGE))[0]
+    melting["melt"] = replace(MELT, change=lambda *_: BOILS)
+    assert (
+        "a gas needs [state] volume_A3"
+        in shortfalls(diagram_of(tmp_path, TWO, RANGE)._landscape)[0]
+    )
 
 
 def test_phase_that_holds_nowhere_is_named(melting, tmp_path):
-    melting["bcc"] = replace(BCC, change=lambda *_: "its cell changes shape")
+    melting["bcc"] = replace(BCC, change=lambda *_: SHEARS)
     diagram = diagram_of(tmp_path, THREE, RANGE)
     assert diagram.phases == ("fcc", "melt")
-    (sentence,) = shortfalls(diagram)
+    (sentence,) = shortfalls(diagram._landscape)
     assert sentence.startswith("bcc: holds nowhere")
     assert "atoms = 500" in sentence
     renamed = THREE.replace("bcc = {", "large = { atoms = 500,")
@@ -390,12 +402,12 @@ def test_phase_that_holds_nowhere_is_named(melting, tmp_path):
 
 
 def test_transition_where_a_phase_has_not_held_is_not_denied(melting, tmp_path):
-    melting["melt"] = replace(MELT, change=lambda T, P, x: "it freezes" * int(T < 1480))
+    melting["melt"] = replace(MELT, change=lambda T, P, x: FREEZES if T < 1480 else "")
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [1200, 1700]")
-    (sentence,) = shortfalls(diagram)
+    (sentence,) = shortfalls(diagram._landscape)
     assert float(sentence.split("would cross near ")[1].split()[0]) == pytest.approx(1300, abs=30)
-    assert "no transition" not in " ".join(lines(diagram))
-    assert not shortfalls(diagram_of(tmp_path, TWO, "temperatures_K = [1350, 1700]"))
+    assert "no transition" not in " ".join(lines(diagram._landscape))
+    assert not shortfalls(diagram_of(tmp_path, TWO, "temperatures_K = [1350, 1700]")._landscape)
 
 
 def test_table_json_status_and_figure(melting, tmp_path, capsys):
@@ -414,3 +426,18 @@ def test_table_json_status_and_figure(melting, tmp_path, capsys):
     assert float(row["member_3_eV"]) == pytest.approx(found.members[3], abs=1e-7)
     difference = diagram.free_energy("melt", 1400) - diagram.free_energy("fcc", 1400)
     assert diagram.difference("fcc", "melt", 1400).members == pytest.approx(difference.members)
+
+
+@pytest.mark.parametrize(("share", "verdict"), [(0.5, "invalid"), (np.nan, "doubtful")])
+def test_a_melt_outside_the_data(melting, tmp_path, monkeypatch, share, verdict):
+    """Blocks of 0.2.0 have no share: their alarm may have come while the melt was made."""
+    plain, alarm = _workflow.run_state, {"outside": "atom 3 (Cu) is alone", "outside_share": share}
+
+    def run_state(bench, *job):
+        return plain(bench, *job) | (alarm if bench.store.phase.is_melt else {})
+
+    monkeypatch.setattr(_workflow, "run_state", run_state)
+    diagram = diagram_of(tmp_path, TWO, RANGE)
+    (found,) = diagram.transitions()
+    assert found.verdict == verdict and "outside_data" in map(kind_of, found.reasons)
+    assert diagram.free_energy("fcc", 1300).verdict == "ok"

@@ -10,7 +10,7 @@ from ase.build import bulk
 from ase.spacegroup import crystal
 from made_up_phases import write
 
-from quorum_md._material.stability import Watch
+from quorum_md._material.stability import BOILS, FREEZES, Watch
 from quorum_md._material.symmetry import freedom_of
 from quorum_md.errors import QuorumError
 from quorum_md.phases._fit.reference import SIZE_ERROR_KT, of_springs_eV
@@ -192,7 +192,7 @@ def test_watch_sees_a_melt_that_is_half_frozen(tmp_path, n_atoms):
         return move
 
     assert not verdict_on(tmp_path, melt, molten(1.0))
-    assert verdict_on(tmp_path, melt, molten(0.3 if n_atoms == 200 else 0.6)) == "it freezes"
+    assert verdict_on(tmp_path, melt, molten(0.3 if n_atoms == 200 else 0.6)) == FREEZES
 
 
 def test_watch_sees_a_bubble_grow(tmp_path):
@@ -202,7 +202,7 @@ def test_watch_sees_a_bubble_grow(tmp_path):
         np.random.default_rng(0).normal(1, 0.03, 100),
     )
     assert not watch.of_drift(volumes_A3)
-    assert watch.of_drift(volumes_A3 + np.linspace(0, 0.7, 100) ** 3) == "it boils"
+    assert watch.of_drift(volumes_A3 + np.linspace(0, 0.7, 100) ** 3) == BOILS
 
 
 def stiffnesses(cell, springs, repeats, shift=0.0):

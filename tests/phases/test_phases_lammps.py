@@ -16,6 +16,8 @@ from mpi4py import MPI
 
 import hangs
 from quorum_md._material import stability
+from quorum_md._material.stability import BOILS, DOES_NOT_FLOW, FREEZES, MELTS
+from quorum_md._reasons import kind_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin
@@ -117,7 +119,7 @@ def test_melt_of_two_alike_elements_has_the_entropy_of_mixing_and_their_masses(t
     exact = K * 100 * (np.log(0.5) + 0.75 * np.log(39.948 / 83.798))
     change = mixed - pure
     assert abs(change.mean - exact) < 3 * change.sampling_error < 0.1 * abs(exact)
-    assert "orders in part" in pure.reasons[0]
+    assert pure.reasons[0].kind == "finite_size"
 
 
 def changes_of(diagram):
@@ -128,11 +130,11 @@ def changes_of(diagram):
 @pytest.mark.parametrize(
     ("phase", "kelvin", "changes"),
     [
-        ('{ structure = "fcc", formula = "Ar" }', 150, {"it melts", LOSES}),
-        ('{ structure = "sc", formula = "Ar" }', 10, {"it melts", LOSES}),
+        ('{ structure = "fcc", formula = "Ar" }', 150, {MELTS, LOSES}),
+        ('{ structure = "sc", formula = "Ar" }', 10, {MELTS, LOSES}),
         ('{ file = "bct.xyz" }', 10, {"its cell changes shape", "it gets new Bragg peaks"}),
-        ('{ melt = "Ar" }', 15, {"it does not flow", "it freezes"}),
-        ('{ melt = "Ar" }', 400, {"it boils"}),
+        ('{ melt = "Ar" }', 15, {DOES_NOT_FLOW, FREEZES}),
+        ('{ melt = "Ar" }', 400, {BOILS}),
     ],
 )  # fmt: skip
 def test_phase_that_does_not_hold_gets_no_free_energy(tmp_path, phase, kelvin, changes):
@@ -145,14 +147,14 @@ def test_phase_that_does_not_hold_gets_no_free_energy(tmp_path, phase, kelvin, c
     (change,) = changes_of(diagram)
     assert change in changes
     assert not diagram.phases
-    assert shortfalls(diagram)[0].startswith("x: holds nowhere")
+    assert shortfalls(diagram._landscape)[0].startswith("x: holds nowhere")
 
 
 def test_slow_melt_gets_the_steps_to_flow(tmp_path, monkeypatch):
     record = _state_run._Run.record
 
     def demanding(run, n_steps):
-        monkeypatch.setattr(stability, "_FLOW", 4.0)  # more than the first 1000 steps reach
+        monkeypatch.setattr(stability, "_FLOW", 2.0)  # more than the first 1000 steps reach
         return record(run, n_steps)
 
     monkeypatch.setattr(_state_run._Run, "record", demanding)
@@ -224,7 +226,7 @@ def test_atoms_that_stick_in_one_anchor_spoil_all(tmp_path, monkeypatch, stuck_l
     run(path := write(tmp_path, ARGON, state, melt), MPI.COMM_WORLD)
     found = analyse(path).free_energy("melt", 120)
     assert found.verdict == ("ok" if stuck_looks == 1 else "invalid")
-    assert ("stick together" in "".join(found.reasons)) == (stuck_looks == 2)
+    assert ("sticks" in map(kind_of, found.reasons)) == (stuck_looks == 2)
 
 
 def test_a_plugin_that_is_not_built_is_named(tmp_path):
@@ -242,7 +244,7 @@ def test_lattice_is_found_from_beyond_a_hump_of_the_model(tmp_path, capsys):
     text = f'[potential]\nmodel = "nbmotaw"\n[state]\ntemperatures_K = 300\n[phases]\n{phases}\n'
     (tmp_path / "phases.toml").write_text(text)
     assert main(["phases", str(tmp_path / "phases.toml"), "--check"]) == 0
-    volume_A3 = float(capsys.readouterr().out.splitlines()[1].split()[2])
+    volume_A3 = float(capsys.readouterr().out.splitlines()[1].split()[4])
     assert (2 * volume_A3) ** (1 / 3) == pytest.approx(3.32, rel=0.015)
 
 
@@ -253,7 +255,7 @@ def test_lattice_of_a_noble_gas_is_found_with_a_long_cutoff(tmp_path, capsys):
         tmp_path, script, "temperatures_K = 20", FCC.replace("Ar", "Ne"), "[run]\natoms = 32"
     )
     assert main(["phases", path, "--check"]) == 0
-    volume_A3 = float(capsys.readouterr().out.splitlines()[1].split()[2])
+    volume_A3 = float(capsys.readouterr().out.splitlines()[1].split()[4])
     assert volume_A3 == pytest.approx(0.916 * 2.789**3, rel=0.04)
 
 

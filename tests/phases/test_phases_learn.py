@@ -10,6 +10,8 @@ from ase.build import bulk
 from made_up_phases import Alone, K, Model
 from test_phases_dft import MODELS, changed, dft, use  # noqa: F401  a fixture
 
+from quorum_md._material.stability import DOES_NOT_FLOW, FREEZES, LEAVES_SITES, MELTS, change_by
+from quorum_md.errors import QuorumError
 from quorum_md.files import read_json, write_json
 from quorum_md.learning._goals import goal_of, melting_point
 from quorum_md.learning._plan import make_plan
@@ -81,8 +83,8 @@ def score(value, exact_K):
 
 @pytest.mark.parametrize("guess_K", [800, 1900])
 def test_a_melting_point_is_found_from_a_far_guess(phases, guess_K):
-    crystal = replace(CRYSTAL, change=lambda T, P, x: "it melts" * (T > 1500))
-    melt = replace(MELT, change=lambda T, P, x: "it freezes" * (T < 1000))
+    crystal = replace(CRYSTAL, change=lambda T, P, x: MELTS if T > 1500 else "")
+    melt = replace(MELT, change=lambda T, P, x: FREEZES if T < 1000 else "")
     phases({"crystal": crystal, "melt": melt})
     value = (loop := Loop("melting_point", guess_K, 8, "")).value()
     assert abs(score(value, 1250)) < 3 and value.is_met(8) and value.temperature_K == guess_K
@@ -93,7 +95,7 @@ def test_a_melting_point_is_found_from_a_far_guess(phases, guess_K):
 
 
 def test_a_melt_that_does_not_flow_is_pinned(phases):
-    melt = replace(MELT, change=lambda T, P, x: "it does not flow" * (T < 1320))
+    melt = replace(MELT, change=lambda T, P, x: DOES_NOT_FLOW if T < 1320 else "")
     phases({"crystal": CRYSTAL, "melt": melt})
     assert (loop := Loop("melting_point", 1300, 20, "")).value().mean == 1000
     assert "pinning in place of free energies, as melt does not hold at 1280 K" in loop.said[1]
@@ -102,7 +104,7 @@ def test_a_melt_that_does_not_flow_is_pinned(phases):
 
 def test_a_crystal_without_an_anchor_is_pinned_unless_the_input_forbids_it(phases, monkeypatch):
     def anchor_block(model, *job, plain=made_up_phases.anchor_block):
-        return plain(model, *job) | {"change": "its atoms leave their sites" * (model is CRYSTAL)}
+        return plain(model, *job) | {"change": LEAVES_SITES if model is CRYSTAL else ""}
 
     monkeypatch.setattr(made_up_phases, "anchor_block", anchor_block)
     monkeypatch.setattr(_by_phases, "_MOST_MOVES", 0)
@@ -115,7 +117,12 @@ def test_a_crystal_without_an_anchor_is_pinned_unless_the_input_forbids_it(phase
 
 def test_a_committee_that_explodes_gets_more_data_and_is_not_pinned(phases, monkeypatch):
     monkeypatch.setattr(_by_phases, "_MOST_MOVES", 0)
-    phases({"crystal": CRYSTAL, "melt": replace(MELT, change=lambda *_: "its run fails (lost)")})
+    phases(
+        {
+            "crystal": CRYSTAL,
+            "melt": replace(MELT, change=lambda *_: change_by(QuorumError("lost"))),
+        }
+    )
     assert Loop("melting_point", 1300, 20, "").value().is_unknown
 
 

@@ -12,6 +12,7 @@ from ase.build import bulk
 from mpi4py import MPI
 from scipy.integrate import trapezoid
 
+from quorum_md._material.stability import FREEZES
 from quorum_md.lammps import plugin
 from quorum_md.phases import analyse, run
 from quorum_md.phases._runs import state_run as _state_run
@@ -125,7 +126,7 @@ def test_a_salt_that_refreezes_in_the_box_of_its_crystal_gets_a_looser_one(tmp_p
         if bench.store.phase.is_melt and start is None:
             scales.append(scale)
             if scale == 1:  # whether it does is a matter of chance
-                return {"change": "it freezes", "steps": 0, "outside": ""}
+                return {"change": FREEZES, "steps": 0, "outside": ""}
         return attempt(bench, state, number, n_steps, start, scale)
 
     monkeypatch.setattr(_state_run, "_attempt", frozen_unless_loose)

@@ -14,6 +14,7 @@ from scipy.optimize import minimize
 from scipy.spatial.transform import Rotation
 from scipy.special import logsumexp
 
+from quorum_md._material.stability import DOES_NOT_FLOW
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import analyse, run
@@ -119,7 +120,7 @@ def test_molecules_that_only_turn_do_not_flow(tmp_path):
     steps = np.random.default_rng(0).normal(0, 0.2, (phase.n_atoms, 3))
     assert not watch_of(phase, cell_A).of_flow(steps, cell_A)
     steps[::3] = 0
-    assert watch_of(phase, cell_A).of_flow(steps, cell_A) == "it does not flow"
+    assert watch_of(phase, cell_A).of_flow(steps, cell_A) == DOES_NOT_FLOW
 
 
 # --- The reference --------------------------------------------------------------------------------

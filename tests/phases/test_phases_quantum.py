@@ -23,6 +23,8 @@ from test_phases_lammps import FCC
 from test_phases_lammps import write as write_for_lammps
 
 import hangs
+from quorum_md._material.stability import MELTS
+from quorum_md._reasons import kind_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import _additions, _workflow, analyse, run
@@ -130,19 +132,19 @@ def test_estimate_of_the_higher_orders_is_right(drawn, tmp_path, kelvin):
 def test_one_folder_serves_all_three_kinds_of_nuclei(drawn, tmp_path, capsys):
     state, more = "temperatures_K = [80, 110]", "[goal]\nerror_K = 0.3"
     classical = diagram_of(tmp_path, TWO, state, more)
-    told = re.search(r"would move fcc → melt by (\S+) K", "\n".join(lines(classical)))
+    told = re.search(r"would move fcc → melt by (\S+) K", "\n".join(lines(classical._landscape)))
     assert float(told[1]) == pytest.approx(melting_K(1) - 100, rel=0.15)
     kept = {x: x.read_bytes() for x in tmp_path.glob("phases/*/*/*.npz")}
     for nuclei, order in ((FIRST, 1), (PATHS, 0)):
         path = write(tmp_path, TWO, state + nuclei, more)
         if nuclei == PATHS:
-            assert "Some path integrals have not run" in status(analyse(path))[-1]
+            assert "Some path integrals have not run" in status(analyse(path)._landscape)[-1]
             assert analyse(path).transitions[0].verdict == "invalid"
         assert run(path, Alone()) == 0
         (found,) = (diagram := analyse(path)).transitions
         assert abs(found.mean - melting_K(order)) < 3 * found.sampling_error < 0.9
-        assert ("not enough" in "".join(found.reasons)) == (nuclei == FIRST)
-        assert not shortfalls(diagram)
+        assert ("quantum_orders" in map(kind_of, found.reasons)) == (nuclei == FIRST)
+        assert not shortfalls(diagram._landscape)
     assert all(x.read_bytes() == content for x, content in kept.items())
     assert main(["phases", path, "--analyse", "--json", "--plot", str(tmp_path / "a.png")]) == 0
     numbers = json.loads(capsys.readouterr().out)["nuclei"]
@@ -155,7 +157,7 @@ def test_small_shift_of_a_transition_is_not_told(drawn, monkeypatch, tmp_path):
     monkeypatch.setitem(SOFTER, "melt", 1.0)
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [80, 110]", "[goal]\nerror_K = 2")
     assert diagram.transitions
-    assert "quantum" not in "".join(lines(diagram))
+    assert "quantum" not in "".join(lines(diagram._landscape))
 
 
 def test_members_have_the_gaps_of_the_ring_polymers(drawn, monkeypatch, tmp_path):
@@ -164,26 +166,28 @@ def test_members_have_the_gaps_of_the_ring_polymers(drawn, monkeypatch, tmp_path
         diagram = diagram_of(tmp_path, COPPER, f"temperatures_K = [100, 125]{nuclei}")
         found = diagram.free_energy("fcc", 110)
         assert found.members - found.mean == pytest.approx(factor * OFFSETS_EV, abs=1e-5)
-        assert ("the model error is the classical" in "".join(lines(diagram))) == (nuclei == FIRST)
+        assert ("the model error is the classical" in "".join(lines(diagram._landscape))) == (
+            nuclei == FIRST
+        )
 
 
 @pytest.mark.parametrize("melts_K", [115, 0])
 def test_phase_that_quantum_nuclei_melt_is_told(drawn, monkeypatch, tmp_path, melts_K):
     def melting(bench, state, *others, kind):
         if state[0] > melts_K:
-            return {"change": "it melts", "steps": 100}
+            return {"change": MELTS, "steps": 100}
         return paths_block(bench, state, *others, kind)
 
     monkeypatch.setattr(_additions, "run_paths", melting)
     diagram = diagram_of(tmp_path, COPPER, f"temperatures_K = [100, 125]{PATHS}")
     verdicts = [diagram.free_energy("fcc", kelvin).verdict for kelvin in (100, 125)]
     assert verdicts == (["ok", "doubtful"] if melts_K else ["invalid", "invalid"])
-    assert ("has no path integrals" in "".join(shortfalls(diagram))) == (not melts_K)
+    assert ("has no path integrals" in "".join(shortfalls(diagram._landscape))) == (not melts_K)
 
 
 def test_state_that_needs_too_many_beads_is_told(drawn, tmp_path):
     diagram = diagram_of(tmp_path, COPPER, f"temperatures_K = 2{PATHS}")
-    assert "and 256 are the most" in shortfalls(diagram)[0]
+    assert "and 256 are the most" in shortfalls(diagram._landscape)[0]
 
 
 @pytest.mark.parametrize(
@@ -203,7 +207,7 @@ def test_bad_nuclei_start_no_run(tmp_path, state, potential, named):
 
 def score(diagram, masses_Da, order=0):
     """The error of the addition at 40 K, over the one that is stated."""
-    (found,) = added_numbers(diagram)["nuclei"]["phases"]["fcc"]
+    (found,) = added_numbers(diagram._landscape)["nuclei"]["phases"]["fcc"]
     assert found["sampling_error_eV"] < 0.015 * found["added_eV"]
     return (found["added_eV"] - quantum_part_eV(masses_Da, 40)[order]) / found["sampling_error_eV"]
 

@@ -11,6 +11,7 @@ from harmonic_crystal import SCRIPT, vacancy_eV
 from made_up_phases import K, Model, correlated, diagram_of, rms, use, write
 from test_phases_lammps import diagram_of as diagram_of_lammps
 
+from quorum_md._material.stability import LEAVES_SITES, MELTS
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import _additions, analyse
@@ -93,7 +94,7 @@ def test_vacancy_at_several_pressures_in_text_json_and_figure(monkeypatch, tmp_p
         ({"shift_eV": -0.9}, "vacancies meet"),
         ({"touches": lambda _: np.ones(5)}, "not bound to a site"),
         ({"outside": lambda _: "a spread of 1 eV"}, "left the data of the model"),
-        ({"change": lambda x: "it melts" if x[0] > 1000 else ""}, "is extrapolated from"),
+        ({"change": lambda x: MELTS if x[0] > 1000 else ""}, "is extrapolated from"),
     ],
 )
 def test_verdict_names_what_is_wrong(monkeypatch, tmp_path, fault, named):
@@ -104,11 +105,17 @@ def test_verdict_names_what_is_wrong(monkeypatch, tmp_path, fault, named):
 
 
 def test_vacancy_that_is_added_later_or_never_holds_is_told(monkeypatch, tmp_path):
-    draw(monkeypatch, change=lambda _: "its atoms leave their sites")
+    draw(monkeypatch, change=lambda _: LEAVES_SITES)
     with pytest.raises(QuorumError, match="give it vacancy = true"):
         diagram_of(tmp_path, COPPER.replace("true", "false"), RANGE).vacancy("fcc", 1000)
-    assert "Some vacancies have not run" in status(analyse(write(tmp_path, COPPER, RANGE)))[-1]
-    assert "holds nowhere with a vacancy" in shortfalls(diagram_of(tmp_path, COPPER, RANGE))[0]
+    assert (
+        "Some vacancies have not run"
+        in status(analyse(write(tmp_path, COPPER, RANGE))._landscape)[-1]
+    )
+    assert (
+        "holds nowhere with a vacancy"
+        in shortfalls(diagram_of(tmp_path, COPPER, RANGE)._landscape)[0]
+    )
 
 
 @pytest.mark.parametrize(
@@ -142,7 +149,7 @@ def harmonic_score(folder, pressure_GPa, goal_meV, seed=1):
     more = f"[goal]\nvacancy_meV = {goal_meV}\n[run]\natoms = 32\nseed = {seed}"
     found = diagram_of_lammps(folder, SCRIPT, state, ARGON, more).vacancy("fcc", 40)
     assert found.sampling_error < 1e-3 * goal_meV
-    assert "feels its images" in found.reasons[0]
+    assert found.reasons[0].kind == "finite_size"
     return (found.mean - vacancy_eV(40, pressure_GPa)) / found.sampling_error
 
 
@@ -166,4 +173,4 @@ def test_walls_keep_the_vacancy_of_a_hot_crystal_on_its_site(monkeypatch, tmp_pa
     assert held.vacancy("fcc", 1350).verdict == "ok"
     monkeypatch.setattr("quorum_md.phases._defects.run._WALL", 0.0)
     free = diagram_of_lammps(tmp_path / "none", script, state, COPPER, more)
-    assert "leave their sites" in shortfalls(free)[0]
+    assert "leave their sites" in shortfalls(free._landscape)[0]

@@ -16,7 +16,6 @@ WRONG = [
     ({"crystal": {"structur": "fcc"}}, r'\[crystal\]: structur: .*did you mean "structure"'),
     ({"crystal": {"structure": "fccc"}}, r'structure: "fccc" of "Ar" cannot be built'),
     ({"crystal": {"structure": None}}, r"\[crystal\]: structure: got .*expected one of"),
-    ({"crystal": {"lattice_A": None}}, r"lattice_A: got 0"),
     ({"crystal": {"lattice_A": 0.545}}, r"lattice_A: got atoms at 0.39 Å.*in Å"),
     ({"crystal": {"interface": "1o0"}}, r'interface: got "1o0", expected Miller'),
     ({"crystal": {"interface": "10-20"}}, r'interface: got "10-20"'),
@@ -27,13 +26,12 @@ WRONG = [
     ({"state": {"temperatures_K": [90.0, -1.0]}}, r"temperatures_K: got \[90.0, -1.0\]"),
     ({"state": {"temperatures_K": [90.0, 90.01]}}, r"\[90.0, 90.01\], expected .* all different"),
     ({"state": {"pressure_bar": 1.0}}, r'did you mean "pressure_GPa"'),
-    ({"potential": {"script": None}}, r'script: this key is missing; engine "lammps"'),
+    ({"potential": {"script": None}}, r"got none of the keys model and script"),
     ({"potential": {"engine": "lamps"}}, r'engine: got "lamps"; did you mean "lammps"'),
     ({"potential": {"engine": "i-pi"}}, r"model: this key is missing"),
     ({"potential": {"units": "lj"}}, r'units: got "lj"'),
     ({"potential": {"atom_style": "full"}}, r'atom_style: got "full"; expected one of atomic, cha'),
     ({"potential": {"script": "in.lk"}}, r"script: in.lk: cannot be read"),
-    ({"potential": {"elements": []}}, r"elements: got \[\]"),
     ({"run": {"production_steps": 0}}, r"production_steps: got 0"),
     ({"run": {"interval_steps": 50}}, r"interval_steps: got 50, expected at most a tenth"),
     (
@@ -83,7 +81,7 @@ WRONG = [
     ({"output": {"time_limit": "1 h"}}, r'time_limit: got "1 h"'),
     ({"box": {"repeats": [3, 3]}}, r"repeats: got \[3, 3\]"),
     ({"box": {"repeats": [99999, 99999, 3]}}, r"\[box\]: got 1.2e\+11 atoms, expected at most"),
-    ({"crystal": {"formula": "Ar99999999999"}}, r'a formula, not "Ar99999999999"'),
+    ({"crystal": {"formula": "Ar99999999999"}}, r'formula: got "Ar99999999999"'),
 ]
 
 

@@ -5,6 +5,7 @@ import pytest
 
 from lammps_tools import ODD_NAME
 from pin_tools import EPSILON_EV, SIGMA_A, pin, read, write_run
+from quorum_md.errors import QuorumWarning
 from quorum_md.pinning.jobs import read_job
 from quorum_md.pinning.prepare import make_ready
 
@@ -51,5 +52,6 @@ def test_a_script_that_is_not_used_does_not_hide_another_model(tmp_path):
     digests = []
     for content in (b"first", b"second"):
         (tmp_path / "ar.pt").write_bytes(content)
-        digests.append(make_ready(read(tmp_path, potential=potential)).fixed)
+        with pytest.warns(QuorumWarning, match="script: is not used"):
+            digests.append(make_ready(read(tmp_path, potential=potential)).fixed)
     assert digests[0] != digests[1]

@@ -297,7 +297,7 @@ def test_longer_and_other(whole, tmp_path):
         small(tmp_path, **tables)
         assert f"was run with {what}" in pin(folder, "run", "run.toml", code=2)
     small(tmp_path)
-    (folder / "in.lj").write_text((folder / "in.lj").read_text() + "# another\n")
+    (folder / "in.lj").write_text((folder / "in.lj").read_text() + "pair_modify shift no\n")
     assert "was run with potential" in pin(folder, "run", "run.toml", code=2)
 
 

@@ -130,7 +130,7 @@ def test_free_energies_have_the_doubt(runs):
     options = {"member_columns": ["PotEng", "E_pair"], "driven_by": 0}
     with pytest.warns(QuorumWarning, match="acted"):
         result = free_energies_of(["log.lammps"], **options)
-    assert result.verdict != "ok" and "is taken for a static one" in result.reasons[0]
+    assert result.verdict != "ok" and result.reasons[0].kind == "changing_bias"
 
 
 @pytest.mark.parametrize(

@@ -122,7 +122,7 @@ def test_limits_of_each_observable(tmp_path):
     def spoiled(run, names):
         (section,) = averages_of(run, names, trajectories=trajectory)
         return [
-            result.verdict == "invalid" and "thermostat damps" in result.reasons[0]
+            result.verdict == "invalid" and result.reasons[0].kind == "disturbed_dynamics"
             for _, result in section.results
         ]
 

@@ -223,7 +223,7 @@ def test_ref_within_a_word_names_no_reference(other):
 def test_a_word_that_begins_like_a_reference_is_not_guessed(other):
     atoms = bulk("Nb", "bcc", 3.3)
     atoms.info |= {other: 1.0, "energy": -170.5}
-    with pytest.raises(QuorumError, match="give --energy-key"):
+    with pytest.raises(QuorumError, match="give energy_key"):
         take_results([atoms], "a")
 
 

@@ -135,7 +135,7 @@ def test_a_crystal_without_its_cell_is_asked_for_it(tmp_path, capsys):
         (liquid, "", "a crystal or a liquid"),
     ):
         without_cell(path, atoms, comment)
-        with pytest.raises(QuorumError, match=f"has no cell, but is {reason}; give --cell"):
+        with pytest.raises(QuorumError, match=f"has no cell, but is {reason}; give cell="):
             read_frames(path)
         known = read_frames(path, cell=[3.61, 3.61, 3.61])[0]
         assert known.pbc.all() and known.cell.lengths().tolist() == [3.61] * 3

@@ -68,7 +68,7 @@ def n2p2(frames, length_A=1.0, energy_eV=1.0):
 
 def test_units_of_n2p2(frames):
     frames = changed(frames, stress=None)
-    with pytest.raises(QuorumError, match="too close .*--units metal"):
+    with pytest.raises(QuorumError, match="too close .*units=.metal"):
         read_frames(n2p2(frames))
     with pytest.raises(QuorumError, match="units: got real"):
         read_frames("input.data", units="real")
@@ -97,7 +97,7 @@ def test_cfg_of_mtp(frames):
     path = write("train.cfg", mtp(frames))
     assert_same_labels(read_frames(path, elements=["Cu", "Au"]), frames)
     for elements in (None, ["Cu"]):
-        with pytest.raises(QuorumError, match="give --elements"):
+        with pytest.raises(QuorumError, match="elements="):
             read_frames(path, elements=elements)
     with pytest.raises(QuorumError, match="structure 2 is incomplete"):
         read_frames(write(path, mtp(frames)[:-40]), elements=["Cu", "Au"])
@@ -192,7 +192,7 @@ def test_folders_of_deepmd(frames, kind):
 def test_deepmd_without_elements_or_dpdata(frames, tmp_path, monkeypatch):
     deepmd(frames, "data", "deepmd/npy")
     (tmp_path / "data" / "type_map.raw").unlink()
-    with pytest.raises(QuorumError, match="give --elements"):
+    with pytest.raises(QuorumError, match="elements="):
         read_frames("data")
     assert_same_labels(read_frames("data", elements=["Cu", "Au"]), frames, 1e-5)
     monkeypatch.setitem(sys.modules, "dpdata", None)

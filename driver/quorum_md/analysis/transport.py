@@ -216,9 +216,7 @@ def measure(
     ]
 
     def without_values(why: str) -> Coefficient:
-        return Coefficient(
-            [], [*notes, *(text for _, text in faults), f"{first.table.path}: {why}"]
-        )
+        return Coefficient([], [*notes, *faults, f"{first.table.path}: {why}"])
 
     liquid = is_liquid([sample.temperature_K for sample in samples])
     if not heat and liquid is False:

@@ -45,7 +45,7 @@ def main():
     parser.add_argument("--seed", type=int, default=1)
     args = parser.parse_args()
     run = tomllib.loads(Path("run.toml").read_text())
-    elements, rng = run["lammps"]["elements"], np.random.default_rng(args.seed)
+    elements, rng = run["potential"]["elements"], np.random.default_rng(args.seed)
     volume, calculator = args.volume, None
     if args.model is not None:
         from quorum_md.models import load_potential
@@ -53,7 +53,7 @@ def main():
         calculator = load_potential(args.model).calculator()
         first = relaxed(soup(elements, volume, rng), calculator, cell=True)
         volume = first.get_volume() / len(first)
-    for state in range(run["states"]["n"]):
+    for state in range(run["state"]["n"]):
         atoms = soup(elements, volume, rng)
         if calculator is not None:
             atoms = relaxed(atoms, calculator, cell=False)
