@@ -21,6 +21,7 @@ from quorum_md.averages._result import from_members
 from quorum_md.averages.verdict import Evidence, Order, judge
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.files import read_json, write_json
 from quorum_md.learning._alloy import alloy_of
 from quorum_md.learning._crystal import barostat_of
 from quorum_md.learning._goals import goal_of
@@ -64,8 +65,8 @@ ALLOY, MELT = 'formula = "Cu0.5Au0.5"', 'phase = "melt"'
         ({"observable": '["a", "volum"]'}, "volum"),
         ({"observable": '["a", "c"]', "error": "[0.1, 0.1, 0.1]"}, "each of 2"),
         ({"observable": '["a", "c"]', "error": "[0.1, 0]"}, "positive"),
-        ({"observable": '"short_range_order:fcc"'}, "give formula"),
-        ({"observable": '"mixing_enthalpy"'}, "give formula"),
+        ({"observable": '"short_range_order:fcc"'}, "its formula"),
+        ({"observable": '"mixing_enthalpy"'}, "its formula"),
         ({"structure": ALLOY, "observable": '"mixing_entalpy"'}, 'mean "mixing_enthalpy"'),
         ({"structure": ALLOY, "observable": '"diffusion:Cu"'}, "swaps"),
         ({"structure": 'formula = "Cu0.5Xx0.5"'}, "two elements"),
@@ -328,9 +329,9 @@ def test_a_value_is_a_result():
 
 def test_a_reason_of_an_old_folder_has_the_words_of_today(template):
     keep("learn.toml", [Value(300.0, reasons=["the run left what the committee knows"])])
-    content = json.loads((path := Path("learn/rounds.json")).read_text())
+    content = read_json(path := Path("learn/rounds.json"), "")
     del content["rounds"][0]["values"][0]["reason_details"]
-    path.write_text(json.dumps(content | {"version": 4}))
+    write_json(path, content | {"version": 4})
     assert "far from the training data" in Rounds(read_learn("learn.toml"), {}).lines(0)[1]
 
 

@@ -438,6 +438,6 @@ def test_a_melt_outside_the_data(melting, tmp_path, monkeypatch, share, verdict)
 
     monkeypatch.setattr(_workflow, "run_state", run_state)
     diagram = diagram_of(tmp_path, TWO, RANGE)
-    (found,) = diagram.transitions()
+    (found,) = diagram.transitions
     assert found.verdict == verdict and "outside_data" in map(kind_of, found.reasons)
     assert diagram.free_energy("fcc", 1300).verdict == "ok"
