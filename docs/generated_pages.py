@@ -37,7 +37,9 @@ in any letter case. A number that can be read in two ways, such as `"1,000"`, is
 A default of – means that the key is not set. So does 0 for a length, a temperature, an error or a
 count, unless the meaning says otherwise.
 
-The same thing has the same key in all four files. An entry of `[phases]` may be one line,
+Where files have the same setting, they have the same key. `quorum remd` takes its structure and
+its time step from scripts, and only `quorum phases` takes several pressures.
+An entry of `[phases]` may be one line,
 `fcc = { file = "cell.cif" }`, or a table `[phases.fcc]`. An unknown key is refused, and a key that
 another one leaves without effect gets a warning.
 """

@@ -50,7 +50,9 @@ def test_pin_resumes_after_a_new_comment_and_not_after_a_new_number(tmp_path, is
     longer = solid_in(tmp_path)
     assert len(longer) == 20 and np.array_equal(longer[:10], first)
     (tmp_path / "in.lj").write_text(LJ.replace("shift yes", "shift no"))
-    assert "potential" in solid_in(tmp_path, code=2)
+    for options in ([], ["--check"]):  # the melt comes first, and must not begin
+        assert "was run with potential" in pin(tmp_path, "run", "run.toml", *options, code=2)
+    assert not [*tmp_path.glob("pin/liquid*")]
 
 
 @pytest.mark.parametrize("key", ["model", "script"])
@@ -58,8 +60,10 @@ def test_remd_takes_a_model_or_a_script(tmp_path, alloy_file, key):
     plugin.build()
     style = f"pair_style quorum {alloy_file}\npair_coeff * * Cu Ni\n"
     structure, moves = remd_tools.box("2 2 2"), remd_tools.THERMOSTATS["nvt"]
+    structure = structure.replace("loop all", "loop all mom no")
     tables = {"exchange": {"attempts": 4}, "checkpoint": {"every": 2}}
-    former = remd_tools.write_run(tmp_path / "a", structure, f"{style}mass 2 9\n{moves}", **tables)
+    light = structure.replace("58.69", "9")
+    former = remd_tools.write_run(tmp_path / "a", light, style + moves, **tables)
     potential = {key: str(alloy_file) if key == "model" else "in.pair", "masses_Da": [63.55, 9]}
     common = remd_tools.write_run(tmp_path / "b", structure, moves, potential=potential, **tables)
     (common / "in.pair").write_text(style)
@@ -69,4 +73,6 @@ def test_remd_takes_a_model_or_a_script(tmp_path, alloy_file, key):
     for name in {*found.dtype.names} - {x for x in found.dtype.names if x.endswith("_s")}:
         np.testing.assert_allclose(found[name], expected[name], 1e-5, 1e-5, err_msg=name)
     remd_tools.change(common, "63.55", "65")
-    remd_tools.remd(common, 2, "--resume", code=2)
+    assert "[potential] changed" in remd_tools.remd(common, 2, "--resume", code=2)
+    (common / "in.run").write_text(f"mass 1 50\n{moves}")
+    assert "would replace masses_Da" in remd_tools.remd(common, 1, "--check", code=2)

@@ -16,6 +16,7 @@ from mpi4py import MPI
 
 import hangs
 from quorum_md._material import stability
+from quorum_md._material.potential import ForceField
 from quorum_md._material.stability import BOILS, DOES_NOT_FLOW, FREEZES, MELTS
 from quorum_md._reasons import kind_of
 from quorum_md.cli import main
@@ -24,7 +25,6 @@ from quorum_md.lammps import plugin
 from quorum_md.phases import analyse, run
 from quorum_md.phases._output.report import shortfalls
 from quorum_md.phases._runs import anchor_run as _anchor_run
-from quorum_md.phases._runs import potential as _potential
 from quorum_md.phases._runs import state_run as _state_run
 from quorum_md.units import BOLTZMANN_EV_K as K
 
@@ -220,7 +220,7 @@ def test_atoms_that_stick_in_one_anchor_spoil_all(tmp_path, monkeypatch, stuck_l
         box.look = altered
         return switch(box, frame, leg_steps, offset_eV)
 
-    monkeypatch.setattr(_potential.Potential, "has_model", True)
+    monkeypatch.setattr(ForceField, "has_model", True)
     monkeypatch.setattr(_anchor_run, "_switch", with_a_close_pair)
     state, melt = "temperatures_K = [112, 128]\nvolume_A3 = 48", 'melt = { melt = "Ar" }'
     run(path := write(tmp_path, ARGON, state, melt), MPI.COMM_WORLD)

@@ -15,7 +15,7 @@ from ase.data import covalent_radii, vdw_radii
 from .. import elements
 from .._reasons import Problem
 from ..elements import _counts_of
-from ..errors import QuorumError
+from ..errors import QuorumError, warn
 from ..neighbours import NeighborList, periodic_box
 from ..structures.read import _read_sites
 from ..toml_input import InputFile
@@ -47,6 +47,9 @@ def read_cell(file: InputFile[Any], name: str, is_alloy: bool = False, index: st
     raise QuorumError(Problem(f"{name}: {fact}", advice, "file"))
 
 
+_WITH_C = ("hcp", "wurtzite", "bct", "tetragonal", "orthorhombic", "mcl")
+
+
 def named_cell(
     structure: str, formula: str, a_A: float = 0.0, c_A: float = 0.0, shapes: Sequence[str] = ()
 ) -> Atoms:
@@ -57,6 +60,8 @@ def named_cell(
             their atoms, and c/a is ideal.
         shapes: "cubic" or "orthorhombic"; the first that the lattice has, or else it is primitive.
     """
+    if c_A and structure not in _WITH_C:
+        warn(f"c_A: is not used, as {structure} has one lattice parameter; remove it")
     for shape in [*({name: True} for name in shapes), {}]:
         try:
             unit = bulk(formula, structure, a=a_A or 4.0, c=c_A or None, **shape)

@@ -146,6 +146,7 @@ def run_pin(args: argparse.Namespace) -> int:
     from ..mpi import run_on_all
     from ..pinning import analyse, run
     from ..pinning._inner import (
+        check_folder,
         cost,
         describe,
         draw,
@@ -172,6 +173,8 @@ def run_pin(args: argparse.Namespace) -> int:
                 text = list_jobs(file)
             else:
                 ready = make_ready(file)
+                if args.check:
+                    check_folder(ready)
                 text = describe(ready) + (cost(ready, world) if world else "")
         print(text if not world or world.rank == 0 else "", end="")
         return 0

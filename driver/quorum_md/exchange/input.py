@@ -336,9 +336,10 @@ def script_lines(file: RemdFile, key: str = "script") -> list[scripts.Line]:
     lines = scripts.read_script(file.place, name, f"{file.path}: [lammps]: {key}")
     if key != "script" or (potential := _potential_of(file)) is None:
         return lines
+    taken = {"pair_style": potential.name, "mass": "masses_Da" if potential.table.masses_Da else ""}
     for line in lines:
-        if line.words[0] == "pair_style":
-            text = f"`pair_style` would replace {potential.name} of [potential]; give one of them"
+        if name := taken.get(line.words[0], ""):
+            text = f"`{line.words[0]}` would replace {name} of [potential]; give one of them"
             raise file.error("lammps", f"script: {line.file}: line {line.number}: {text}")
     return [*potential.lines, *lines]
 
@@ -352,7 +353,13 @@ def _potential_of(file: RemdFile) -> ForceField | None:
         advice = "for several types of one element give the pair style in the script of [lammps]"
         raise file.error("lammps", Problem("has an element twice", advice, "elements"))
     table = with_elements(file, PotentialTable(**vars(own), elements=elements), elements)
-    for line in script_lines(file, "structure"):
+    lines = script_lines(file, "structure")
+    with_masses = "mass", "read_data", "read_restart", "pair_coeff"
+    if own.masses_Da and not any(line.words[0] in with_masses for line in lines):
+        fact = f"replaces the masses of {file.settings.lammps.structure}, which has none"
+        advice = "add `mass * 1` there, after the box"
+        raise file.error("potential", Problem(fact, advice, "masses_Da"))
+    for line in lines:
         key, value = line.words[0], line.words[-1]
         if key in ("units", "atom_style") and "$" not in value and value != getattr(table, key):
             text = f"got {getattr(table, key)}, but {line.file} has {value}; give both the same"

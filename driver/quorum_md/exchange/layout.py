@@ -140,6 +140,7 @@ class LammpsStates:
                 columns=self.settings.output.columns,
                 before=tuple(potential.early if potential else ()),
                 _potential=potential.text if potential else "",
+                _masses_Da=self.settings.potential.masses_Da,
             )
 
     def begin(self, folder: Path) -> None:

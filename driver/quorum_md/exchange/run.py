@@ -350,10 +350,11 @@ class _Run:
         known = content.get("scripts", {})
         changed = [name for name, digest in known.items() if self.identity.get(name) != digest]
         if changed:
-            raise self.file.error(
-                "lammps",
-                f"{', '.join(changed)} changed since the checkpoint; change it back, or start anew",
-            )
+            names = ", ".join(changed)
+            if self.settings.potential._is_given and self.settings.lammps.script in changed:
+                names += " or [potential]"  # one digest has the commands of both
+            advice = "change it back, or start anew"
+            raise self.file.error("lammps", f"{names} changed since the checkpoint; {advice}")
         self.attempt = int(content["attempt"])
         self.exchange.restore(content["exchange"])
         self.mixing.restore(content["mixing"])

@@ -125,6 +125,7 @@ class Replica:
     columns: tuple[str, ...] = ()  # further quantities, as in thermo_style
     before: tuple[str, ...] = ()  # commands that come before the box of a restart file
     _potential: str = ""  # commands that come between that box and the script of the dynamics
+    _masses_Da: tuple[float, ...] = ()  # of each type, if they replace those of the structure
     _vector: str = field(default="", init=False)  # compute with the member energies
     _lmp: Any = field(default=None, init=False)
     _failed: bool = field(default=False, init=False)
@@ -136,9 +137,21 @@ class Replica:
         """
         self._open()
         self._get(lambda: self._lmp.file(structure), structure)
+        if self._masses_Da:
+            self._change_masses()
         self._check(structure)
         self.save(restart)
         self.close()
+
+    def _change_masses(self) -> None:
+        """Set `_masses_Da`; each atom keeps its kinetic energy."""
+        masses_Da = [*enumerate(self._masses_Da, 1)]
+        new_mass = "+".join(f"(type=={k})*{mass!r}" for k, mass in masses_Da)
+        for axis in "xyz":
+            self._do(f"variable quorum_v{axis} atom v{axis}*sqrt(mass/({new_mass}))")
+        self._do("velocity all set v_quorum_vx v_quorum_vy v_quorum_vz units box")
+        for k, mass in masses_Da:
+            self._do(f"mass {k} {mass!r}")
 
     def build(self, restart: Path, script: str, seed: int, forces: Array | None) -> None:
         """Start the instance for dynamics from a restart file and the run's script, with ${seed}.

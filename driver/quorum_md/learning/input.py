@@ -67,8 +67,10 @@ class StructureTable:
         if self.formula:
             fractions_of(self.formula)
         moments = self.magnetic_moments
-        good = not moments or (self.formula and all(map(math.isfinite, moments.values())))
-        expect(good, "magnetic_moments", moments, "numbers, for the elements of a formula")
+        if moments and not self.formula:
+            advice = "give this crystal as a file with initial_magmoms"
+            raise QuorumError(Problem("is for the formula of an alloy", advice, "magnetic_moments"))
+        expect(all(map(math.isfinite, moments.values())), "magnetic_moments", moments, "numbers")
         at_least("atoms", self.atoms, 0)
         at_most("atoms", self.atoms, _limits.RUN_ATOMS)
 
@@ -108,8 +110,10 @@ def _check_lattice(table: StructureTable | _TransitionTable) -> None:
     expect(not (table.file and table.structure), "structure", table.structure, "it or file")
     for key in ("lattice_A", "c_A"):
         length = getattr(table, key)
-        good = not length or (table.structure and table.lattice_A and 1 < length < 100)
-        expect(good, key, length, "a length in Å, with structure and lattice_A")
+        if length and not table.structure:
+            raise QuorumError(Problem("is not used, as the file has the cell", "remove it", key))
+        expect(not length or 1 < length < 100, key, length, "a length in Å")
+    expect(table.lattice_A or not table.c_A, "c_A", table.c_A, "lattice_A beside it")
     text = table._of_lattice and formula(table._of_lattice, table.structure not in COMPOUNDS)
     good = bool(re.fullmatch("([A-Z][a-z]?[1-9]?)+", text)) if table.structure else not text
     expect(good, "formula", text, 'one such as "Cu" or "GaAs", with structure')
@@ -359,7 +363,8 @@ def _check_transition(file: LearnFile) -> None:
     allowed = {MELTING_POINT: ("method", "hold_shape"), _TRANSITION: vars(table)}
     for key in sorted(given, key=lambda key: key == "names"):
         if key not in allowed.get(settings.average._names[0], ()):
-            advice = f'remove it, or give observable = "{_TRANSITION}"'
+            fitting = MELTING_POINT if key == "method" else _TRANSITION
+            advice = f'remove it, or give observable = "{fitting}"'
             raise file.error("transition", Problem("is not for this observable", advice, key))
     if settings.structure._melt and not settings.average.is_melting_point:
         advice = 'remove it, and for averages of the melt give the crystal phase = "melt"'

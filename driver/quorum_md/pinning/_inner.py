@@ -1,5 +1,6 @@
 """All that other packages may use of `quorum pin`, beside the names that users get."""
 
+from ._unchanged import check_folder
 from .crystal import _check_interface as check_interface
 from .crystal import build_box
 from .input import BoxTable, PinFile, read_pin
@@ -18,6 +19,7 @@ __all__ = [
     "SERIES",
     "both_errors",
     "build_box",
+    "check_folder",
     "check_interface",
     "cost",
     "describe",

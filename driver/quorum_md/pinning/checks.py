@@ -71,7 +71,8 @@ def check_job(run: Job, other: Job) -> Refusal | None:
     if run.kind != "pinned" and abs(p.value - run.pressure_GPa) > limit + 5 * p.error:
         sentence = (
             f"pressure_GPa is {p.value:.4g} ± {p.error:.2g} in {run.name}, expected "
-            f"{run.pressure_GPa:.4g}; equilibrate it longer, or lower barostat_steps"
+            f"{run.pressure_GPa:.4g}; raise bulk_equilibration_steps or lower barostat_steps, "
+            "and give another folder in [output]"
         )
         return Refusal("mixed", sentence, {"pressure_GPa": p.value})
     if run.n_members:

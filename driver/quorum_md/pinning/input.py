@@ -49,14 +49,17 @@ class Crystal:
     def __post_init__(self) -> None:
         just_one = bool(self.structure) != bool(self.file)
         expect(just_one, "structure", self.structure, "one of structure (with formula) and file")
+        alloy = "one element, and for an alloy composition = { Ni = 0.4, Pd = 0.6 } beside it"
+        expect(self.file or "." not in self.formula, "formula", self.formula, alloy)
         if self.formula and not self.file:
             single = self.structure not in COMPOUNDS
             object.__setattr__(self, "formula", formula(self.formula, single))
         # single digits only: ASE would expand Ar99999999999
         known = re.fullmatch("([A-Z][a-z]?[0-9]?)+", self.formula)
         expect(self.file or known, "formula", self.formula, 'one such as "Cu" or "GaAs"')
-        good: object = self.lattice_A >= 0 and (self.lattice_A or self.file or not self.c_A)
-        expect(good, "lattice_A", self.lattice_A, "a length in Å")
+        expect(self.lattice_A >= 0, "lattice_A", self.lattice_A, "a length in Å")
+        good: object = self.lattice_A or self.file or not self.c_A
+        expect(good, "c_A", self.c_A, "lattice_A beside it")
         expect(self.c_A >= 0, "c_A", self.c_A, "a length in Å")
         parts = self.composition.values() or [1.0]
         good = abs(sum(parts) - 1) <= 1e-6 and min(parts) >= 0

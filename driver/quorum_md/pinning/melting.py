@@ -80,7 +80,13 @@ class Point:
 
     @property
     def verdict(self) -> str:
-        return verdict_of(self.reasons)
+        return verdict_of(self._all_reasons)
+
+    @property
+    def _all_reasons(self) -> list[str]:
+        """The reasons, and the refusals if these leave no value."""
+        refused = self.refused if self.delta_mu_eV is None else []
+        return [*self.reasons, *(Reason(Kind.REFUSED_RUN, x, level="invalid") for x in refused)]
 
     @property
     def refused(self) -> list[str]:

@@ -343,7 +343,7 @@ def _branch(branch: Branch) -> dict[str, Any]:
 def _point(p: Point) -> dict[str, Any]:
     names = "temperature_K liquid_fraction melt_fraction delta_mu_eV error_eV verdict"
     return _named(p, names) | {
-        **reasons_for_json(p.reasons),
+        **reasons_for_json(p._all_reasons),
         "fusion": p.fusion and asdict(p.fusion),
         "members": p.shift and for_json(p.shift),
         "members_by_covariance": p.covariance and for_json(p.covariance),

@@ -20,6 +20,7 @@ from .._groups import Groups
 from ..checks import nearest
 from ..errors import QuorumError, progress
 from ..files import STOPPED, GrowingFile, write_atomically
+from ._unchanged import check_folder, check_unchanged, fixed_settings
 from .bulk import bulk
 from .crystal import with_composition
 from .engines import ENGINES
@@ -206,6 +207,9 @@ class Workflow(Groups):
         self.file, self.settings = ready.file, ready.file.settings
         check_plugin(ready)
         super().__init__(ready.file, world, ready.files(), began)
+        if world.rank == 0:
+            check_folder(ready)
+        world.Barrier()
 
     def run_job(self, job: Planned) -> bool:
         """Run a job, and repeat it while the analysis refuses it and attempts are left."""
@@ -224,7 +228,10 @@ class Workflow(Groups):
 
     def _look(self, folder: JobFolder) -> tuple[str, Checkpoint | None]:
         """Status and checkpoint of a job. A finished job continues if more steps are requested."""
-        self._check_unchanged(folder)
+        check_unchanged(self.ready, folder)
+        # a job of 0.2.0 gets the fingerprint of its commands, which a comment does not change
+        if (content := folder.content()) and "force_field" in self.ready.fixed.keys() - content:
+            folder.write(content | {"force_field": self.ready.fixed["force_field"]})
         at, plan = folder.checkpoint(), stages(self.ready, folder.job)
         # trust the checkpoint, not the status: an extension may have been killed in its first block
         if at is not None and at.stage == len(plan):
@@ -234,37 +241,9 @@ class Workflow(Groups):
                 return "running", at
         return folder.status(), at
 
-    def _check_unchanged(self, folder: JobFolder) -> None:
-        """Raise `QuorumError` if a job was begun with other input.
-
-        A job of 0.2.0 or earlier has only digests of whole scripts. If they match, it gets the
-        fingerprint of their commands, which a comment does not change.
-        """
-        content, fixed = folder.content(), self.fixed(folder.job)
-        has_same_commands = content.get("force_field", "") == fixed.get("force_field")
-        for key, current in fixed.items() if content else ():
-            stored = content.get(key, [] if key == "masses_Da" else current)
-            if isinstance(stored, dict) and isinstance(current, dict):
-                current = {name: current.get(name) for name in stored}  # job.json may list fewer
-            if stored == current or (has_same_commands and key in ("potential", "potential_files")):
-                continue
-            was = f"{key} {stored}, but {self.file.path} says {current}"
-            if key == "force_field":
-                was = f"another time step or other units than [potential] of {self.file.path} has"
-            raise QuorumError(
-                f"{folder.path}: was run with {was}; change it back, or give another folder in "
-                "[output]"
-            )
-        if content and "force_field" in fixed.keys() - content.keys():
-            folder.write(content | {"force_field": fixed["force_field"]})
-
     def fixed(self, job: Planned) -> dict[str, Any]:
         """Settings that must not change during a job."""
-        if job.kind != "pinned":
-            return self.ready.fixed
-        pin = self.settings.pin
-        given = {"kappa_eV": pin.kappa_eV and job.factor * pin.kappa_eV, "center": pin.center}
-        return self.ready.fixed | {name: x for name, x in given.items() if x is not None}
+        return fixed_settings(self.ready, job)
 
     def _judge(self, folder: JobFolder) -> Checkpoint | None:
         """Judge a job that has ended: None if it is done, else the checkpoint of a new attempt."""
