@@ -16,6 +16,8 @@ class Kind(StrEnum):
 
     # sampling
     SHORT_RUN = auto()
+    SLOW_DIFFUSION = auto()
+    FEW_SWAPS = auto()
     DRIFT = auto()
     BAD_START = auto()
     ONE_FRAME = auto()
@@ -33,6 +35,7 @@ class Kind(StrEnum):
     MEMBERS_BY_COVARIANCE = auto()
     MEMBERS_MISS_DFT = auto()
     MEMBER_RUNS = auto()
+    NO_REWEIGHTING = auto()
     # the model
     OUTSIDE_DATA = auto()
     BRIEFLY_OUTSIDE_DATA = auto()
@@ -46,6 +49,9 @@ class Kind(StrEnum):
     WRONG_SYMMETRY = auto()
     DIPOLE_JUMP = auto()
     WRONG_CURRENT = auto()
+    WRONG_POSITIONS = auto()
+    WRONG_BOUNDARY = auto()
+    CONDUCTOR = auto()
     # changes of a phase
     MELTS = auto()
     TRANSFORMS = auto()
@@ -90,11 +96,14 @@ OF_MEMBERS = frozenset(
         Kind.MEMBERS_BY_COVARIANCE,
         Kind.MEMBERS_MISS_DFT,
         Kind.MEMBER_RUNS,
+        Kind.NO_REWEIGHTING,
     }
 )
 CURED_BY_LENGTH = frozenset(
     {
         Kind.SHORT_RUN,
+        Kind.SLOW_DIFFUSION,
+        Kind.FEW_SWAPS,
         Kind.DRIFT,
         Kind.ONE_FRAME,
         Kind.RUNS_DISAGREE,
@@ -104,6 +113,10 @@ CURED_BY_LENGTH = frozenset(
         Kind.FEW_EFFECTIVE_SAMPLES,
     }
 )
+
+
+class Detail(str):
+    """A note that changes nothing for the reader of a table. JSON and --verbose have it."""
 
 
 class Problem(str):
@@ -135,10 +148,13 @@ class Reason(Problem):
 
     kind: Kind
     level: str
+    shortfall: float  # of a run that is too short: larger the more steps it needs
 
-    def __new__(cls, kind: Kind, fact: str, advice: str = "", level: str = "doubtful") -> Self:
+    def __new__(
+        cls, kind: Kind, fact: str, advice: str = "", level: str = "doubtful", shortfall: float = 1
+    ) -> Self:
         self = super().__new__(cls, fact, advice)
-        self.kind, self.level = kind, level
+        self.kind, self.level, self.shortfall = kind, level, shortfall
         return self
 
     def __getnewargs__(self) -> tuple[Any, ...]:
@@ -151,7 +167,7 @@ class Reason(Problem):
     def but(self, **parts: str) -> Reason:
         """A reason of the same kind with another `fact`, `advice` or `level`."""
         own = {"fact": self.fact, "advice": self.advice, "level": self.level}
-        return Reason(self.kind, **own | parts)
+        return Reason(self.kind, **own | parts, shortfall=self.shortfall)
 
 
 def problem_in(source: str | BaseException) -> Problem:

@@ -191,7 +191,7 @@ def test_root_of_a_scan_with_its_errors():
     exact = melting_point(T, curved, 1e-7 * np.ones(4), shifts, degree=2)
     assert exact.temperature_K == pytest.approx(T_m, abs=1e-3)
     straight = melting_point(T, curved, 1e-5 * np.ones(4), shifts)
-    assert straight.verdict == "doubtful" and straight.reasons[0].kind == "runs_disagree"
+    assert straight.verdict == "doubtful" and straight.reasons[0].kind == "uneven_states"
 
 
 def test_errors_that_are_too_small_are_found_by_the_scatter():
@@ -203,7 +203,7 @@ def test_errors_that_are_too_small_are_found_by_the_scatter():
         mu = entropy * (T - T_m) + 8e-4 * rng.normal(size=8)
         result = melting_point(T, mu, np.full(8, 1e-4), None)
         z.append((result.temperature_K - T_m) / result.statistical_error_K)
-        assert result.verdict == "doubtful" and result.reasons[0].kind == "runs_disagree"
+        assert result.verdict == "doubtful" and result.reasons[0].kind == "uneven_states"
     # an error from eight points has Student's t, of variance 6/4
     assert_unit_normal(np.array(z) / 1.5**0.5, high=1.2)
 

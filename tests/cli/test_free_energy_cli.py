@@ -100,7 +100,9 @@ def test_runs_of_other_states(phases, tmp_path, capsys):
     bias = "</temperature><bias><force forcefield='pin'/></bias>"
     Path("solid/pin.xml").write_text(text.replace("'npt'", "'nvt'").replace("</temperature>", bias))
     assert quorum("solid/pin.xml") == 0
-    assert "<ensemble> (pin) acted, which changes free energies" in capsys.readouterr().err
+    assert "<ensemble> (pin) acted, which changes free energies" in " ".join(
+        "".join(capsys.readouterr()).split()
+    )
 
 
 def test_bad_input_is_a_sentence(phases, capsys):

@@ -43,6 +43,9 @@ def test_table(files, capsys):
     assert [line.split("/")[0] for line in lines[3:6]] == ["cell_h[0]", "cell_h[1]", "cell_h[2]"]
     text = captured.out
     assert "400 frames, steps 0 to 3990 every 10, 0 discarded; T = 300 K" in text
+    assert len(lines) == 8
+    assert quorum("--input", "input.xml", "--verbose") == 0
+    text = capsys.readouterr().out
     assert "6 members: the model error is itself known to 32 %" in text
     assert "left out: conserved, temperature" in text
 
@@ -188,10 +191,10 @@ def test_a_bad_committee_is_doubted(tmp_path, monkeypatch, capsys):
     assert quorum(*arguments, "--temperature", 300, "--observable", "volume") == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[1].endswith("doubtful")
-    reason = " ".join(line.strip() for line in lines[2 : lines.index("")])
+    reason = " ".join(line.strip() for line in lines[3 : lines.index("", 3)])
     assert "second order is" in reason and "(limit 30 %)" in reason
-    assert "calibrate the committee" in reason
-    assert max(map(len, lines[1 : lines.index("")])) <= 98
+    assert "run single members" in reason and "the mean and its sampling error stand" in reason
+    assert max(map(len, lines)) <= 98
 
 
 def refused(capsys, match, *arguments):

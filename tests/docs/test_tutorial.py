@@ -38,7 +38,7 @@ def z_scores(pattern, page, output):
 
 
 def test_in_the_shell(tmp_path):
-    changes = {"in.npt\n": "in.npt -var steps 4000\n", "100000": "12000"}
+    changes = {"100000": "12000"}
     page, output = run("tutorial.md", "sh", ["bash", "-e", "-c"], changes, tmp_path)
     z = z_scores(r"bcc/Å +(\S+) +(\S+) .*\d … \d", page, output)
     assert len(z) == 2 and max(map(abs, z)) < 4

@@ -162,7 +162,7 @@ def test_two_crystals_are_found_and_moved_to_dft(phases):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("timestep_kT", "advice"),
-    [(0.0, r"give atoms = 1\d00 in \[structure\]"), (0.0013, "; allow an error of 14 K")],
+    [(0.0, r"give atoms = 1\d00 in \[run\]"), (0.0013, "; allow an error of 14 K")],
 )
 def test_a_box_that_is_too_small_for_the_error_needs_a_person(
     phases, monkeypatch, timestep_kT, advice

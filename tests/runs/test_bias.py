@@ -128,9 +128,9 @@ def test_metadynamics_taken_for_static_is_not_ok(runs, bias):
 def test_free_energies_have_the_doubt(runs):
     dimer.write_log(Path("log.lammps"), runs["metadynamics"][0], columns=("f_b", "E_pair"))
     options = {"member_columns": ["PotEng", "E_pair"], "driven_by": 0}
-    with pytest.warns(QuorumWarning, match="acted"):
-        result = free_energies_of(["log.lammps"], **options)
-    assert result.verdict != "ok" and result.reasons[0].kind == "changing_bias"
+    result = free_energies_of(["log.lammps"], **options)
+    assert result.verdict != "ok"
+    assert [x.kind for x in result.reasons[:2]] == ["wrong_ensemble", "changing_bias"]
 
 
 @pytest.mark.parametrize(

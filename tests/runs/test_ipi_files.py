@@ -301,19 +301,20 @@ def test_frames_of_no_ensemble_are_refused(files, tmp_path, old, new, message):
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "beads", "message"),
+    ("old", "new", "beads", "kind"),
     [
-        ("langevin", "svr", 2, "leaves the modes inside ring polymers"),
-        ("langevin'/>", "gle'><C> [ 1e-3 ] </C></thermostat>", 1, "temperatures of their own"),
-        ("</system>", "</system><smotion mode='metad'/>", 1, "the bias of metadynamics grows"),
+        ("langevin", "svr", 2, "wrong_ensemble"),
+        ("'nvt'", "'nvt-cc'", 2, "wrong_ensemble"),
+        ("langevin'/>", "gle'><C> [ 1e-3 ] </C></thermostat>", 1, "no_reweighting"),
+        ("</system>", "</system><smotion mode='metad'/>", 1, "changing_bias"),
     ],
 )
-def test_runs_that_may_not_be_canonical(files, tmp_path, old, new, beads, message):
+def test_runs_that_may_not_be_canonical(files, tmp_path, old, new, beads, kind):
     path = tmp_path / "input.xml"
     text = path.read_text().replace(old, new)
     path.write_text(text.replace("nbeads='1'", f"nbeads='{beads}'"))
-    with pytest.warns(QuorumWarning, match=message):
-        load_run(files[0], [files[1]] * beads, input_path=path)
+    result = load_run(files[0], [files[1]] * beads, input_path=path).reweight("potential")
+    assert result.verdict != "ok" and result.reasons[0].kind == kind
 
 
 LADDER_K = (300, 390)
@@ -519,4 +520,4 @@ def test_estimators_that_hold_the_energy(files):
     for name, unit in (("scaledcoords[0]", HARTREE_EV), ("potential(bead=0)", 1)):
         assert run.reweight(name).model_error * unit == pytest.approx(expected, rel=1e-4)
     note = run.observable("scaledcoords[1]").note
-    assert "not that of the forces" in note
+    assert "its model error lacks" in note

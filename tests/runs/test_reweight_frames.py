@@ -223,7 +223,6 @@ def test_observables_along_a_trajectory(two_runs, tmp_path, capsys):
     shutil.copy("rings/simulation.committee_pot_0", "rings/simulation.committee_pot_1")
     Path(rings).write_text(Path(rings).read_text().replace("nbeads='1'", "nbeads='2'"))
     for wrong, message in [
-        ([*arguments], "no observable needs it"),
         (["--input", rings, *arguments[2:], "--observable", "msd"], "trajectory of the centroid"),
         (["--input", "t/input.xml", "--observable", "rdf:all"], "there is no --trajectory"),
         ([*arguments, "--observable", "mine.py:nothing"], "nothing"),

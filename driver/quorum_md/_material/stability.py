@@ -5,7 +5,6 @@ The amplitude of a wave is |Σ exp(i k·r)| / N, in scaled coordinates, and S = 
 
 from __future__ import annotations
 
-import itertools
 import math
 from functools import partial
 from pathlib import Path
@@ -18,13 +17,12 @@ from .._reasons import Kind, Reason, as_reason
 from ..arrays import Array
 from ..averages.timeseries import block_means
 from ..errors import QuorumError
+from ..structures._density_waves import FROZEN, REACH, amplitudes_of, wave_numbers
 from ..structures._lengths import MOST_GROWTH
 from ..structures.trajectory import Trajectory
 
-_REACH = 9.0  # of the wave vectors, in ρ^(1/3)
 _STRONG, _ABSENT = 0.4, 0.02  # amplitudes of the ideal crystal
 _LEFT = 0.3  # least part of a strong amplitude; sound crystals keep 0.6 and more
-_FROZEN = 45.0  # largest S of a melt in one frame; sound ones reach 30
 _FROZEN_AMPLITUDE = 0.6  # the same for boxes so small that no wave can reach that S
 _NEW_PEAK = 20.0  # largest S of a crystal's mean density where its sites have no peak
 _DEMIXED = 0.15  # largest S/N of the composition, over x (1 − x); two slabs have 0.4
@@ -78,7 +76,7 @@ class Watch:
     ) -> None:
         self._is_melt, self._n_atoms, self._ideal_cell_A = is_melt, len(atoms), atoms.cell.array
         self._volume_A3 = np.linalg.det(cell_A)
-        self._numbers = wave_numbers(atoms, _REACH).astype(int)
+        self._numbers = wave_numbers(atoms, REACH).astype(int)
         ideal = atoms.get_scaled_positions(wrap=False)
         self._ideal = np.abs(self._waves(ideal))
         self._sites = ideal if sites is None else sites
@@ -88,14 +86,7 @@ class Watch:
         self.has_strays = False  # an atom of a crystal was seen far from its site
 
     def _waves(self, scaled: Array, weights: Any = 1.0) -> Any:
-        """Complex amplitudes of all wave vectors, as products of those along the three edges."""
-        reach = np.abs(self._numbers).max(axis=0)
-        x, y, z = (
-            np.exp(2j * np.pi * np.outer(np.arange(-n, n + 1), column))
-            for n, column in zip(reach, scaled.T, strict=True)
-        )
-        sums = np.array([(row * weights * y) @ z.T for row in x[reach[0] :]])
-        return sums[tuple((self._numbers + reach * [0, 1, 1]).T)] / self._n_atoms
+        return amplitudes_of(self._numbers, scaled, weights)
 
     def of_bonds(self, scaled: Array, cell_A: Array) -> Change:
         """A broken molecule; a phase of atoms has none."""
@@ -138,7 +129,7 @@ class Watch:
                 return SEPARATES
         waves = self._waves(scaled)
         if self._is_melt:
-            limit = min((_FROZEN / self._n_atoms) ** 0.5, _FROZEN_AMPLITUDE)
+            limit = min((FROZEN / self._n_atoms) ** 0.5, _FROZEN_AMPLITUDE)
             return FREEZES if np.abs(waves).max() > limit else ""
         self._sum_of_waves += waves * np.exp(-2j * np.pi * self._numbers @ self._centre)
         self._n_looks += 1
@@ -201,7 +192,7 @@ def change_in_trajectory(path: Path, start: Atoms, is_melt: bool, by_motion: boo
             return DOES_NOT_FLOW if is_melt else MELTS
         bound = [z for z in {*start.numbers} if np.median(distances[start.numbers == z]) < UNBOUND]
         is_bound = np.isin(start.numbers, bound) if bound and not is_melt else is_bound
-    if is_melt and len(start) * _FROZEN_AMPLITUDE**2 < _FROZEN:  # so few atoms can look frozen
+    if is_melt and len(start) * _FROZEN_AMPLITUDE**2 < FROZEN:  # so few atoms can look frozen
         return ""
     watch = Watch(start[is_bound], is_melt, first_A)
     looks = np.linspace(0, len(scaled) - 1, _N_BLOCKS * _N_LOOKS).astype(int)
@@ -218,14 +209,6 @@ def _travelled(scaled: Array, start: Atoms) -> Array:
     moved_A = (steps - np.rint(steps)).sum(axis=0) @ start.cell.array
     distances_A = np.linalg.norm(moved_A - np.median(moved_A, axis=0), axis=1)
     return np.asarray(distances_A / (start.get_volume() / len(start)) ** (1 / 3))
-
-
-def wave_numbers(atoms: Atoms, reach: float) -> Array:
-    """Miller indices (n, 3) of all wave vectors up to |k| = reach ρ^(1/3), one of each pair ±k."""
-    largest = reach * (len(atoms) / atoms.get_volume()) ** (1 / 3) / (2 * np.pi)
-    spans = [range(-int(n), int(n) + 1) for n in largest * atoms.cell.lengths()]
-    numbers = np.array([n for n in itertools.product(*spans) if n > (0, 0, 0)]).reshape(-1, 3)
-    return numbers[np.linalg.norm(numbers @ atoms.cell.reciprocal(), axis=1) < largest]
 
 
 def unflipped(edges_A: Array, first_A: Array) -> Array:

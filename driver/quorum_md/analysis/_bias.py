@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
+from .._reasons import Kind, Reason
 from ..errors import QuorumError, QuorumWarning
 from ..runs._bias_changes import (
     actions_of,
@@ -69,9 +70,11 @@ def without_biases(read: Reader, discard: str | float, options: BiasOptions) -> 
             return [_freed(*_stated(read(n_frames)[0], options))[0]]
     if run.steps[0] >= whole.steps[n_start]:
         return [run]
-    doubt = (
+    doubt = Reason(
+        Kind.DRIFT,
         f"c(t) of the bias {options.bias} changes fast until step {whole.steps[n_start]}, so that "
-        f"earlier frames are not in equilibrium; give --discard auto, or at least {n_frames}"
+        "earlier frames are not in equilibrium",
+        f"give --discard auto, or at least {n_frames}",
     )
     return [_doubted(run, doubt)]
 

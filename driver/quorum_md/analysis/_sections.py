@@ -100,7 +100,8 @@ def averages_of(
         at_K: temperatures to reweight to; by default that of the first run.
         each: "temperature" or "potential": average the runs of each apart.
         trajectories: the file with the positions; for several runs or beads, a list that has a
-            list of files for each run.
+            list of files for each run. They also show whether atoms have flowed, and lower the
+            noise of the members' volumes, energies and moduli.
         function: applied to each average; see `averages.function_of_average`.
         method, order: as in `averages.reweight`.
         units: unit of energies, such as "kj/mol"; by default that of the run.
@@ -131,17 +132,14 @@ def averages_of(
             [runs[k] for k in numbers],
             [files[k] for k in numbers] if each and files else files,
         )
-        return _Group(chosen, along_trajectories(chosen, names, own, reading, timestep_fs))
+        along = along_trajectories(chosen, names, own, reading, timestep_fs)
+        return _Group(along.runs if along else chosen, along)
 
     def section(group: _Group, temperature_K: float | None = None) -> Section:
         return _section(group, temperature_K, names, units, function, method, order, per)
 
     if each is None:
         whole = group(*range(len(runs)))
-        if files and whole.along is None:
-            if names:  # one of them may be misspelt, which this says
-                section(whole)
-            raise QuorumError("--trajectory: no observable needs it; name one with --observable")
         return [section(whole, kelvin) for kelvin in kelvins or [None]]
     files = trajectory_of_each(runs, files)
     if each == "potential":
@@ -210,6 +208,8 @@ def _section(
     for part, observable in chosen:
         if function is None:
             shown, result = observable, part.average(observable, method=method, order=order)
+            if along and along.controls and potential is None:
+                result = along.controls.sharpened(part, observable, result, method)
         else:
             shown, result = part.function(function, observable, method=method, order=order)
         if potential is not None:

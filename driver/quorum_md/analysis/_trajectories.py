@@ -14,6 +14,7 @@ from typing import Any
 import numpy as np
 
 from .._electric import CHARGES, names_model
+from .._reasons import Detail, Kind, Reason
 from ..errors import QuorumError
 from ..observables import (
     MOVING,
@@ -26,16 +27,20 @@ from ..observables import (
 )
 from ..observables._dipoles import OF_IONS, Source
 from ..observables.diffusion import DYNAMICS
+from ..runs._conditions import Trait
 from ..runs._dielectric import CONSTANT, TENSOR, column_of, sources_in
 from ..runs._fluctuations import fluctuation_named
 from ..runs.pool import pooled, pooled_order
 from ..runs.run import Observable, Run
 from ..tables import Column, PathLike
-from ._same_run import Watched, check_same_run
+from ._control_variates import ControlVariates
+from ._motion import Survey
+from ._same_run import check_same_run
 from ._thermostats import slowed
 
 TrajectoryFiles = Sequence[Sequence[PathLike | Trajectory]]  # for each run, a file per bead
 OF_RUN = ("timestep_fs", "temperature_K")  # options of observables that a run supplies
+_SPECTRA = ("vibrations", "spectrum", "infrared", "raman")
 _Adapter = Callable[[Run, Observable], tuple[Run, Observable]]
 
 
@@ -59,6 +64,8 @@ class TrajectoryObservables:
                 f"--trajectory: got {len(trajectories)} for {len(runs)} run(s); give one for each"
             )
         self._faults: dict[str, str] = {}  # by observable, see `Observable.fault`
+        self.runs: list[Run] = []  # with what their trajectories show
+        self.controls: ControlVariates | None = None
         self._n_frames = sum(len(run.steps) for run in runs)
         self._with_sources: dict[str, list[tuple[Run, tuple[str, ...]]]] = {}  # runs with notes
         plain = [name for name in names if not fluctuation_named(name)]
@@ -79,12 +86,16 @@ class TrajectoryObservables:
                 raise QuorumError(f"{moving[0]}: needs the trajectory of the centroid (x_centroid)")
             first = files[0].first()
             has_volume = bool(first.pbc.all() and (first.volumes_A3 > 0).all())
-            watched = Watched(files[0])
+            watched = Survey(files[0], run)
             requests += ["volume"] if has_volume else []
             dynamics = None  # steps from --stride are checked by the end of the whole file
             if run.first_step is not None and files[0].every is None:
                 dynamics = range(run.first_step, run.steps[-1] + run.stride)
             computed = compute_many(requests, [watched, *files[1:]], dynamics=dynamics)
+            run = watched.informed(len(files))
+            self.runs.append(run)
+            if len(runs) == 1:
+                self.controls = ControlVariates.of(run, watched.sample())
             of_source = dict(zip(sources, computed[len(plain) :], strict=False))
             for name in (name for name in names if name not in plain):
                 own = {key: of_source[key] for key in _computed_sources([name], run)}
@@ -100,6 +111,11 @@ class TrajectoryObservables:
             for name, series in zip(plain, computed, strict=False):
                 if name in moving and (fault := slowed(run, series, step_fs)):
                     self._faults.setdefault(name, fault)
+                if name.partition(":")[0] in _SPECTRA:
+                    if aliasing := watched.aliasing(step_fs):
+                        self._faults.setdefault(name, aliasing)
+                    self._series[name].append(_with_rows(run, series))
+                    continue
                 # the trajectory may go on at another temperature
                 inside = run.steps + series.span < run.steps[-1] + run.stride
                 rows, values = series.match(run.steps[inside])
@@ -140,13 +156,42 @@ class TrajectoryObservables:
         notes = [f"{name}: {note}" for note in _merged([series.notes for series in ordered])]
         if runs[0].energies_eV.shape[1] == 1:  # there are no members to differ
             notes = [note for note in notes if note != f"{name}: {DYNAMICS}"]
+        own = [note for series in ordered for note in series.notes]
+        doubts = {note.kind: note for note in own if isinstance(note, Reason)}
+        details = [f"{name}: {note}" for note in own if isinstance(note, Reason | Detail)]
         if len(values) < self._n_frames and recipe not in MOVING:
             notes.append(f"{name}: {len(values)} of {self._n_frames} frames have positions")
         unit = "" if ordered[0].unit == "1" else ordered[0].unit
         committee, axes = ordered[0].committee, ordered[0].axes
         fault = self._faults.get(name, "")
         observable = Observable(name, unit, values, committee, "\n".join(notes), axes, fault)
+        observable = replace(observable, _doubts=(*doubts.values(),), _details=(*details,))
         return self._change(self._pooled[key], observable)
+
+
+def _with_rows(run: Run, series: Series) -> tuple[Run, Series]:
+    """The segments of a spectrum within a run, each with the first row of the run inside it.
+
+    A segment without such a row takes the next one, which is right for one potential.
+    """
+    starts, steps = series.steps, run.steps
+    rows = np.minimum(np.searchsorted(steps, starts), len(steps) - 1)
+    gaps = np.abs(steps[rows] - starts)
+    # the trajectory may go on at another temperature
+    chosen = (starts >= steps[0]) & (starts + series.span < steps[-1] + run.stride)
+    chosen &= gaps < (run.stride if run.weights is None else min(run.stride, series.span))
+    if chosen.sum() < 2:
+        raise QuorumError(
+            f"{series.name}: {chosen.sum()} of its {len(starts)} segments lie within the steps "
+            f"{steps[0]} to {steps[-1]} of {run.table.path}, expected 2 or more; give the "
+            "trajectory of these steps"
+        )
+    notes = series.notes
+    if run.energies_eV.shape[1] > 1 and np.mean(gaps[chosen] >= series.span) > 0.1:
+        fact = f"segments have {series.span} steps, but rows are {run.stride} steps apart"
+        notes += (Reason(Kind.NO_REWEIGHTING, fact, f"print a row every {series.span} steps"),)
+    part = replace(run.part(rows[chosen]), steps=starts[chosen])
+    return part, replace(series, values=series.values[chosen], notes=notes)
 
 
 def _function(text: str) -> Any:
@@ -254,6 +299,8 @@ def _dielectric(
             "by one"
         )
     frames = pooled([run for run, _ in parts], temperature_K)
+    if OF_IONS in notes:
+        frames = replace(frames, _traits=frames._traits | {Trait.IONS})
     observable = frames.observable(name)
     lines = observable.note, *(f"{name}: {note}" for note in notes)
     return frames, replace(observable, note="\n".join(lines))
@@ -266,7 +313,7 @@ def along_trajectories(
     reading: Mapping[str, Any] | None = None,
     timestep_fs: float | None = None,
 ) -> TrajectoryObservables | None:
-    """Compute those of the observables that need positions; None if none does.
+    """Compute those of the observables that need positions; None without them and without files.
 
     A column of the run goes before an observable of the same name.
     """
@@ -278,11 +325,12 @@ def along_trajectories(
         and (has_positions or ":" in name or names_model(name))
         and not runs[0].table.has(name)
     ]
-    if not names:
+    if not (names or trajectories):
         return None
     files = trajectories or [run.trajectories for run in runs]  # a record may name them
     if not all(files):
-        raise QuorumError(f"--observable {names[0]}: needs positions, but there is no --trajectory")
+        name = "".join(names[:1])
+        raise QuorumError(f"--observable {name}: needs positions, but there is no --trajectory")
     beads = [[opened(path, reading) for path in paths] for paths in files]
     return TrajectoryObservables(runs, names, beads, timestep_fs)
 

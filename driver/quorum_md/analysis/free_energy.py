@@ -5,9 +5,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from .._reasons import doubted, overruled
+from .._reasons import Kind, Reason, doubted, overruled
 from ..averages import FreeEnergies, MeltingPoint, free_energies, melting_point
-from ..errors import QuorumError, warn
+from ..errors import QuorumError
 from ..runs._departures import reason_of
 from ..runs.pool import check_models, pooled
 from ..runs.run import check_atoms
@@ -54,9 +54,6 @@ def free_energies_of(
             raise QuorumError(f"{run.table.path}: {problem}; run both phases there")
     if p is not None and last_p is not None and abs(last_p - p) > 1 + 1e-3 * abs(p):
         raise QuorumError(f"{last.table.path}: is at {last_p:g} bar, expected {p:g} bar")
-    for run in runs:
-        for bias in run.biases:
-            warn(f"{run.table.path}: {bias.name} acted, which changes free energies; run without")
     parts = []
     for frames, n in zip(runs, (atoms[0], atoms[-1]), strict=False):
         if n_atoms:
@@ -69,7 +66,10 @@ def free_energies_of(
             weights=frames.frame_weights,
             order=order,
         )
-        energies = doubted(energies, *frames.doubts)
+        energies = doubted(energies, *frames._doubts_on("free energy"))
+        for bias in frames.biases:
+            fact = f"{frames.table.path}: {bias.name} acted, which changes free energies"
+            energies = doubted(energies, Reason(Kind.WRONG_ENSEMBLE, fact, "run without"))
         if outside := reason_of(frames.departures, frames.steps):
             energies = overruled(energies, outside.about(frames.table.path))
         origin = frames._origin("free energy", "eV/atom" if n_atoms else "eV")

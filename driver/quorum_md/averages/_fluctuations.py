@@ -229,6 +229,18 @@ def compressibility(volumes_A3: Array, kT_eV: float) -> Response:
     )
 
 
+def pressure_slope(volumes_A3: Array, pressures_GPa: Array, power: int) -> Response:
+    """A power of the bulk modulus in GPa, −V cov(P, V)/var V, from pressures (n, K or 1).
+
+    As cov(P, V) = −kT, this is kT ⟨V⟩/var V, but most of the noise cancels.
+    """
+
+    def formula(means: Array, covariances: Array) -> Array:
+        return np.asarray((-means[:, 0] * covariances[:, 0, 1] / covariances[:, 0, 0]) ** power)
+
+    return Response(np.stack(np.broadcast_arrays(volumes_A3[:, None], pressures_GPa), -1), formula)
+
+
 def thermal_expansion(
     energies_eV: Array, volumes_A3: Array, pressure_bar: float, temperature_K: float
 ) -> Response:

@@ -193,6 +193,8 @@ class Overlap:
     moments: tuple[Array, Array]
     n_runs: int = 1  # independent runs
     one_state: bool = False  # all runs sampled one state
+    _harmonic_size: float = 0.0  # of a uniform phase, for a sum over its atoms; see `_uniformity`
+    _thermal_share: float = 1.0  # of that sum
 
 
 def overlap(run: CommitteeRun) -> Overlap:

@@ -9,11 +9,13 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike
 
+from .._reasons import Detail
 from ..arrays import Array
 from ..checks import expect
 from ..errors import QuorumError
 from ._origin import Origin
 from ._result import Result, added_model_errors
+from ._uniformity import harmonic_size, nonlinearity, thermal_share
 from .ensemble import CommitteeRun, FrameWeights, check_method, ensemble, finite
 from .expansion import (
     MemberAverages,
@@ -103,6 +105,7 @@ def reweight(
     weights: ArrayLike | FrameWeights | None = None,
     order: int = 1,
     committee: str | None = None,
+    n_atoms: int | None = None,
 ) -> Reweighted:
     """Average of an observable with its sampling error, its model error and a verdict.
 
@@ -123,6 +126,8 @@ def reweight(
         committee: None for one observable. "paired": observable[:, i] belongs to member i, as its
             energy does. "independent": observable[:, j] is member j of another committee, and the
             squares of the two model errors are added.
+        n_atoms: number of atoms, if all of them contribute alike to the observable, as to an energy
+            or a volume. The verdict on a large box needs it.
 
     Raises:
         QuorumError: arrays of different lengths, NaN, fewer than two frames, or a kT not in eV.
@@ -135,6 +140,11 @@ def reweight(
     expect(committee in axes, "committee", committee, 'None, "paired" or "independent"')
     values = finite("observable", observable, run.n_frames, *axes[committee], "…")
     overlaps = overlap(run)
+    if n_atoms and run.n_members > 1:
+        share = 1.0 if committee else thermal_share(values.reshape(len(values), -1), run)
+        overlaps = replace(
+            overlaps, _harmonic_size=harmonic_size(run, n_atoms), _thermal_share=share
+        )
     if committee == "paired":
         source, shape = with_mean(values), values.shape[2:]
     else:
@@ -157,7 +167,6 @@ def by_method(method: str, average: Callable[[str], Reweighted]) -> Reweighted:
     both = [first, average("cumulant")]
     both.sort(key=lambda result: (severity(result.verdict), len(result.reasons)))
     better, other = both
-    # reasons against the expansion mention direct reweighting already
     if better.method == "direct":
         return replace(better, reasons=list(dict.fromkeys(better.reasons + other.reasons)))
     return better
@@ -224,6 +233,12 @@ def summarise(
         drift=float(np.sqrt(_ratio(*result.trend.sum(axis=1)))),
         average=_heaviest(result.heaviest[0], result.sampling_reference),
         members=_heaviest(result.heaviest[1], np.nan_to_num(uncorrected) ** 2),
+        _nonlinearity=nonlinearity(
+            overlap._harmonic_size,
+            overlap.sigma_h,
+            overlap._thermal_share * float(np.sqrt(result.variance.mean())),
+            float(np.sqrt(np.mean(model**2))),
+        ),
     )
     verdict, reasons = judge(evidence)
 
@@ -269,9 +284,8 @@ def _unresolved(model_error: Any, noise: Any) -> list[str]:
     if np.any(model_error) or not np.any(noise):
         return []
     size = np.sqrt(np.mean(np.square(noise)))
-    return [
-        f"the model error is hidden below the sampling noise of {size:.2g}; run longer to see it"
-    ]
+    text = f"the model error is hidden below the sampling noise of {size:.2g}; run longer to see it"
+    return [Detail(text)]
 
 
 def _with_rare_frames(

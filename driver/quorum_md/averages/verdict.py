@@ -28,10 +28,7 @@ DISAGREEMENT_CHANCE = 1e-2
 DRIFT = 2.75  # largest change of an average from the start of a run to its end, in standard errors
 MOST_OF_ALL = 0.7  # largest part of a sum of squares that one frame may contribute
 AT_THE_START = 0.1  # part of a run in which a frame that contributes more is one of its start
-_REMEDIES = (
-    "calibrate the committee (`quorum calibrate`), take a smaller system, or sample with a "
-    "baseline (`quorum baseline`)"
-)
+_OWN_RUNS = "run single members (`quorum import --member`), or fit the committee to more data"
 
 
 @dataclass(frozen=True)
@@ -71,6 +68,8 @@ class Evidence:
     drift: float = 0.0  # change from the start of the runs to their end, over its error
     average: Heaviest = Heaviest()  # frame that contributes most to the sampling error
     members: Heaviest = Heaviest()  # the same for the differences between the members' averages
+
+    _nonlinearity: float = np.inf  # below 1 if higher orders are small; see `_uniformity`
 
     def ratio(self, order: Order) -> float:
         """Size of a higher order over that of the first."""
@@ -126,6 +125,7 @@ def _run_length(e: Evidence) -> Reason | None:
         f"{text} (limit {INDEPENDENT_DOUBTFUL:.0f})",
         "run longer",
         level="invalid" if fewest < INDEPENDENT_INVALID else "doubtful",
+        shortfall=INDEPENDENT_DOUBTFUL / max(fewest, 1.0),
     )
 
 
@@ -201,17 +201,18 @@ def _expansion(e: Evidence) -> Reason | None:
             Kind.HIGHER_ORDERS,
             f"cumulant expansion: the {largest.name} order is {100 * e.ratio(largest):.0f} % of "
             f"the first (limit {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} %), {spread}",
-            f"{_REMEDIES}; direct reweighting has {least / e.inefficiency:.0f} independent "
-            f"effective samples (and needs {EFFECTIVE_DOUBTFUL:.0f})",
+            _OWN_RUNS,
             level="invalid" if e.ratio(largest) > SECOND_TO_FIRST_INVALID else "doubtful",
         )
+    if e._nonlinearity < 1:
+        return None
     for order in e.higher[:2]:  # the last, third order of all of h, is always noisy
         if order.noise > max(0.5 * e.first, e.sampling) and least < EFFECTIVE_DOUBTFUL:
             return Reason(
                 Kind.UNRESOLVED_ORDER,
                 f"cumulant expansion: the run does not show how large the {order.name} order is, "
                 f"{spread}",
-                f"run longer, {_REMEDIES}",
+                "run longer, or take a smaller box",
             )
     return None
 
@@ -238,7 +239,7 @@ def _direct(e: Evidence, *, always: bool = False) -> Reason | None:
         f"direct reweighting: only {least:.1f} independent effective samples are left for one "
         f"member (limit {EFFECTIVE_DOUBTFUL:.0f}), members disagree by up to {e.sigma_h.max():.2g} "
         "kT",
-        "run longer, take a smaller system, or calibrate the committee (`quorum calibrate`)",
+        "run longer, or take a smaller box",
         level=level,
     )
 

@@ -95,6 +95,7 @@ def add_reweight(parser: Parser, add: Add) -> None:
     add("--each", choices=("temperature", "potential"), action=Once, help=rows)
     add("--plot", type=FigureFile, metavar="FILE", help="draw the averages: .png, .pdf or .svg")
     add("--explain", action="store_true", help="explain the errors and the verdict")
+    add("--verbose", action="store_true", help="print all notes, as JSON has them")
     target = "exit with 1 unless every average is ok, and both of its errors are at most X"
     add("--require", type=float, metavar="X", help=target)
     method = parser.add_argument_group("method")

@@ -176,7 +176,8 @@ def run_import(args: argparse.Namespace) -> None:
         metadata = member.metadata()
         metadata.extra = as_metadata(MetatomicPotential(paths[0])._data_range, 0.0)
         save(member, out)
-        print(f"{out}: member {args.member} of {paths[0]}")
+        column = f"c_members[{args.member + 1}]"
+        print(f"{out}: member {args.member} of {paths[0]}, counted from 0; {column} in LAMMPS")
         return
     if len(paths) < 2 and args.head is None and paths[0].suffix == ".pt":
         raise QuorumError(f"{paths[0]} is a metatomic file already; expected at least two to join")

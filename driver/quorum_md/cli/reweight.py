@@ -70,7 +70,8 @@ def run_reweight(args: argparse.Namespace) -> int:
     options = {"method": method, "input_path": args.input, "committee_unit": args.committee_unit}
     if args.json and write_report(args.json, report_of(sections, each=args.each, **options)):
         return int(bool(missed))
-    lines = table(sections) + footer(sections, default=not args.observable)
+    is_verbose = args.explain or getattr(args, "verbose", False)
+    lines = table(sections) + footer(sections, default=not args.observable, verbose=is_verbose)
     if args.explain:
         if args.discard == "auto":
             lines += ["", _START]

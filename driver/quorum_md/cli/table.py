@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from .._reasons import CURED_BY_LENGTH, OF_MEMBERS, Detail, Kind, Reason, as_reason, kind_of
 from .._text_table import aligned
 from .._unit_symbols import split_per
 from ..analysis._sections import Section, notes_on
@@ -14,6 +15,7 @@ from ..averages._result import is_bound
 from ..averages._rounding import rounded
 from ..averages.explain import second_order
 from ..averages.reweighting import Reweighted
+from ..averages.verdict import severity
 from ..figures.average import label
 from ..files import with_digests
 from ..runs.run import HEAT_CAPACITY, Observable
@@ -21,15 +23,21 @@ from ..runs.run import HEAT_CAPACITY, Observable
 # most numbers that the table shows for one observable, without and with names
 _MANY, _MANY_NAMED = 12, 120
 _WIDTH = 98
+_TOO_SHORT = Kind.SHORT_RUN, Kind.SLOW_DIFFUSION, Kind.FEW_SWAPS
+_IMPLIED_BY = {  # reasons that say nothing new beside these others; JSON has them
+    Kind.DRIFT: _TOO_SHORT,
+    Kind.UNRESOLVED_ORDER: (*_TOO_SHORT, Kind.NO_REWEIGHTING),
+    Kind.FEW_EFFECTIVE_SAMPLES: (*_TOO_SHORT, Kind.UNRESOLVED_ORDER, Kind.HIGHER_ORDERS),
+}
 
 
 def table(sections: Sequence[Section]) -> list[str]:
-    """Lines of the table: one for each number in each section, with the verdict's reasons below."""
+    """Lines of the table: one for each number in each section, and then the reasons."""
     head = ["observable", "mean", "± sampling", "± model", "eff. samples", "verdict"]
     several = len(sections) > 1 or bool(sections[0].potential)
     if several:
         head.insert(1, "potential" if sections[0].potential else "T/K")
-    rows, reasons = [head], list[list[str]]()
+    rows = [head]
     names = dict.fromkeys(x.name for section in sections for x, _ in section.results)
     for name in names:
         blocks = []
@@ -38,23 +46,57 @@ def table(sections: Sequence[Section]) -> list[str]:
             for observable, result in section.results:
                 if observable.name == name:
                     lines = _lines(observable, result, section.frames.n_atoms)
-                    blocks.append((place, lines, result.reasons))
-        for k in range(max(len(lines) for _, lines, _ in blocks)):
+                    blocks.append((place, lines))
+        for k in range(max(len(lines) for _, lines in blocks)):
             title = ""
-            for place, lines, sentences in blocks:
+            for place, lines in blocks:
                 if k < len(lines):
                     first, *cells = lines[k]
                     # print a title only for the first section
                     cells = ["" if first == title else first, place, *cells]
                     rows.append(cells if several else [first, *cells[2:]])
-                    reasons.append(sentences if k == 0 else [])
                     title = first
     text = []
     results = [result for section in sections for _, result in section.results]
     # with --each potential no model error is expected
     if not sections[0].potential and all(np.isnan(result.model_error).all() for result in results):
         text.append("no committee, hence no model error (–); the sampling errors are valid")
-    return text + aligned(rows, reasons, n_left=2 if sections[0].potential else 1)
+    return text + aligned(rows, n_left=2 if sections[0].potential else 1) + _reasons(sections)
+
+
+def _reasons(sections: Sequence[Section]) -> list[str]:
+    """Each reason once, with the rows that it is about. Of several alike, the worst is shown."""
+    alike: dict[object, list[tuple[Reason, str, str]]] = {}
+    standing = []  # rows whose only doubts are on the members
+    for section in sections:
+        for observable, result in section.results:
+            row, kinds = (observable.name, section.name), {*map(kind_of, result.reasons)}
+            if kinds and kinds <= OF_MEMBERS and result.n_members > 1:
+                standing += [row] if section.frames.reference_name == "mean" else []
+            for reason in map(as_reason, result.reasons):
+                if not kinds.isdisjoint(_IMPLIED_BY.get(reason.kind, ())):
+                    continue
+                key = reason.kind if reason.kind in CURED_BY_LENGTH | OF_MEMBERS else reason
+                alike.setdefault(key, []).append((reason, *row))
+    lines = []
+    for entries in alike.values():
+        reason, *row_of_reason = max(entries, key=lambda x: (severity(x[0].level), x[0].shortfall))
+        rows = _named([entry[1:] for entry in entries], sections)
+        if len({entry[0].fact for entry in entries}) > 1:
+            rows += f" (shown for {_named([row_of_reason], sections)})"
+        lines.append(f"{rows}: {reason}")
+    if standing:
+        text = "the mean and its sampling error stand; only the model error is in doubt"
+        lines.append(f"{_named(standing, sections)}: {text}")
+    return _wrapped(["", *lines]) if lines else []
+
+
+def _named(rows: Sequence[Sequence[str]], sections: Sequence[Section]) -> str:
+    """Words for some rows, each given by its observable and its section."""
+    if 1 < len(rows) == sum(len(section.results) for section in sections):
+        return "all rows"
+    names, places = (", ".join(dict.fromkeys(column)) for column in zip(*rows, strict=True))
+    return f"{names} at {places}" if len(sections) > 1 else names
 
 
 def _lines(observable: Observable, result: Reweighted, n_atoms: int | None) -> list[list[str]]:
@@ -122,13 +164,25 @@ def columns(sections: Sequence[Section]) -> str:
     return "\n".join([*head, *lines]) + "\n"
 
 
-def footer(sections: Sequence[Section], *, default: bool) -> list[str]:
-    """Lines on the method, assumptions and omissions. `default`: no observable was named."""
-    facts = {section.name: _facts(section, default) for section in sections}
+def footer(sections: Sequence[Section], *, default: bool, verbose: bool = True) -> list[str]:
+    """Lines on the method, assumptions and omissions.
+
+    Args:
+        default: no observable was named.
+        verbose: also the notes that change nothing for the reader.
+    """
+    facts = {
+        section.name: [x for x in _facts(section, default) if verbose or not isinstance(x, Detail)]
+        for section in sections
+    }
     lines = [""]
     for line in dict.fromkeys(line for own in facts.values() for line in own):
         where = [name for name, own in facts.items() if line in own]
         lines.append(line if len(where) == len(facts) else f"{', '.join(where)}: {line}")
+    return _wrapped(lines)
+
+
+def _wrapped(lines: Sequence[str]) -> list[str]:
     wrap = textwrap.TextWrapper(_WIDTH, subsequent_indent="  ")
     wrap.break_long_words = wrap.break_on_hyphens = False
     wrapped = [part for line in lines for part in wrap.wrap(line) or [""]]
@@ -148,20 +202,24 @@ def _facts(section: Section, default: bool) -> list[str]:
         f"{frames.stride}, {frames.n_discarded}\u00a0discarded; T = {frames.temperature_K:g} K",
     ]
     if frames.table.models:
-        lines.append(f"model: {with_digests(frames.table.models)}")
+        lines.append(Detail(f"model: {with_digests(frames.table.models)}"))
     if first.n_members > 1:
         error = 100 / math.sqrt(2 * (first.n_members - 1))
-        lines.append(f"{first.n_members} members: the model error is itself known to {error:.0f} %")
-    lines += [note for observable, _ in results for note in observable.note.splitlines()]
-    lines += [f"{observable.name}: {note}" for observable, x in results for note in x.notes]
+        text = f"{first.n_members} members: the model error is itself known to {error:.0f} %"
+        lines.append(Detail(text))
+    for observable, result in results:
+        lines += [
+            Detail(x) if x in observable._details else x for x in observable.note.splitlines()
+        ]
+        for note in result.notes:
+            text = f"{observable.name}: {note}"
+            lines.append(Detail(text) if isinstance(note, Detail) else text)
     driving = frames.roles.driving
     if isinstance(frames.reference, str) and not (frames.checked or frames.table.has(driving)):
         lines.append(f"not checked: no column {driving} to compare the members with")
-    lines += notes_on(frames)
+    lines += [note for note in notes_on(frames) if note not in frames.doubts]
     left_out = frames.left_out() if default else []
     if left_out:
-        lines.append(
-            f"left out: {', '.join(left_out)} (constant, not finite, or not a function of "
-            "positions and cell alone; --observable takes them)"
-        )
+        why = "constant, not finite, or not a function of positions and cell alone"
+        lines.append(Detail(f"left out: {', '.join(left_out)} ({why}; --observable takes them)"))
     return lines

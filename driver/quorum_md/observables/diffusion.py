@@ -16,6 +16,7 @@ from pathlib import Path
 
 import numpy as np
 
+from .._reasons import Kind, Reason
 from .._remedies import Remedy
 from ..arrays import Array, Integers
 from ..averages.timeseries import variance_of_sum
@@ -344,7 +345,8 @@ def diffusion(
         raise QuorumError(
             f"diffusion: {summary}, expected a straight line; run longer, or state window_ps"
         )
-    notes = (summary if straight else f"not diffusive: {summary}", DYNAMICS, *followed.notes)
+    curved = Reason(Kind.SLOW_DIFFUSION, f"not diffusive: {summary}", "give a later window_ps")
+    notes = (summary if straight else curved, DYNAMICS, *followed.notes)
     span = stride_of(steps) * high
     series = Series("diffusion", steps[: len(values)], values, "Å²/ps", (), notes, span=span)
     return replace(series, mass_Da=float(followed.masses_Da.mean()))
@@ -435,12 +437,11 @@ class _Segments:
         cut = f"its frames in the table are segments of {self.length * self.step_ps:.3g} ps"
         if fast < _MOST_AT_END:
             return DYNAMICS, cut
-        return (
+        fact = (
             f"{100 * fast:.0f} % of the spectrum lies at its end, {highest:.3g} THz: atoms vibrate "
-            "faster than frames are written, so write them more often",
-            DYNAMICS,
-            cut,
+            "faster than frames are written"
         )
+        return Reason(Kind.RARE_FRAMES, fact, "write them more often"), DYNAMICS, cut
 
 
 def vibrations(

@@ -56,7 +56,8 @@ class Series:
     values: Array  # (n, …)
     unit: str  # "1" for a pure number
     axes: tuple[Axis, ...] = ()  # one per dimension after the first
-    notes: tuple[str, ...] = ()  # conventions, assumptions, frames that were left out
+    # conventions, assumptions, frames that were left out; one with a `kind` enters the verdict
+    notes: tuple[str, ...] = ()
     committee: str | None = None  # as in `tables.Column`; members are the second axis
     span: int = 0  # number of steps after its own over which a value follows the atoms
     mass_Da: float | None = None  # mean mass of the atoms, if the values are of their displacements

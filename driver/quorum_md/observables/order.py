@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 import numpy as np
 from numpy.typing import NDArray
 
+from .._reasons import Kind, Reason
 from ..arrays import Array, Integers
 from ..checks import expect
 from ..errors import QuorumError, warn
@@ -15,7 +16,7 @@ from ..neighbours import perpendicular_widths
 from ..structures.frames import Frames, check_periodic
 from ..structures.trajectory import first_structure
 from ..values import FilePath, either
-from .frames import Axis, Bonds, PerFrame, nearest_neighbours, neighbours_within
+from .frames import Axis, Bonds, PerFrame, Series, nearest_neighbours, neighbours_within
 from .structure import check_cutoff, pair_counts, pairs_of
 
 # --- Short-range order ----------------------------------------------------------------------------
@@ -106,7 +107,16 @@ def short_range_order(
     )
     numbers = tuple(str(k + 1) for k in range(len(windows)))
     axes = Axis("shell", "", numbers), Axis("pair", "", labels)
-    return PerFrame(evaluate, "1", axes, tuple(notes))
+    was_crystal = crystal
+
+    def finish(series: Series) -> Series:
+        if crystal == was_crystal:
+            return series
+        advice = "leave out what has melted, or give windows_A"
+        melted = Reason(Kind.MELTS, f"some frames are not {lattice}, and have no shells", advice)
+        return replace(series, notes=(*series.notes, melted))
+
+    return PerFrame(evaluate, "1", axes, tuple(notes), finish=finish)
 
 
 def _is_crystal(frames: Frames, lattice: str) -> bool:

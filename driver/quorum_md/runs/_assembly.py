@@ -8,15 +8,20 @@ from pathlib import Path
 
 import numpy as np
 
+from .._reasons import Kind, Reason
+from ..arrays import Array
 from ..averages import ensemble
 from ..averages.canonical import barostat_doubt, covariance_ratio, thermostat_doubt
 from ..averages.equilibration import frames_to_discard, transient
-from ..averages.timeseries import variance_of_mean
+from ..averages.timeseries import block_length, variance_of_mean
 from ..errors import warn
 from ..tables import fluctuates
 from ..units import EV_A3_BAR, ipi_unit, thermal_energy_eV
-from .run import REPLICA, Run, volumes_A3
+from ._conditions import Trait, vapour
+from ._relaxation import FEWEST_ROWS, Relaxation, independent_frames, motion_of
+from .run import REPLICA, Run, _is_one_of, volumes_A3
 
+_FEWEST_OF_BULK = 12  # atoms; fewer are a molecule or a cluster
 _KINETIC = ("KinEng", "kinetic_md", "kinetic")  # columns with the kinetic energy
 
 
@@ -26,7 +31,7 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
     `returns` are steps at which the run comes back from another state. With `discard="auto"`, the
     equilibration after each of them is discarded too.
     """
-    n_frames = len(run.steps)
+    n_frames, steps = len(run.steps), run.steps
     starts = [0, *np.searchsorted(run.steps, returns)] if discard == "auto" else [0]
     keep = np.ones(n_frames, dtype=bool)
     for start, end in pairwise([*starts, n_frames]):
@@ -39,7 +44,58 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
         run = replace(run, exchange=str(Path(run.table.files[0]).parent))
     run = replace(run.part(np.flatnonzero(keep)), n_discarded=int((~keep).sum()))
     run = _without_early_departures(replace(run, digests=_digests(run)))
-    return _checked(run) if len(run.steps) >= 20 else run
+    run = _checked(run) if len(run.steps) >= 20 else run
+    volume_A3 = _volume_per_atom_A3(run)
+    is_open = Trait.OPEN_BOUNDARY in run._traits or 0 < (run.n_atoms or 0) < _FEWEST_OF_BULK
+    if reason := vapour(run.table.models, np.inf if is_open else volume_A3):
+        run = replace(run, doubts=(*run.doubts, reason))
+    if run.exchange or len(run.steps) < 2:  # the errors of an exchange follow its replicas
+        return run
+    spans = run.stride * len(run.steps), int(run.steps[0] - steps[0])
+    return replace(run, _relaxation=_relaxation_of(run, Relaxation(len(run.steps), *spans)))
+
+
+def _volume_per_atom_A3(run: Run) -> float:
+    """NaN if the run does not state it."""
+    column = run.table.get(run.roles.volume)
+    if not (run.n_atoms and column and column.unit and ipi_unit("volume", column.unit)):
+        return np.nan
+    return float(volumes_A3(run).mean()) / run.n_atoms
+
+
+def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
+    """Add what the columns of a run show of its slow motions."""
+    roles = run.roles
+
+    def series(names: Sequence[str]) -> dict[str, Array]:
+        columns = (x for x in map(run.table.get, names) if x and x.values.ndim == 1)
+        return {x.name: x.values for x in columns if np.isfinite(x.values).all() and fluctuates(x)}
+
+    if Trait.SWAPS in run._traits:
+        counts = [x.values for x in map(run.table.get, roles._accepted_swaps) if x]
+        # a restart may begin to count anew, and each swap moves two atoms
+        n_moved = 2 * sum(np.maximum(np.diff(values), 0).sum() for values in counts)
+        is_known = counts and len(counts) == len(roles._accepted_swaps)
+        swaps = n_moved / run.n_atoms if is_known and run.n_atoms else np.nan
+        relaxation = replace(relaxation, swaps=float(swaps))
+    if len(run.steps) < FEWEST_ROWS:
+        return relaxation
+    if (volume_A3 := _volume_per_atom_A3(run)) > 0:
+        motions = [motion_of(*x, volume_A3) for x in series(roles._displacements).items()]
+        is_mixture = run._traits & {Trait.SEVERAL_TYPES, Trait.SWAPS} == {Trait.SEVERAL_TYPES}
+        # in one column for several elements, a fast one hides the others
+        if not (is_mixture and [motion.state for motion in motions] == ["flows"]):
+            relaxation = replace(relaxation, motions=(*motions,))
+    names = run.part(slice(None, None, block_length(len(run.steps)))).names()
+    ignored = (*roles._wandering, *(bias.column for bias in run.biases))
+    slow = series([name for name in names if not _is_one_of(name, ignored)])
+    # a column that only rises or only falls is a clock or a set point
+    slow = {name: x for name, x in slow.items() if np.diff(x).min() < 0 < np.diff(x).max()}
+    if not slow:
+        return relaxation
+    fast = [np.empty((len(run.steps), 0)), *series([roles.temperature, *roles.pressures]).values()]
+    numbers = independent_frames(np.column_stack([*slow.values()]), np.column_stack(fast))
+    return replace(relaxation, slowest=[*slow][numbers.argmin()], independent=float(numbers.min()))
 
 
 def _digests(run: Run) -> tuple[str, ...]:
@@ -78,9 +134,11 @@ _UNKNOWN = 1.0, np.inf  # a ratio and its error, where columns for it are missin
 
 def _checked(run: Run) -> Run:
     """Compare the ensemble that was sampled with the one that is stated."""
+    if {Trait.MODE_TEMPERATURES, Trait.FROZEN_CENTROIDS} & run._traits:  # they are meant to differ
+        return run
     heat = ratio, uncertainty = heat_ratio(run)
     doubts = *(run.doubts or [barostat_doubt(*work_ratio(run))]), thermostat_doubt(*heat)
-    run = replace(run, doubts=tuple(filter(None, doubts)))
+    run = replace(run, doubts=tuple(dict.fromkeys(filter(None, doubts))))
     column = run.table.get(run.roles.temperature)
     if not column or column.unit != "kelvin" or column.values.ndim != 1:
         return run
@@ -90,14 +148,15 @@ def _checked(run: Run) -> Run:
     allowed = max(0.03, 5 * error_K / run.temperature_K)
     if deviation <= allowed or abs(ratio - 1) + 2 * uncertainty < deviation:
         return run  # fixed atoms lower the mean, but the fluctuations show the right T
-    sentence = (
+    fact = (
         f"{run.table.path}: the column {column.name} averages to {mean_K:.0f} ± {error_K:.0f} K, "
-        f"but {run.temperature_K:g} K is used for the averages; give that of the run"
+        f"but {run.temperature_K:g} K is used for the averages"
     )
+    reason = Reason(Kind.WRONG_ENSEMBLE, fact, "give that of the run")
     if deviation <= 0.2:  # a long time step has this effect
-        return run.with_note(sentence)
-    warn(sentence)
-    return replace(run, doubts=())  # the wrong temperature explains them
+        return run.with_note(reason)
+    warn(reason)
+    return replace(run, doubts=(reason,))  # the wrong temperature explains the others
 
 
 def heat_ratio(run: Run) -> tuple[float, float]:

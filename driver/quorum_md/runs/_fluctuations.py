@@ -25,6 +25,7 @@ from ._dielectric import COMPONENTS, CONSTANT, TENSOR, Dielectric, sources_in
 if TYPE_CHECKING:
     from ..observables import Axis
 
+MODULI = {"bulk_modulus": 1, "compressibility": -1}  # as powers of the bulk modulus
 _BOX = ("Lx", "Ly", "Lz", "Xy", "Xz", "Yz")  # columns of LAMMPS, in the order of i-PI's cell_h
 _STRESS = ("Pxx", "Pyy", "Pzz", "Pxy", "Pxz", "Pyz")
 _UNITS = {"length": "angstrom", "volume": "angstrom3", "pressure": "bar"}
@@ -106,6 +107,8 @@ class Fluctuation(NamedTuple):
         if self.sources:
             return _dielectric(run, self).average(method, order)
         result, noise = response_and_noise(self.response(run), frames, method, order)
+        if self.name in MODULI:
+            return _of_pressure(result, noise, run, frames, self)
         return _of_crystal(result, noise, run, frames, self) if self.symmetry else result
 
 
@@ -227,9 +230,7 @@ def _of_crystal(
                 return overruled(result, Reason(Kind.WRONG_SYMMETRY, fact, advice, "invalid"))
             reason = Reason(Kind.FLUCTUATIONS_DISAGREE, fact, f"run longer, or {advice}")
             result = doubted(result, reason)
-    # a bias is not in the stress, and that of another potential is of no use
-    is_own = np.std(frames.reduced(slice(None))[:, -1]) < _SAME_KT
-    if not is_own or run.biases or run.bias_eV is not None or run.n_beads > 1:
+    if not _has_own_stress(run, frames):
         return result
     pressures_GPa = _tensors(run, _STRESS, "stress_md", "pressure")
     if pressures_GPa is None:
@@ -238,6 +239,45 @@ def _of_crystal(
     pressures_GPa += np.tril(pressures_GPa, -1).swapaxes(1, 2)
     regression = _elasticity.stress_on_strain(boxes, pressures_GPa * _BAR_GPA, own.symmetry)
     return _sharpened(result, noise, average_response(regression, driving, method="cumulant"))
+
+
+def _has_own_stress(run: _Run, frames: CommitteeRun) -> bool:
+    """False with a bias, which is not in the stress, and if another potential drove the run."""
+    is_own = np.std(frames.reduced(slice(None))[:, -1]) < _SAME_KT
+    return bool(is_own and not run.biases and run.bias_eV is None and run.n_beads == 1)
+
+
+def _of_pressure(
+    result: Reweighted, noise: Array, run: _Run, frames: CommitteeRun, own: Fluctuation
+) -> Reweighted:
+    """Sharpen a modulus by the pressures of the run, and check that the box has the right shape."""
+    table, names = run.table, run.roles.pressures
+    if len(names) != 1 or not _has_own_stress(run, frames) or np.ptp(frames.weights.values):
+        return result
+    if not table.has(names[0]):
+        add = table.how_to_add.format(names[0].lower())
+        return replace(result, notes=[*result.notes, f"for a much smaller sampling error {add}"])
+    volumes_A3 = _free_volumes_A3(run, own.name)
+    driving = ensemble(frames.driving_eV[:, None], run.kT_eV, "mean", frames.weights)
+
+    def slope(pressures_bar: Array, power: int) -> Reweighted:
+        check_finite(table.path, run.steps, pressures_bar, "a pressure")
+        pressures_GPa = pressures_bar[:, None] * _BAR_GPA
+        response = _fluctuations.pressure_slope(volumes_A3, pressures_GPa, power)
+        return average_response(response, driving, method="cumulant")
+
+    if not fluctuates(table.column(names[0])):
+        return result
+    pressures_bar, power = converted(table, names[0], "pressure"), MODULI[own.name]
+    sharp = slope(pressures_bar, power)
+    if sharp.mean > 0 and sharp.sampling_error / sharp.mean < result.sampling_error / result.mean:
+        result = _sharpened(result, noise, sharp)
+    for name in filter(table.has, _STRESS[:3]):
+        shear = slope(converted(table, name, "pressure") - pressures_bar, 1)
+        if _is_off(shear.mean, result.mean**power, shear.sampling_error):
+            fact = f"compression changes {name} and the pressure unequally, so the box is too stiff"
+            return doubted(result, Reason(Kind.STRAINED, fact, "let its shape change (aniso, tri)"))
+    return result
 
 
 def _sharpened(of_box: Reweighted, noise: Array, of_stress: Reweighted) -> Reweighted:
@@ -252,8 +292,8 @@ def _sharpened(of_box: Reweighted, noise: Array, of_stress: Reweighted) -> Rewei
         reasons = [
             Reason(
                 Kind.FLUCTUATIONS_DISAGREE,
-                "the fluctuations of the box give constants that are up to "
-                f"{np.abs(change).max():.0f} GPa from these, which are from the stress",
+                "the fluctuations of the box differ from this result of the stress by up to "
+                f"{100 * np.abs(change).max() / np.abs(of_stress.mean).max():.0f} %",
                 "see that barostat and thermostat have one temperature, or run longer",
             ),
             *reasons,
@@ -326,7 +366,13 @@ FLUCTUATIONS = {
             "classical nuclei",
             _heat_capacity,
         ),
-        Fluctuation("bulk_modulus", "GPa", "isothermal, kT ⟨V⟩/var V", _PRESSURE, _bulk_modulus),
+        Fluctuation(
+            "bulk_modulus",
+            "GPa",
+            "isothermal, kT ⟨V⟩/var V or −⟨V⟩ cov(P, V)/var V",
+            _PRESSURE,
+            _bulk_modulus,
+        ),
         Fluctuation(
             "compressibility", "1/GPa", "isothermal, var V/(kT ⟨V⟩)", _PRESSURE, _compressibility
         ),

@@ -17,7 +17,7 @@ import numpy as np
 from .. import tables
 from ..arrays import Integers
 from ..averages.ensemble import reference_energies
-from ..errors import QuorumError, warn
+from ..errors import QuorumError
 from ..tables import Column, PathLike, Table
 from ..units import HARTREE_EV, ipi_unit
 from . import _departures, ipi_files
@@ -58,6 +58,7 @@ WORDS = ColumnRoles(
     ),
     energies=ipi_files.ENERGIES,
     pressures=("pressure_md",),
+    _wandering=("atom_x", "atom_x_path"),
 )
 _SAME_STATE = 1e-4  # relative difference of temperatures and pressures, from the digits printed
 _TEMPERATURE, _PRESSURE, BIAS = "ensemble_temperature", "ensemble_pressure", "ensemble_bias"
@@ -100,8 +101,6 @@ def load_run(
     own = inputs.system_of(properties)
     if own.problem:
         raise QuorumError(f"{input_path}: {own.problem}, expected a canonical ensemble")
-    if own.doubt:
-        warn(f"{input_path}: {own.doubt}")
     _check_columns(table, inputs, Path(properties).name.removeprefix(f"{own.prefix}_"))
     state = _state(table, own, inputs, temperature_K)
     record = exchanges = None
@@ -221,7 +220,7 @@ def _read(
         n_beads=len(paths) or own.n_beads or 1,
         timestep_fs=own.timestep_fs,
         damped=own.damped,
-        _has_one_temperature=not own.doubt,
+        _traits=own._traits,
         damping_time_fs=own.damping_time_fs,
         departures=_departures.of_ipi_properties(table.path, _place_of_step(table)),
     )

@@ -19,6 +19,7 @@ from ..files import read_digests
 from ..tables import Column, NumberRows, PathLike, Table
 from ..text import read_text
 from ..units import ATOMIC_TIME_FS, ATOMIC_UNIT, IPI_UNITS, ipi_unit
+from ._conditions import Trait, broken_conditions
 
 # motions that sample an ensemble, or take its frames from elsewhere
 _SAMPLING = tuple("dynamics constrained_dynamics planetary atomswap alchemy replay dummy".split())
@@ -61,6 +62,7 @@ class IpiSystem:
     doubt: str = ""  # why its ensemble may not be canonical, or ""
     damped: bool = False  # a thermostat acts on each atom
     damping_time_fs: float | None = None  # its time
+    _traits: frozenset[Trait] = frozenset()
 
 
 @dataclass(frozen=True)
@@ -149,8 +151,9 @@ def _read(path: str, content: str) -> IpiInput:
     exchange = replicas = ""
     for element in _flattened(_last(root, "smotion")):
         if element.get("mode") == "metad":
-            grows = "the bias of metadynamics grows; take off its rbias (CALC_RCT) from COLVAR"
-            states = [replace(state, doubt=grows) for state in states]
+            grows = frozenset({Trait.GROWING_BIAS})
+            (doubt,) = broken_conditions("", grows, (), has_members=False)
+            states = [replace(x, doubt=doubt, _traits=x._traits | grows) for x in states]
         if element.get("mode") == "remd":
             exchange = prefix + (_text(_last(element, "remd/swapfile")) or "remd_idx")
             named = re.search(r"<\?quorum-remd\b[^>]*\bfilename=[\"']([^\"']+)", content)
@@ -217,6 +220,10 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
         problem = "<hamiltonian_weights> act on energies and exchanges, but on no force of i-PI"
     beads = [_last(element, tag).get("nbeads", "") for tag in ("initialize", "beads")]
     n_beads = next((int(part) for part in beads if part.isdecimal() and int(part)), None)
+    traits = {trait for part in dynamics for trait in _traits_of(part, n_beads or 1)}
+    doubts = broken_conditions("", frozenset(traits), (), has_members=True)
+    if {"atomswap", "alchemy"} & set(modes):
+        traits.add(Trait.SWAPS)
     return IpiSystem(
         element.get("prefix", ""),
         _quantity(ensemble, "temperature", "temperature"),
@@ -228,8 +235,9 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
         tuple(_bias(ensemble)),
         tuple(_RAMPS[mode] for mode in modes if mode in _RAMPS),
         problem,
-        next((why for part in dynamics if (why := _doubt(part, n_beads or 1))), ""),
+        next(iter(doubts), ""),
         *_damping(dynamics),
+        frozenset(traits),
     )
 
 
@@ -245,14 +253,15 @@ def _damping(dynamics: list[Element]) -> tuple[bool, float | None]:
     return bool(times_fs), min(times_fs, default=0.0) or None
 
 
-def _doubt(dynamics: Element, n_beads: int) -> str:
-    """The reason why a thermostat may not keep all modes at the ensemble's temperature, or ""."""
+def _traits_of(dynamics: Element, n_beads: int) -> Iterator[Trait]:
+    """The ways in which some dynamics do not keep all modes at the ensemble's temperature."""
+    if dynamics.get("mode") == "nvt-cc":
+        yield Trait.FROZEN_CENTROIDS
     if n_beads > 1 and dynamics.find("thermostat[@mode='svr']") is not None:
-        return "the thermostat svr leaves the modes inside ring polymers cold or hot; use pile_l"
-    for bath in dynamics.findall("thermostat"):
+        yield Trait.COLD_INNER_MODES
+    for bath in (inner for outer in dynamics.findall("thermostat") for inner in _flattened(outer)):
         if any(_numbers(_last(bath, "C"))) or _quantity(bath, "pile_centroid_t", "temperature"):
-            return "the thermostat gives modes temperatures of their own: model errors are wrong"
-    return ""
+            yield Trait.MODE_TEMPERATURES
 
 
 def _forces(element: Element, force_fields: dict[str, Element]) -> Iterator[Force]:

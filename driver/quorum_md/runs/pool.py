@@ -21,6 +21,8 @@ from ..tables import check_finite
 from ..units import EV_A3_BAR, thermal_energy_eV
 from ._bias_changes import doubt_of_change
 from ._bias_energy import StatedBias, paired, taken_off
+from ._conditions import Trait
+from ._relaxation import of_pool
 from .run import Run, exchanges_of_runs, positive_temperature, volumes_A3
 
 
@@ -55,6 +57,9 @@ def _freed(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
         f"freed of the bias {name} ({how}{bias_eV.min():.3g} to {bias_eV.max():.3g} eV): "
         f"{n_effective:.0f} of {len(bias_eV)} frames are left"
     )
+    # a bias makes columns slow on purpose; the weighted series are judged in their place
+    relaxation = run._relaxation and replace(run._relaxation, independent=np.inf)
+    freed = replace(freed, _traits=run._traits - {Trait.GROWING_BIAS}, _relaxation=relaxation)
     doubts = tuple(filter(None, (doubt_of_change(run, stated), *freed.doubts)))
     return replace(freed, weights=weights, bias_eV=bias_eV, doubts=doubts).with_note(note), stated
 
@@ -127,8 +132,12 @@ def pooled(runs: Sequence[Run], temperature_K: float | None = None) -> Run:
     names = dict.fromkeys(column.name for run in runs for column in run.table.columns)
     if lost := [name for name in names if not joined.table.has(name)]:
         notes.append(f"left out: {', '.join(lost)} (not in all runs, or in other units)")
+    # the state with the most weight decides about the averages
+    heaviest = _state(runs[np.argmax([x.sum() for x in np.split(weights.values, starts)])])
+    relaxations = [x._relaxation for x in runs if x._relaxation and _state(x) == heaviest]
     return replace(
         joined,
+        _relaxation=of_pool(relaxations) if relaxations else None,
         temperature_K=target,
         notes=(note, *notes),
         weights=weights,
@@ -248,7 +257,7 @@ def _joined(runs: Sequence[Run]) -> Run:
         n_discarded=sum(run.n_discarded for run in runs),
         committee_paths=tuple(path for run in runs for path in run.committee_paths),
         checked=all(run.checked for run in runs),
-        _shares_kicks=any(run._shares_kicks for run in runs),
+        _traits=frozenset(trait for run in runs for trait in run._traits),
         departures=tuple(sorted((x for run in runs for x in run.departures), key=lambda x: x.step)),
         digests=tuple(dict.fromkeys(digest for run in runs for digest in run.digests)),
         weights=None,

@@ -21,12 +21,15 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
+from .._reasons import as_reason
+from .._stored_reasons import restored
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError
 from ..files import add_seal, check_seal, write_atomically
 from ..outputs import RECORD_FORMAT, RecordFile
 from ..tables import Column, PathLike, Table
 from ._assembly import assemble
+from ._conditions import Trait
 from ._departures import Departure
 from .lammps.script import ALIASES
 from .run import Bias, ColumnRoles, Run
@@ -39,7 +42,7 @@ VERSION = 1
 # fields of `ColumnRoles` that are stored as lists
 _LISTED_ROLES = (
     "positions with_driving with_members no_observable momenta forces energies pressures "
-    "accumulated"
+    "accumulated _displacements _accepted_swaps _point_dipoles _wandering"
 )
 
 
@@ -124,7 +127,10 @@ def _write(group: h5py.Group, run: Run) -> None:
     group.attrs["timestep_fs"] = np.nan if run.timestep_fs is None else run.timestep_fs
     if run.damping_time_fs is not None:
         group.attrs["damping_time_fs"] = run.damping_time_fs
-    if run._shares_kicks:
+    group.attrs["traits"] = sorted(trait.value for trait in run._traits)
+    doubts = map(as_reason, run.doubts)
+    group.attrs["doubts"] = json.dumps([[x.kind.value, x.fact, x.advice, x.level] for x in doubts])
+    if Trait.SHARED_KICKS in run._traits:
         group.attrs["shares_kicks"] = True
     group.attrs["n_atoms"] = run.n_atoms or 0
     group.attrs["driven_by"] = run.reference_name
@@ -138,7 +144,7 @@ def _write(group: h5py.Group, run: Run) -> None:
     group.attrs["volume_column"] = run.roles.volume
     group.attrs["temperature_column"] = run.roles.temperature
     for name in _LISTED_ROLES.split():
-        group.attrs[name] = list(getattr(run.roles, name))
+        group.attrs[name.lstrip("_")] = list(getattr(run.roles, name))
     write_dataset(group, "step", run.steps, "")
     write_dataset(group, "member_energies", run.energies_eV, "eV")
     write_dataset(group, "driving_energy", reference_energies(run.energies_eV, run.reference), "eV")
@@ -169,7 +175,11 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
     def texts(key: str) -> tuple[str, ...]:
         return tuple(map(str, attributes.get(key, ())))
 
-    roles: Any = {key: texts(key) for key in _LISTED_ROLES.split()}
+    roles: Any = {key: texts(key.lstrip("_")) for key in _LISTED_ROLES.split()}
+    traits = {trait for trait in Trait if trait in texts("traits")}
+    if attributes.get("shares_kicks"):
+        traits.add(Trait.SHARED_KICKS)
+    doubts = json.loads(attributes.get("doubts", "[]"))
     pressure, timestep = (float(attributes[key]) for key in ("pressure_bar", "timestep_fs"))
     constant = attributes.get("constant_volume")
     # trajectories may have been moved together with the record
@@ -206,7 +216,8 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
         exchange=str(attributes.get("exchange", "")),
         damped=bool(attributes.get("damped", False)),
         damping_time_fs=float(attributes.get("damping_time_fs", 0.0)) or None,
-        _shares_kicks=bool(attributes.get("shares_kicks", False)),
+        _traits=frozenset(traits),
+        doubts=tuple(restored(x, level, kind).but(advice=cure) for kind, x, cure, level in doubts),
         biases=tuple(Bias(**fields) for fields in json.loads(attributes.get("biases", "[]"))),
         trajectories=trajectories,
         first_step=int(attributes["first_step"]) if "first_step" in attributes else None,

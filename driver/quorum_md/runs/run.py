@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._reasons import Kind, Reason, doubted, overruled
+from .._reasons import Kind, Reason, as_reason, doubted, overruled
 from .._unit_symbols import symbol
 from ..arrays import Array, Integers
 from ..averages import ensemble
@@ -27,9 +27,10 @@ from ..checks import expect
 from ..errors import QuorumError
 from ..tables import Column, Table, check_finite, fluctuates
 from ..units import ENERGY_EV, energy_unit_eV, thermal_energy_eV
+from ._conditions import Trait, broken_conditions, conduction
 from ._departures import Departure, reason_of
-from ._dielectric import CONSTANT, TENSOR
-from ._fluctuations import Fluctuation, converted, fluctuation_named
+from ._fluctuations import MODULI, Fluctuation, converted, fluctuation_named
+from ._relaxation import Relaxation
 
 if TYPE_CHECKING:
     from ..observables import Axis
@@ -39,15 +40,8 @@ REPLICA = "replica"  # column with the replica that each frame of a replica exch
 HEAT_CAPACITY = "heat_capacity"  # an observable without a column
 ALLOWED_KT = 0.1  # error of the driving energy, in kT, that does not change averages visibly
 _RESIDUAL = 1e-3  # relative residual below which a column is linear in the potential energy
-# One force on all atoms, whatever their masses, drives the optical modes at k = 0 without friction
-# to match. With two masses their temperature rises by the factor (m₁ + m₂)²/4m₁m₂, in any box.
-_SHARED_KICKS = Reason(
-    Kind.DISTURBED_DYNAMICS,
-    "`zero yes` of fix langevin heats the vibrations in which light atoms move against heavy "
-    "ones, which makes this too large",
-    "run without it, or with temp/csvr",
-)
-_OPTICAL = (CONSTANT, TENSOR, "infrared", "raman")
+_EDGES = ("Lx", "Ly", "Lz", "cell_h", "cell_abcABC")
+_OF_CELL = ("volume", "density", "lattice_parameter", "cell", "unit_cell", "a", "b", "c", "c/a")
 
 
 @dataclass(frozen=True)
@@ -62,6 +56,8 @@ class Observable:
     axes: tuple[Axis, ...] = ()  # an axis for each dimension after the first
     fault: str = ""  # the reason why its average is invalid however long the run is, or ""
     _divisor: int = 1  # number of atoms or molecules by which `values` were divided
+    _doubts: tuple[Reason, ...] = ()  # reasons against its average that its values do not show
+    _details: tuple[str, ...] = ()  # lines of `note` that change nothing for a reader
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -92,6 +88,10 @@ class ColumnRoles:
     where_pressure: str = "give --input (of i-PI), or average energy and volume"
     pressures: tuple[str, ...] = ()  # total pressures along the edges that a barostat moves
     accumulated: tuple[str, ...] = ()  # running averages and other functions of earlier frames
+    _displacements: tuple[str, ...] = ()  # mean square displacements in Å²
+    _accepted_swaps: tuple[str, ...] = ()  # running counts
+    _point_dipoles: tuple[str, ...] = ()  # dipoles that have each charge on its atom
+    _wandering: tuple[str, ...] = ()  # columns that may drift without harm to other averages
 
 
 @dataclass(frozen=True)
@@ -139,8 +139,8 @@ class Run:
     first_step: int | None = None
     damping_time_fs: float | None = None  # time of the thermostat of a `damped` run
     _starts: tuple[int, ...] = ()  # steps at which a `run` of LAMMPS computed the forces anew
-    _has_one_temperature: bool = True  # no thermostat gives modes temperatures of their own
-    _shares_kicks: bool = False  # see `_SHARED_KICKS`
+    _traits: frozenset[Trait] = frozenset()
+    _relaxation: Relaxation | None = None  # of all its rows; None for a replica exchange
 
     @property
     def rows(self) -> NDArray[np.intp]:
@@ -255,10 +255,42 @@ class Run:
             return overruled(result, outside)  # all other reasons would advise to run longer
         if observable.fault:
             return overruled(result, observable.fault)
-        doubts = self.doubts
-        if self._shares_kicks and observable.name.partition(":")[0] in _OPTICAL:
-            doubts += (_SHARED_KICKS,)
+        name, relaxation = observable.name, self._relaxation
+        doubts = [*self._doubts_on(name), *observable._doubts]
+        if not (relaxation and relaxation.is_solid):
+            doubts += filter(None, [conduction(name, result, self._traits)])
+        if faults := [reason for reason in doubts if as_reason(reason).level == "invalid"]:
+            return overruled(result, faults[0])
+        if relaxation and not _is_one_of(name, self.roles.accumulated):
+            is_of_cell = relaxation.swaps < np.inf and self._is_of_bulk(observable, energy=False)
+            result = relaxation.judged(result, is_of_cell)
         return doubted(result, *doubts)
+
+    def _doubts_on(self, name: str) -> list[str]:
+        """The reasons against an observable that follow from the set-up of the run."""
+        has_members, dipoles = self.energies_eV.shape[1] > 1, self.roles._point_dipoles
+        return [*self.doubts, *broken_conditions(name, self._traits, dipoles, has_members)]
+
+    def _is_of_bulk(self, observable: Observable, *, energy: bool = True) -> bool:
+        """True for a function of the cell and, with `energy`, of the total energy."""
+        name, values, roles = observable.name, observable.values, self.roles
+        if name.partition(":")[0] in _OF_CELL or _is_one_of(name, (roles.volume, *_EDGES)):
+            return not observable.committee
+        if self._fluctuation(name) or observable._doubts:
+            return False
+        if observable.committee:  # a column gets members if it holds the potential energy
+            column = self.table.get(name)
+            return bool(energy and column and not column.committee)
+        columns = [x.values for x in map(self.table.get, (roles.volume, *_EDGES)) if x]
+        if (
+            values.ndim > 1
+            or not columns
+            or not np.isfinite(terms := np.column_stack(columns)).all()
+        ):
+            return False
+        terms, values = terms - terms.mean(axis=0), values - values.mean()
+        rest = values - terms @ np.linalg.lstsq(terms, values, rcond=None)[0]
+        return bool(rest.std() < 0.05 * values.std())
 
     def _averaged(self, average: Any, observable: Observable, method: str, order: int) -> Any:
         name, values = f"column {observable.name}", observable.values
@@ -277,6 +309,7 @@ class Run:
                 weights=self.frame_weights,
                 order=order,
                 committee=observable.committee,
+                n_atoms=self.n_atoms if self._is_of_bulk(observable) else None,
             )
         except QuorumError as error:
             raise QuorumError(f"{self.table.path}: {error}") from error
@@ -287,6 +320,9 @@ class Run:
         counters = tuple(column.name for column in self.table.columns if self._counts(column))
         others = counters + roles.no_observable + roles.momenta + roles.forces
         others += roles.with_driving + roles.with_members + roles.accumulated
+        others += roles._displacements
+        if Trait.MODE_TEMPERATURES in self._traits:  # only one kinetic energy is right then
+            others = (*(x for x in others if x != "kinetic_cv"), "kinetic_td", "spring")
         names = []
         for column in self.table.columns:
             shape = column.values.shape
@@ -340,7 +376,8 @@ class Run:
         if fluctuation := self._fluctuation(name):
             note = f"{name}: {fluctuation.meaning}"
             about = "paired", note, fluctuation.axes
-            return Observable(name, fluctuation.unit, self.energies_eV, *about)
+            details: tuple[str, ...] = (note,) if name in MODULI else ()
+            return Observable(name, fluctuation.unit, self.energies_eV, *about, _details=details)
         column = self._column(name)
         check_finite(self.table.path, self.steps, column.values, f"a value of {name}")
         if self.carried and _is_one_of(column.name, self.roles.momenta):
@@ -363,7 +400,7 @@ class Run:
             scale, several = factor / own_eV, self.energies_eV.shape[1] > 1
             note = f"{column.name}: the average of each member's own energy" if several else ""
             energies = self.energies_eV if scale == 1 else self.energies_eV * scale
-            return Observable(column.name, unit, energies, "paired", note)
+            return Observable(column.name, unit, energies, "paired", note, _details=(note,))
         values, label = column.values, column.name
         share, roles, notes = self._share(column), self.roles, []
         if share:
@@ -372,18 +409,25 @@ class Run:
                 written_eV = self._written_eV()
             values = values[:, None] + share * (self.energies_eV - written_eV[:, None])
             notes.append(f"{label}: with each member's own energy in it")
+        doubts = []
         if self.is_of_driving(column, share):
-            notes.append(
-                f"{label} is computed from forces or parts of the driving potential; its model "
-                "error includes the change of the frames' weights, but not that of the forces"
+            fact = (
+                f"{label} is computed from forces or parts of the driving potential, so its model "
+                "error lacks what the members differ by in these"
             )
+            advice = "run single members (`quorum import --member`)"
+            doubts.append(Reason(Kind.NO_REWEIGHTING, fact, advice))
+            notes.append(fact)
         elif not share and not _is_one_of(column.name, roles.positions + roles.momenta):
             notes.append(
                 f"{label} is taken for a function of positions and cell alone: if energies "
                 "or forces are in it, its model error lacks what the members differ by in them"
             )
-        note = "\n".join(notes) if self.energies_eV.shape[1] > 1 else ""
-        return Observable(label, unit, values * factor, "paired" if share else None, note)
+        observable = Observable(label, unit, values * factor, "paired" if share else None, "")
+        if self.energies_eV.shape[1] == 1:
+            return observable
+        details = tuple(notes) if share or doubts or self._is_of_bulk(observable) else ()
+        return replace(observable, note="\n".join(notes), _doubts=(*doubts,), _details=details)
 
     def is_of_driving(self, column: Column, share: float | None = None) -> bool:
         """True if a column depends on the driving potential's forces or on parts of its energy.

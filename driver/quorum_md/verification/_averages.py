@@ -20,6 +20,7 @@ from ..averages.ensemble import reference_energies
 from ..errors import QuorumError
 from ..observables import MOVING, RECIPES, Trajectory
 from ..runs._assembly import work_ratio
+from ..runs._conditions import Trait
 from ..runs.pool import check_models, pooled
 from ..runs.read import kind_of
 from ..runs.run import Observable, Run, _is_one_of
@@ -288,7 +289,7 @@ def _one_state(
     runs = as_runs(runs, every_state=at_K is not None, all_replicas=False)
     for run in runs:
         where = run.table.path
-        if run.n_beads > 1 and not run._has_one_temperature:
+        if run.n_beads > 1 and {Trait.MODE_TEMPERATURES, Trait.COLD_INNER_MODES} & run._traits:
             text = "its thermostat gives modes other temperatures, which cannot be verified"
             raise QuorumError(f"{where}: {text}; run with pile_g or pile_l")
         if run.biases or run.weights is not None:

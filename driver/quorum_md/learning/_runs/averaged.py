@@ -151,7 +151,7 @@ class AveragedRun(ABC):
         """The average of an observable over all parts; raises `_Left` if the run has none."""
         runs = self._usable()
         if not needs_positions(name) or runs[0].table.has(name):
-            return average(runs, name)
+            return average(runs, name, trajectories=self._trajectories())
         try:
             return average(runs, name, trajectories=self._trajectories())
         except QuorumError as error:

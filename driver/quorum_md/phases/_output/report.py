@@ -396,6 +396,8 @@ def _notes(diagram: Landscape) -> list[str]:
     for x in stable if len(stable) <= _N_ROWS else ():
         if len(x.members) and x.n_crossing == len(x.members):
             shift = float(np.mean(x.members)) - x.mean
+            if abs(shift) < 0.5 * np.hypot(x.sampling_error, x.model_error_or_bound):
+                continue
             notes.append(
                 f"{title_of(x)}: the mean of the members is {shift:+.2g} {x.unit} from the value "
                 "above, which is that of their mean potential"

@@ -14,9 +14,9 @@ from ...tables import Column, PathLike, Table, check_finite, match_steps
 from ...units import LAMMPS_UNITS, thermal_energy_eV
 from .._assembly import assemble
 from ..run import ALLOWED_KT, Bias, Run, positive_temperature
-from ._columns import accumulated
-from ._damping import damping_time_fs, damps, shares_kicks
+from ._damping import damping_time_fs, damps
 from ._temper import at_one_temperature, exchanged_K
+from ._traits import roles_of, traits_of
 from .driving import with_driving_potential
 from .log import ThermoTable, read_log, read_logs, with_scripts
 from .members import (
@@ -27,7 +27,7 @@ from .members import (
     potential_energy,
     with_members,
 )
-from .script import ALIASES, DRIVING, Script, unit_of, vocabulary
+from .script import ALIASES, DRIVING, Script, unit_of
 from .selection import _LostColumns, select, table_groups
 
 
@@ -157,7 +157,7 @@ def _run_in(
         log.steps,
         energies_eV,
         kelvin,
-        replace(vocabulary(script), accumulated=accumulated(script)),
+        roles_of(script),
         committee_paths=() if alone else tuple(str(path) for path in (committee or contents.paths)),
         pressure_bar=None if pressure is None else pressure * script.factors.pressure_bar,
         constant_volume=ensemble.constant_volume,
@@ -167,7 +167,7 @@ def _run_in(
         exchange=exchange,
         damped=any(map(damps, script.fixes.values())),
         damping_time_fs=damping_time_fs(script),
-        _shares_kicks=any(map(shares_kicks, script.fixes.values())),
+        _traits=traits_of(script),
         potentials=() if committee else names_of(script, script.member_columns),
         departures=log.departures,
         first_step=int(log.steps[0]),
@@ -181,6 +181,8 @@ def _run_in(
     ]
     name = DRIVING if alone and run.reference_name == "mean" else run.reference_name
     doubts = _barostat_doubts(tables, run, script)
+    if script.one_seed:
+        doubts += (script.one_seed,)
     starts = tuple(int(x.column("Step")[0]) for x in tables if "Step" in x.names and len(x.values))
     run = replace(run, reference_name=name, biases=tuple(biases), doubts=doubts, _starts=starts)
     return assemble(run, discard, log.returns)

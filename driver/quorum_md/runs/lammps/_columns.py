@@ -17,7 +17,11 @@ def accumulates(fix: Fix) -> bool:
 
 def accumulated(script: Script) -> tuple[str, ...]:
     """Fixes that accumulate, and all fixes, computes and variables that use them: "f_mean"."""
-    names = {f"f_{name}" for name, fix in script.fixes.items() if accumulates(fix)}
+    return users_of({f"f_{k}" for k, fix in script.fixes.items() if accumulates(fix)}, script)
+
+
+def users_of(names: set[str], script: Script) -> tuple[str, ...]:
+    """Some fixes and computes, with all fixes, computes and variables that use them."""
     sources = {name: {*_REFERENCE.findall(text)} for name, text in definitions(script).items()}
     while more := {name for name, used in sources.items() if used & names} - names:
         names |= more

@@ -31,7 +31,7 @@ from .script import _CHARGES, _FORCE_FIELD, _SYSTEM, MODEL, Script, Words, after
 _COMMANDS = frozenset(
     "units clear read_restart write_restart displace_atoms velocity group pair_style pair_coeff "
     "fix unfix fix_modify compute uncompute thermo thermo_style thermo_modify variable timestep "
-    "reset_timestep log".split()
+    "reset_timestep log boundary".split()
 ).union(_SYSTEM, _FORCE_FIELD)
 # commands that write a table
 _RUNS = set("run minimize rerun temper temper/npt temper/grem neb neb/spin prd tad hyper".split())

@@ -11,6 +11,7 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Any
 
+from ..._reasons import Kind, Reason
 from ...tables import number
 from ...units import LAMMPS_UNITS, LammpsUnits
 from ..run import REPLICA, ColumnRoles
@@ -175,6 +176,8 @@ class Script:
     # units and time step in restart files, by their names; "" stands for those of the last process
     restarts: dict[str, tuple[str | None, float | None]] = field(default_factory=dict)
     _has_charges: bool = False  # the members hold the energy of kspace_style, but their scalar not
+    _is_open: bool = False  # a direction is not periodic
+    _n_types: int = 0  # of atoms, as far as create_box and mass show it
 
     @property
     def factors(self) -> LammpsUnits:
@@ -232,7 +235,8 @@ class Script:
         for fix in self.fixes.values():
             seed = fix.args[_SEEDS.get(fix.style, len(fix.args)) :][:1]
             if seed and (other := first.setdefault((fix.style, *seed), fix)) is not fix:
-                return f"{fix.name} has the random numbers of {other.name}; give it another seed"
+                fact = f"{fix.name} has the random numbers of {other.name}"
+                return Reason(Kind.WRONG_ENSEMBLE, fact, "give it another seed")
         return ""
 
     @cached_property
@@ -308,7 +312,7 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         return replace(s, models={**s.models, words[1]: words[2]})
     if words[0] == _CHARGES:
         return replace(s, _has_charges=True)
-    s = replace(s, echoed=True)
+    s = _with_box(replace(s, echoed=True), words)
     match words:
         case ["clear", *_]:
             s = replace(s, units=None, pair=(), others=(), fixes={}, computes={}, norm=None)
@@ -360,6 +364,15 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
             fix = replace(s.fixes[name], in_energy=dict(pairwise(args))["energy"] in _ON)
             return replace(s, fixes={**s.fixes, name: fix})
     return s
+
+
+def _with_box(s: Script, words: Words) -> Script:
+    """Settings with the boundaries and the number of atom types that a command states."""
+    if words[0] in ("boundary", "change_box") and "boundary" in words:
+        return replace(s, _is_open={*words[words.index("boundary") + 1 :][:3]} != {"p"})
+    if words[0] in ("create_box", "mass") and "".join(words[1:2]).isdecimal():
+        return replace(s, _n_types=max(s._n_types, int(words[1])))
+    return replace(s, _is_open=False, _n_types=0) if words[0] == "clear" else s
 
 
 def _without(known: dict[str, Any], name: str) -> dict[str, Any]:

@@ -1,0 +1,75 @@
+"""The second order of the cumulant expansion in a large box, where noise hides it.
+
+Its sampling noise grows as the root of the number of atoms, but the order itself does not. If the
+members change the stiffness of 3N harmonic modes by the fractions ε, then var h = 1.5 N ⟨ε²⟩,
+and the second order of the energy a is exactly σ_a var h/√(1.5 N). Both serve as estimates for any
+sum over the atoms of a uniform phase.
+"""
+
+import numpy as np
+
+from ..arrays import Array
+from .ensemble import CommitteeRun
+from .timeseries import block_length, variance_of_mean
+
+_HARMONIC = 1.5  # configurational heat capacity of an atom, in k
+_MOST_HEAT = 4.5  # the same, beyond which a transition is near; liquids have 2 to 3.5
+_FEWEST_ATOMS = 30
+_STIFFNESS = 0.3  # largest ε, which is then the ratio of successive orders
+_SECOND = 0.75  # largest spread of the second order over the model error; that adds 25 % to it
+_SHAPE, _SIGMAS = 0.5, 4.0  # skewness and kurtosis count beyond this size, and these errors
+
+
+def thermal_share(values: Array, run: CommitteeRun) -> float:
+    """The part of that second order which an observable (n, m) has, by how it follows the energy.
+
+    A volume hardly does, and was measured to have a third of it.
+    """
+    energies_eV, values = run.driving_eV - run.driving_eV.mean(), values - values.mean(axis=0)
+    scale = np.linalg.norm(energies_eV) * np.linalg.norm(values)
+    return max(0.5, float(np.linalg.norm(energies_eV @ values) / scale)) if scale else 1.0
+
+
+def harmonic_size(run: CommitteeRun, n_atoms: int) -> float:
+    """1.5 N of a harmonic crystal that is as uniform as this system; 0 if it is not uniform.
+
+    Sums over many independent atoms are Gaussian, unlike energies that a defect or two phases
+    dominate. Atoms that fluctuate together, as they do near a transition, raise the heat capacity.
+    """
+    if n_atoms < _FEWEST_ATOMS or not run.weights.one_state and len(run.weights.lengths) > 1:
+        return 0.0
+    rows = slice(None, None, block_length(run.n_frames))
+    series = np.column_stack([run.driving_eV[rows] / run.kT_eV, run.reduced(rows)[:, :-1]])
+    heat, widths = series[:, 0].var() / n_atoms, series.std(axis=0)
+    # the expansion is harmless for members that differ by less than kT
+    scaled = (series - series.mean(axis=0))[:, widths > 1] / widths[widths > 1]
+    if heat > _MOST_HEAT or (scaled.size and not _is_gaussian(scaled)):
+        return 0.0
+    return float(_HARMONIC * n_atoms * _HARMONIC / max(heat, _HARMONIC))
+
+
+def _is_gaussian(scaled: Array) -> bool:
+    """True if no column (n, m), of mean 0 and variance 1, has a clear skewness or kurtosis."""
+    error2 = np.maximum(variance_of_mean(scaled), 1 / len(scaled))
+    skewness, kurtosis = (scaled**3).mean(axis=0), (scaled**4).mean(axis=0) - 3
+    # the sample kurtosis of a Gaussian has a long tail towards large values
+    shapes = np.array([np.abs(skewness), np.maximum(-kurtosis, kurtosis / 3)])
+    return bool((shapes < np.maximum(_SHAPE, _SIGMAS * np.sqrt(np.outer([6, 24], error2)))).all())
+
+
+def nonlinearity(size: float, sigma_h: Array, sigma_a: float, model_error: float) -> float:
+    """Estimate of the higher orders over their limit; infinite if there is none.
+
+    A defect gives a model error that falls as 1/N, and so does the estimate of the second order.
+    A larger box around it therefore lowers nothing.
+
+    Args:
+        size: the result of `harmonic_size`.
+        sigma_h, sigma_a: standard deviations of the members' h (K,), and of the observable; the
+            latter times its `thermal_share`.
+        model_error: without sampling noise.
+    """
+    if not (size and model_error > 0):
+        return np.inf
+    second = sigma_a * np.std(sigma_h**2) / np.sqrt(size)
+    return float(max(sigma_h.max() / np.sqrt(size) / _STIFFNESS, second / model_error / _SECOND))

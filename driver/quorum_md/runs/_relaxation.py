@@ -1,0 +1,158 @@
+"""Whether a run has outlasted its slowest motion, which the series of one observable may not show.
+
+A short run sees only vibrations, and its sampling error is then too small. So the whole run is
+judged by its slowest column, by how far its atoms have moved, and by how often they were swapped.
+tests/benchmarks/short_runs measures how well these limits do on real runs.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Literal, NamedTuple
+
+import numpy as np
+
+from .._reasons import Kind, Reason, as_reason, doubted, kind_of
+from ..arrays import Array
+from ..averages.reweighting import Reweighted
+from ..averages.timeseries import block_length, block_means
+from ..averages.verdict import INDEPENDENT_DOUBTFUL
+from ..elements import atomic_number
+
+_OF_SOLID = 15.0  # independent frames in the slowest column of a solid, which mostly oscillates
+_UNSEEN = 50.0  # those of an observable, if the run does not show how its atoms move
+_SWAPS, _SWAPS_FOR_CELL = 1.0, 0.2  # accepted for each atom; the cell depends less on the order
+# mean square displacements, in squared atomic spacings
+_PLATEAU = 0.15  # largest one of vibrations
+_GROWTH = 0.25  # largest relative change of a plateau from the first to the last quarter of a run
+_LARGEST_SPACING_A = 4.0  # a larger volume per atom is mostly vacuum
+FEWEST_ROWS = 16
+
+
+class Motion(NamedTuple):
+    """How the atoms of one element, or of one group, have moved in a run."""
+
+    name: str
+    state: Literal["vibrates", "creeps", "flows", "unknown"]
+    moved: float  # growth of their mean square displacement, in squared atomic spacings
+
+
+def motion_of(name: str, displacements_A2: Array, volume_per_atom_A3: float) -> Motion:
+    """Judge a mean square displacement (n,). Its origin may precede it, or be set anew."""
+    squares = displacements_A2 / min(np.cbrt(volume_per_atom_A3), _LARGEST_SPACING_A) ** 2
+    parts = np.split(squares, 1 + np.flatnonzero(squares[1:] < 0.01 * squares[:-1]))
+    moved = float(sum(part[-len(part) // 16 :].mean() - part[0] for part in parts))
+    if moved >= 1:
+        return Motion(name, "flows", moved)
+    longest = max(parts, key=len)
+    if (n := len(longest)) < FEWEST_ROWS:
+        return Motion(name, "unknown", moved)
+    early, late = longest[n // 16 : n // 4].mean(), longest[-n // 4 :].mean()
+    if late - early > _GROWTH * min(early, _PLATEAU):
+        return Motion(name, "creeps", max(moved, float(late - early)))
+    return Motion(name, "vibrates" if late < _PLATEAU else "unknown", moved)
+
+
+def independent_frames(slow: Array, fast: Array) -> Array:
+    """(a,) independent frames of columns (n, a), less their parts that follow `fast` (n, b).
+
+    The autocorrelation is summed up to its first zero, so that an oscillation gains nothing.
+    """
+    slow, fast = ((x - x.mean(axis=0)) / x.std(axis=0) for x in (slow, fast))
+    rest = slow - fast @ np.linalg.lstsq(fast, slow, rcond=None)[0]
+    rest = np.where(rest.std(axis=0) > 0.01, rest, slow)  # else only rounding errors are left
+    n = len(rest := block_means(rest, block_length(len(rest))))
+    covariances = np.fft.irfft(np.abs(np.fft.rfft(rest, 2 * n, axis=0)) ** 2, axis=0)[:n]
+    sums = [x[: np.argmax(x <= 0)].sum() / max(x[0], 1e-300) for x in covariances.T]
+    return np.asarray(n / np.maximum(1.0, 2 * np.array(sums) - 1))
+
+
+@dataclass(frozen=True)
+class Relaxation:
+    """What a run shows of its slow motions."""
+
+    n_rows: int  # that are averaged, in all pooled runs
+    n_steps: int  # that these rows span in one run
+    n_discarded_steps: int
+    slowest: str = ""  # name of the column with the fewest independent frames
+    independent: float = math.inf  # their number in one run
+    motions: tuple[Motion, ...] = ()
+    swaps: float = math.inf  # accepted for each atom; NaN if the run does not count them
+    n_runs: int = 1
+
+    @property
+    def is_solid(self) -> bool:
+        """True if the run shows that all of its atoms only vibrate."""
+        return {motion.state for motion in self.motions} == {"vibrates"}
+
+    def judged(self, result: Reweighted, is_of_cell: bool) -> Reweighted:
+        """A result with one reason on the length of the run at most, which names the steps needed.
+
+        `is_of_cell` says that the observable is a function of the cell.
+        """
+        own = [as_reason(x) for x in result.reasons if kind_of(x) == Kind.SHORT_RUN]
+        # an observable may be known in a part of the rows only
+        frames = result.independent_frames * max(1.0, self.n_rows / result.n_frames)
+        found = [*own, *self._shortfalls(is_of_cell)]
+        unseen = [*self._unseen(frames)]
+        if not (found or unseen):
+            return result
+        reason = own[0] if own else max(found or unseen, key=lambda x: x.shortfall)
+        # the estimate from a short run is noisy, and mostly too low
+        steps = 2 * max(x.shortfall for x in found + unseen) * self.n_steps
+        advice = f"run longer, at least {_rounded_up(steps + self.n_discarded_steps)} steps"
+        if self.n_runs > 1:
+            advice += " in each run"
+        if not own and reason.advice:
+            advice += f" ({reason.advice})"
+        others = [x for x in result.reasons if x not in own]
+        reason = Reason(reason.kind, reason.fact, advice, reason.level, steps)
+        return doubted(replace(result, reasons=others), reason)
+
+    def _shortfalls(self, is_of_cell: bool) -> Iterator[Reason]:
+        limit = _OF_SOLID if self.is_solid else INDEPENDENT_DOUBTFUL
+        if self.independent < limit:
+            fact = (
+                f"the slowest column, {self.slowest}, has only {self.independent:.1f} independent "
+                f"frames (limit {limit:.0f})"
+            )
+            yield Reason(Kind.SHORT_RUN, fact, shortfall=limit / self.independent)
+        for name, state, moved in self.motions:
+            if state == "creeps":
+                fact = f"atoms diffuse, but only by {moved**0.5:.2f} of their spacing ({name})"
+                unless = "" if atomic_number(name) else "unless a trajectory shows a crystal"
+                yield Reason(Kind.SLOW_DIFFUSION, fact, unless, shortfall=1 / moved)
+        if self.swaps < (limit := _SWAPS_FOR_CELL if is_of_cell else _SWAPS):
+            fact = f"an atom was swapped only {self.swaps:.2g} times (limit {limit:g})"
+            shortfall = limit / max(self.swaps, 0.01 * limit)
+            yield Reason(Kind.FEW_SWAPS, fact, "or try more swaps in a step", shortfall=shortfall)
+
+    def _unseen(self, frames: float) -> Iterator[Reason]:
+        what = "how often atoms were swapped" if math.isnan(self.swaps) else ""
+        if not self.motions or any(motion.state == "unknown" for motion in self.motions):
+            what = "whether atoms vibrate or flow"
+        if what and frames < _UNSEEN:
+            fact = (
+                f"there are {frames:.0f} independent frames, and a run that does not show {what} "
+                f"needs {_UNSEEN:.0f}"
+            )
+            yield Reason(Kind.SHORT_RUN, fact, shortfall=_UNSEEN / frames)
+
+
+def of_pool(parts: Sequence[Relaxation]) -> Relaxation:
+    """The relaxation of runs of one state, which is that of their median row.
+
+    Runs that differ only in their seed share their transient, so that their lengths do not add.
+    """
+    parts = sorted(parts, key=lambda part: (part.n_steps, part.independent))
+    rows = np.cumsum([part.n_rows for part in parts])
+    typical = parts[np.searchsorted(rows, rows[-1] / 2)]
+    return replace(typical, n_rows=int(rows[-1]), n_runs=len(parts))
+
+
+def _rounded_up(number: float) -> int:
+    """The next number with one significant digit."""
+    unit = 10 ** int(math.log10(max(number, 1.0)))
+    return int(math.ceil(number / unit) * unit)

@@ -1,0 +1,48 @@
+"""Traits of a LAMMPS run, and the meaning of its columns, from the echoed commands."""
+
+from dataclasses import replace
+from itertools import pairwise
+
+from .._conditions import Trait
+from ..run import ColumnRoles
+from ._columns import accumulated, users_of
+from ._damping import shares_kicks
+from .script import Script, vocabulary
+
+# place of the number of accepted moves in the vector of a fix
+_ACCEPTED = {"quorum/swap": 2, "atom/swap": 2, "neighbor/swap": 2, "mol/swap": 2}
+# computes that follow atoms from an origin, or whose relaxation other averages do not feel
+_WANDERING = ("msd", "com", "displace", "vacf", "dipole")
+
+
+def traits_of(script: Script) -> frozenset[Trait]:
+    """The traits that the commands of a run show."""
+    fixes = script.fixes.values()
+    found = {
+        Trait.SHARED_KICKS: any(map(shares_kicks, fixes)),
+        Trait.MASSLESS_SITES: any("tip4p" in word.split("/") for word in script.pair_style),
+        Trait.OPEN_BOUNDARY: script._is_open,
+        Trait.SWAPS: any(fix.style in (*_ACCEPTED, "sgcmc") for fix in fixes),
+        Trait.SEVERAL_TYPES: script._n_types != 1,
+    }
+    return frozenset(trait for trait in found if found[trait])
+
+
+def roles_of(script: Script) -> ColumnRoles:
+    """The meaning of all columns of a log."""
+    computes = {f"c_{name}": words for name, words in script.computes.items()}
+    swaps = {f"f_{name}": x.style for name, x in script.fixes.items() if x.style in _ACCEPTED}
+    wandering = {name for name, words in computes.items() if words[0].split("/")[0] in _WANDERING}
+    displacements = [
+        f"{name}[4]"
+        for name, words in computes.items()
+        if words[0] == "msd" and ("average", "yes") not in pairwise(words)
+    ]
+    return replace(
+        vocabulary(script),
+        accumulated=accumulated(script),
+        _displacements=tuple(displacements),
+        _accepted_swaps=tuple(f"{name}[{_ACCEPTED[style]}]" for name, style in swaps.items()),
+        _point_dipoles=tuple(name for name, words in computes.items() if words[0] == "dipole"),
+        _wandering=users_of({*wandering, *swaps}, script),
+    )

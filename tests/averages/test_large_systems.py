@@ -1,0 +1,74 @@
+"""The verdict on the cumulant expansion does not depend on the size of a uniform system."""
+
+import numpy as np
+import pytest
+
+from quorum_md._reasons import OF_MEMBERS
+from quorum_md.averages import reweight
+
+KT_EV, N_FRAMES, N_MEMBERS, N_BRANCHES = 0.05, 400, 16, 4
+SIZES = [100, 1000, 10_000, 100_000]
+
+
+def crystal(n_modes, spread, rng):
+    """Energy U and h (n, K) in kT, and the members' exact ⟨U⟩; they stiffen whole branches."""
+    changes = np.random.default_rng(0).normal(0, spread, (N_BRANCHES, N_MEMBERS))
+    changes -= changes.mean(axis=1, keepdims=True)
+    branches = rng.gamma(each := n_modes / 2 / N_BRANCHES, size=(N_FRAMES, N_BRANCHES))
+    return branches.sum(axis=1), branches @ changes, (each / (1 + changes)).sum(axis=0)
+
+
+def averaged(observable, energies, h, n_modes):
+    members_eV = KT_EV * (energies[:, None] + h)
+    return reweight(
+        observable, members_eV, kT_eV=KT_EV, method="cumulant", n_atoms=n_modes and n_modes // 3
+    )
+
+
+def doubts_members(result):
+    return any(reason.kind in OF_MEMBERS for reason in result.reasons)
+
+
+@pytest.mark.parametrize("n_modes", SIZES)
+def test_a_harmonic_crystal_is_ok_and_right_at_any_size(n_modes):
+    ratios, n_ok = [], 0
+    for seed in range(12):
+        energies, h, exact = crystal(n_modes, 0.08, np.random.default_rng(seed))
+        result = averaged(energies, energies, h, n_modes)
+        ratios.append(result.model_error / exact.std(ddof=1))
+        n_ok += result.verdict == "ok"
+    assert n_ok >= 11 and np.mean(ratios) == pytest.approx(1, abs=0.1) and np.std(ratios) < 0.15
+    if n_modes == SIZES[-1]:  # without its size nothing shows that the system is uniform
+        assert doubts_members(averaged(energies, energies, h, None))
+
+
+@pytest.mark.parametrize("n_modes", SIZES[1:])
+def test_members_that_differ_much_are_refused_at_any_size(n_modes):
+    energies, h, _ = crystal(n_modes, 0.3, np.random.default_rng(0))
+    assert doubts_members(averaged(energies, energies, h, n_modes))
+
+
+@pytest.mark.parametrize("n_modes", SIZES)
+@pytest.mark.parametrize("kind", ["force", "two states"])
+def test_a_larger_box_does_not_excuse_a_defect(n_modes, kind):
+    """Members disagree by up to 6 kT on one coordinate, which the first order gets wrong."""
+    for seed in range(6):
+        rng = np.random.default_rng(seed)
+        energies, place = crystal(n_modes, 0, rng)[0], rng.normal(size=N_FRAMES)
+        if kind == "force":
+            observable = energies = energies + place**2 / 2
+        else:
+            place = np.sign(place)
+            observable = energies + 0.3 * energies.std() * place
+        h = np.outer(place, np.linspace(-6, 6, N_MEMBERS))
+        assert doubts_members(averaged(observable, energies, h, n_modes))
+
+
+@pytest.mark.parametrize("n_modes", SIZES[2:])
+def test_a_larger_box_does_not_excuse_a_state_near_a_transition(n_modes):
+    """Domains of 50 atoms have two phases, whose balance the members shift by up to 4 kT."""
+    rng, n_domains = np.random.default_rng(0), n_modes // 150
+    transformed = rng.binomial(n_domains, 0.5, N_FRAMES)
+    energies = crystal(n_modes, 0, rng)[0] + 20 * transformed
+    h = np.outer(transformed, np.linspace(-4, 4, N_MEMBERS))
+    assert doubts_members(averaged(energies, energies, h, n_modes))
