@@ -98,6 +98,12 @@ def test_a_spectrum_needs_two_frames_in_a_period_and_no_rows(tmp_path, stride, i
         assert "no_reweighting" in kinds(committee, "vibrations", trajectories=path)
 
 
+def test_the_density_needs_all_atoms(tmp_path):
+    run, path = run_of(tmp_path, n=60), molecules(tmp_path / "run.extxyz", range(0, 600, 10))
+    assert not kinds(run, "density", trajectories=path)
+    assert kinds(replace(run, n_atoms=64), "density", trajectories=path) == ["wrong_positions"]
+
+
 def test_beads_and_centroids(tmp_path):
     run = replace(run_of(tmp_path, n=60), n_beads=2)
     bead = molecules(tmp_path / "bead.extxyz", range(0, 600, 10))

@@ -78,6 +78,11 @@ def test_each_element_vibrates_or_has_flowed(tmp_path, first, second, expected):
     assert load_runs(path)[0].names() == ["PotEng"]
 
 
+def test_rare_trials_show_too_few_swaps_without_their_column(tmp_path):
+    assert not kinds(log(tmp_path / "log", commands=SWAP))
+    assert kinds(log(tmp_path / "log", commands=SWAP.replace("10", "500"))) == ["few_swaps"]
+
+
 def test_displacements_add_up_over_restarts():
     motion = motion_of("", np.tile(np.linspace(0, 0.6, 100), 2) * SPACING_A**2, SPACING_A**3)
     assert motion.state == "flows" and motion.moved == pytest.approx(1.2, rel=0.05)

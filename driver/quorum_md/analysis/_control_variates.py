@@ -61,9 +61,13 @@ class ControlVariates:
         is_response = observable.name in (HEAT_CAPACITY, *MODULI)
         if not (is_response or run._is_of_bulk(observable)) or run.weights is not None:
             return result
-        rows = np.isin(run.steps, self._run.steps)
-        if rows.sum() != len(self._frames) or (virials_eV := self._virials_eV) is None:
+        rows, own = np.isin(run.steps, self._run.steps), np.isin(self._run.steps, run.steps)
+        if own.sum() < _FEWEST_FRAMES or (virials_eV := self._virials_eV) is None:
             return result
+        if not own.all():
+            part = ControlVariates(self._run, self._frames.part(own))
+            part._virials_eV = virials_eV[own]
+            return part.sharpened(run, observable, result, method)
         options: Any = {"method": method, "order": result.order}
         if is_response:
             response = self._response(observable, virials_eV)
@@ -78,8 +82,9 @@ class ControlVariates:
             return result
         reasons = [x for x in result.reasons if kind_of(x) not in OF_MEMBERS]
         reasons += [x for x in sharp.reasons if kind_of(x) in OF_MEMBERS]
-        if reasons and result.verdict == "ok" and not np.any(result.model_error):
-            return result  # its upper bound holds
+        is_covered = np.all(sharp.model_error < 1.25 * result.model_error_or_bound)
+        if reasons and result.verdict == "ok" and is_covered:
+            return result  # the doubts are on the sharper estimate, which confirms the plain one
         noise = np.hypot(result.sampling_error, sharp.model_error_noise)
         return replace(
             result,

@@ -98,7 +98,7 @@ class Survey(Watched):
         }
         run = replace(run, _traits=run._traits | {trait for trait in found if found[trait]})
         if is_part:
-            return run
+            return run.with_note(f"{self.path}: has only a group of {first.n_atoms} atoms")
         volume_A3 = first.volumes_A3[0] / first.n_atoms if first.pbc.all() else np.inf
         if reason := vapour(run.table.models, volume_A3):
             run = replace(run, doubts=(*run.doubts, reason))
@@ -149,7 +149,7 @@ class Survey(Watched):
             f"frames are {interval_fs:g} fs apart, but {name} bonds vibrate with a period of about "
             f"{period_fs:.0f} fs, so that their band is aliased"
         )
-        steps = max(1, int(period_fs / 3 / timestep_fs))
+        steps = max(1, int(period_fs / 6 / timestep_fs))
         advice = f"write frames more often, every {steps} steps"
         return Reason(Kind.RARE_FRAMES, fact, advice, "invalid")
 

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import cache
 from typing import Any, NamedTuple
 
@@ -210,6 +211,7 @@ def _section(
             shown, result = observable, part.average(observable, method=method, order=order)
             if along and along.controls and potential is None:
                 result = along.controls.sharpened(part, observable, result, method)
+                shown = replace(shown, _sharpened=along.controls.sharpened)
         else:
             shown, result = part.function(function, observable, method=method, order=order)
         if potential is not None:
@@ -270,7 +272,13 @@ def misses(sections: Sequence[Section], largest: float) -> list[str]:
 
 def notes_on(frames: Run) -> list[str]:
     """Notes on a run, and on the biases that its averages include."""
-    return [*frames.notes] + [
+    notes = [*frames.notes]
+    if frames._relaxation and np.isnan(frames._relaxation.swaps):
+        notes.append(
+            "not checked: whether enough swaps were accepted; print their number, or give the "
+            "trajectory"
+        )
+    return notes + [
         f"{bias.name} acted: averages are those with it"
         + f"; --bias {bias.column} takes it off" * bool(bias.column)
         for bias in frames.biases

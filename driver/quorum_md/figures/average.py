@@ -178,7 +178,8 @@ def _average_of(item: _Item, rows: Integers) -> Reweighted:
     if weights is not None:
         part = replace(part, weights=weights.part(rows))
     subset = replace(observable, values=observable.values[rows])
-    return part.average(subset, method=whole.method, order=whole.order)
+    result = part.average(subset, method=whole.method, order=whole.order)
+    return subset._sharpened(part, subset, result, whole.method) if subset._sharpened else result
 
 
 def _bands(ax: Axes, x: Array, mean: Array, sampling: Array, model: Array, members: Array) -> None:

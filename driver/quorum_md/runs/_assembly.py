@@ -77,7 +77,8 @@ def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
         n_moved = 2 * sum(np.maximum(np.diff(values), 0).sum() for values in counts)
         is_known = counts and len(counts) == len(roles._accepted_swaps)
         swaps = n_moved / run.n_atoms if is_known and run.n_atoms else np.nan
-        relaxation = replace(relaxation, swaps=float(swaps))
+        tried = 2 * run._swap_trials * relaxation.n_steps / (run.n_atoms or 1)
+        relaxation = replace(relaxation, swaps=float(swaps), tried_swaps=tried)
     if len(run.steps) < FEWEST_ROWS:
         return relaxation
     if (volume_A3 := _volume_per_atom_A3(run)) > 0:

@@ -94,7 +94,7 @@ _REASONS = {
     ),
     Trait.SOME_ATOMS: Reason(
         Kind.WRONG_POSITIONS,
-        "the trajectory lacks some atoms, and so their part of the dipole",
+        "the trajectory lacks some atoms, and so their part in this quantity",
         "dump all atoms",
     ),
 }
@@ -115,7 +115,7 @@ EXCLUDED: dict[str, tuple[Trait, ...]] = {
     **dict.fromkeys(("bulk_modulus", "compressibility"), _OF_BULK),
     **dict.fromkeys(("thermal_expansion", "elastic_constants"), _OF_BULK),
     **dict.fromkeys(("heat_capacity", "kinetic_td", "spring"), (Trait.MODE_TEMPERATURES,)),
-    "polarisation": (Trait.SOME_ATOMS,),
+    **dict.fromkeys(("polarisation", "density", "lattice_parameter"), (Trait.SOME_ATOMS,)),
 }
 
 

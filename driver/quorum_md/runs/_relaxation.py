@@ -80,6 +80,7 @@ class Relaxation:
     independent: float = math.inf  # their number in one run
     motions: tuple[Motion, ...] = ()
     swaps: float = math.inf  # accepted for each atom; NaN if the run does not count them
+    tried_swaps: float = math.inf  # for each atom
     n_runs: int = 1
 
     @property
@@ -124,9 +125,14 @@ class Relaxation:
                 fact = f"atoms diffuse, but only by {moved**0.5:.2f} of their spacing ({name})"
                 unless = "" if atomic_number(name) else "unless a trajectory shows a crystal"
                 yield Reason(Kind.SLOW_DIFFUSION, fact, unless, shortfall=1 / moved)
-        if self.swaps < (limit := _SWAPS_FOR_CELL if is_of_cell else _SWAPS):
-            fact = f"an atom was swapped only {self.swaps:.2g} times (limit {limit:g})"
-            shortfall = limit / max(self.swaps, 0.01 * limit)
+        swaps, limit = (
+            np.fmin(self.swaps, self.tried_swaps),
+            _SWAPS_FOR_CELL if is_of_cell else _SWAPS,
+        )
+        if swaps < limit:
+            bound = "at most" if math.isnan(self.swaps) else "only"
+            fact = f"an atom was swapped {bound} {swaps:.2g} times (limit {limit:g})"
+            shortfall = limit / max(swaps, 0.01 * limit)
             yield Reason(Kind.FEW_SWAPS, fact, "or try more swaps in a step", shortfall=shortfall)
 
     def _unseen(self, frames: float) -> Iterator[Reason]:
@@ -138,7 +144,8 @@ class Relaxation:
                 f"there are {frames:.0f} independent frames, and a run that does not show {what} "
                 f"needs {_UNSEEN:.0f}"
             )
-            yield Reason(Kind.SHORT_RUN, fact, shortfall=_UNSEEN / frames)
+            instead = "or give a trajectory of all atoms"
+            yield Reason(Kind.SHORT_RUN, fact, instead, shortfall=_UNSEEN / frames)
 
 
 def of_pool(parts: Sequence[Relaxation]) -> Relaxation:

@@ -58,6 +58,7 @@ class Observable:
     _divisor: int = 1  # number of atoms or molecules by which `values` were divided
     _doubts: tuple[Reason, ...] = ()  # reasons against its average that its values do not show
     _details: tuple[str, ...] = ()  # lines of `note` that change nothing for a reader
+    _sharpened: Callable[..., Reweighted] | None = None  # applies control variates to its average
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -140,6 +141,7 @@ class Run:
     damping_time_fs: float | None = None  # time of the thermostat of a `damped` run
     _starts: tuple[int, ...] = ()  # steps at which a `run` of LAMMPS computed the forces anew
     _traits: frozenset[Trait] = frozenset()
+    _swap_trials: float = np.inf  # in each step, if the input states them
     _relaxation: Relaxation | None = None  # of all its rows; None for a replica exchange
 
     @property
@@ -262,14 +264,16 @@ class Run:
         if faults := [reason for reason in doubts if as_reason(reason).level == "invalid"]:
             return overruled(result, faults[0])
         if relaxation and not _is_one_of(name, self.roles.accumulated):
-            is_of_cell = relaxation.swaps < np.inf and self._is_of_bulk(observable, energy=False)
+            is_of_cell = Trait.SWAPS in self._traits and self._is_of_bulk(observable, energy=False)
             result = relaxation.judged(result, is_of_cell)
         return doubted(result, *doubts)
 
     def _doubts_on(self, name: str) -> list[str]:
         """The reasons against an observable that follow from the set-up of the run."""
         has_members, dipoles = self.energies_eV.shape[1] > 1, self.roles._point_dipoles
-        return [*self.doubts, *broken_conditions(name, self._traits, dipoles, has_members)]
+        # a column is of all atoms, whatever the trajectory has
+        traits = self._traits - {Trait.SOME_ATOMS} if self.table.has(name) else self._traits
+        return [*self.doubts, *broken_conditions(name, traits, dipoles, has_members)]
 
     def _is_of_bulk(self, observable: Observable, *, energy: bool = True) -> bool:
         """True for a function of the cell and, with `energy`, of the total energy."""

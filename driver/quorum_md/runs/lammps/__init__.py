@@ -16,7 +16,7 @@ from .._assembly import assemble
 from ..run import ALLOWED_KT, Bias, Run, positive_temperature
 from ._damping import damping_time_fs, damps
 from ._temper import at_one_temperature, exchanged_K
-from ._traits import roles_of, traits_of
+from ._traits import roles_of, swap_trials, traits_of
 from .driving import with_driving_potential
 from .log import ThermoTable, read_log, read_logs, with_scripts
 from .members import (
@@ -168,6 +168,7 @@ def _run_in(
         damped=any(map(damps, script.fixes.values())),
         damping_time_fs=damping_time_fs(script),
         _traits=traits_of(script),
+        _swap_trials=swap_trials(script),
         potentials=() if committee else names_of(script, script.member_columns),
         departures=log.departures,
         first_step=int(log.steps[0]),

@@ -1,5 +1,6 @@
 """Traits of a LAMMPS run, and the meaning of its columns, from the echoed commands."""
 
+import math
 from dataclasses import replace
 from itertools import pairwise
 
@@ -7,7 +8,7 @@ from .._conditions import Trait
 from ..run import ColumnRoles
 from ._columns import accumulated, users_of
 from ._damping import shares_kicks
-from .script import Script, vocabulary
+from .script import Script, number_of, vocabulary
 
 # place of the number of accepted moves in the vector of a fix
 _ACCEPTED = {"quorum/swap": 2, "atom/swap": 2, "neighbor/swap": 2, "mol/swap": 2}
@@ -26,6 +27,15 @@ def traits_of(script: Script) -> frozenset[Trait]:
         Trait.SEVERAL_TYPES: script._n_types != 1,
     }
     return frozenset(trait for trait in found if found[trait])
+
+
+def swap_trials(script: Script) -> float:
+    """The number of swaps that are tried in each step; infinite if it is not known."""
+    total = 0.0
+    for fix in (fix for fix in script.fixes.values() if fix.style in _ACCEPTED):
+        every, trials = (number_of(word, script.variables) for word in (*fix.args, "", "")[:2])
+        total += trials / every if every and trials is not None else math.inf
+    return total or math.inf
 
 
 def roles_of(script: Script) -> ColumnRoles:
