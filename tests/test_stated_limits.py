@@ -48,7 +48,7 @@ def read(name, table, lines):
     text = (ROOT / "inputs" / "runs" / name).read_text()
     before, head, rest = re.split(rf"(?m)^(\[{table}\].*\n)", text + f"\n[{table}]\n", maxsplit=1)
     keys = re.findall(r"(?m)^\w+", lines)
-    if table == "states":
+    if table == "state":
         keys += ["temperatures_K", "lowest_K", "highest_K", "n"]
     for key in keys:
         rest = re.sub(rf"\A((?:[^\[\n].*\n|\n)*?){key} *=.*\n", r"\1", rest)
@@ -59,8 +59,8 @@ def read(name, table, lines):
 @pytest.mark.parametrize(
     ("name", "table", "lines", "message"),
     [
-        ("run.toml", "states", "lowest_K = 300\nhighest_K = 900\nn = 1000000", "n: got 1000000"),
-        ("run.toml", "states", f"temperatures_K = {[*range(1, 2002)]}", "got 2001 states"),
+        ("run.toml", "state", "lowest_K = 300\nhighest_K = 900\nn = 1000000", "n: got 1000000"),
+        ("run.toml", "state", f"temperatures_K = {[*range(1, 2002)]}", "got 2001 states"),
         ("run.toml", "exchange", "per_attempt = 1000000000", "per_attempt = 1000000000"),
         ("pin.toml", "box", "atoms = 1e12", "atoms: got 1000000000000"),
         ("pin.toml", "box", "aspect = 1e308", "aspect: got 1e"),
@@ -148,14 +148,14 @@ def test_the_manual_states_every_limit():
 @pytest.mark.parametrize(
     ("name", "table", "line", "meant"),
     [
-        ("run.toml", "states", "temperatures_K = [600, 660,5, 726]", "660.5"),
-        ("run.toml", "states", "temperatures_K = [600,660,5,726]", "660.5"),
-        ("run.toml", "states", 'temperatures_K = "600,660,5,726"', "660.5"),
-        ("run.toml", "states", "temperatures_K = [\n 600, # [K]\n 660,5,\n]", "660.5"),
-        ("run.toml", "states", "temperatures_K = [900, 1,200]", "1200"),
-        ("run.toml", "states", "temperatures_K = [660,125, 700]", "660.125"),
-        ("run.toml", "states", "temperatures_K = [1, 2, 3]\npressure_GPa = [-0,5, 1]", "-0.5"),
-        ("run.toml", "states", "temperatures_K = [1, 2, 3]\nvariables = {k = [1, 2,5]}", "2.5"),
+        ("run.toml", "state", "temperatures_K = [600, 660,5, 726]", "660.5"),
+        ("run.toml", "state", "temperatures_K = [600,660,5,726]", "660.5"),
+        ("run.toml", "state", 'temperatures_K = "600,660,5,726"', "660.5"),
+        ("run.toml", "state", "temperatures_K = [\n 600, # [K]\n 660,5,\n]", "660.5"),
+        ("run.toml", "state", "temperatures_K = [900, 1,200]", "1200"),
+        ("run.toml", "state", "temperatures_K = [660,125, 700]", "660.125"),
+        ("run.toml", "state", "temperatures_K = [1, 2, 3]\npressure_GPa = [-0,5, 1]", "-0.5"),
+        ("run.toml", "state", "temperatures_K = [1, 2, 3]\nvariables = {k = [1, 2,5]}", "2.5"),
         ("pin.toml", "state", "temperatures_K = [92,2]", "92.2"),
         ("pin.toml", "liquid", "fractions = [0,1, 1]", "0.1"),
         ("pin.toml", "liquid", "temperatures_K = [[90], [84, 88,5]]", "88.5"),
@@ -182,7 +182,7 @@ def test_a_decimal_comma_in_a_list_is_refused(name, table, line, meant):
     ],
 )
 def test_clear_lists_are_taken(written, kelvins):
-    settings = read("run.toml", "states", f"temperatures_K = {written}")
+    settings = read("run.toml", "state", f"temperatures_K = {written}")
     assert settings.states.temperatures_K == kelvins
 
 
@@ -211,6 +211,6 @@ def test_a_cell_with_nothing_but_commas_is_refused():
 
 def test_check_shows_the_temperatures(capsys):
     assert main(["new", "remd"]) == 0
-    read("run.toml", "states", "temperatures_K = [726, 600, 660.5]")
+    read("run.toml", "state", "temperatures_K = [726, 600, 660.5]")
     assert main(["remd", "run.toml", "--check"]) == 0
     assert "temperatures: 600, 660.5, 726 K" in capsys.readouterr().out

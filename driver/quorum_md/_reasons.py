@@ -34,8 +34,8 @@ class Kind(StrEnum):
     MEMBERS_OUT_OF_RANGE = auto()
     MEMBERS_BY_COVARIANCE = auto()
     MEMBERS_MISS_DFT = auto()
-    MEMBER_RUNS = auto()
     NO_REWEIGHTING = auto()
+    MEMBER_RUNS = auto()
     # the model
     OUTSIDE_DATA = auto()
     BRIEFLY_OUTSIDE_DATA = auto()
@@ -48,10 +48,10 @@ class Kind(StrEnum):
     RUNNING_AVERAGE = auto()
     WRONG_SYMMETRY = auto()
     DIPOLE_JUMP = auto()
-    WRONG_CURRENT = auto()
     WRONG_POSITIONS = auto()
     WRONG_BOUNDARY = auto()
     CONDUCTOR = auto()
+    WRONG_CURRENT = auto()
     # changes of a phase
     MELTS = auto()
     TRANSFORMS = auto()

@@ -82,7 +82,7 @@ def test_one_frame_that_makes_an_error():
         (reason,) = result.reasons
         assert result.verdict != "ok" and "of what members differ by" in reason and advice in reason
         outlier[place] = 40.0
-        assert average(outlier).reasons[0].kind == "bad_start"
+        assert "of the sampling error" in average(outlier).reasons[0].fact
 
 
 def test_runs_that_froze_in_differently():

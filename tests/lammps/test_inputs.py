@@ -44,7 +44,7 @@ def test_any_potentials(tmp_path, monkeypatch, capsys):
     table = run_lammps(text, tmp_path, 1, "-var", "steps", "1000").thermo()
     members = np.array([table[f"f_members[{k}]"] for k in (1, 2, 3)])
     np.testing.assert_allclose(members.mean(axis=0), table["PotEng"], rtol=1e-9)
-    assert main(["reweight", "log.lammps"]) == 0
+    assert main(["reweight", "log.lammps", "--verbose"]) == 0
     assert "3 members" in capsys.readouterr().out
 
 

@@ -16,7 +16,7 @@ from quorum_md.cli import main
 from quorum_md.models import _alarm, load_potential
 from quorum_md.models._data_range import DataRange, ElementRange
 from quorum_md.native import source_folder
-from quorum_md.runs.records import read_records
+from quorum_md.runs.records import read_records, write_records
 from remd_tools import remd, write_run
 
 SETUP = """
@@ -177,7 +177,7 @@ def test_reweight_tells_whether_the_averaged_frames_were_outside(tmp_path, capsy
 
     stretches, report, text = reweight("--runs", "1,2", "--discard", "0", "--record", "r.h5")
     assert stretches == [(200, 300)] and "run longer" not in text
-    assert "invalid the run left the data of the model at step 200: atom 14 (" in text
+    assert "invalid PotEng: the run left the data of the model at step 200: atom 14 (" in text
     assert report["inputs"]["outside_data"][0]["atom"] == 14
     assert {x["verdict"] for x in report["observables"]} == {"invalid"}
     assert read_records("r.h5", discard=0)[0].reweight("PotEng").verdict == "invalid"
@@ -206,8 +206,9 @@ def test_records_of_a_replica_exchange_know_the_state_that_left(cold, tmp_path, 
     assert said.count("warning: state 1 (2500 K): the run left the data of the model at step") == 1
     cool, hot = read_records(next(tmp_path.glob("*/records.h5")), discard=0)
     assert not cool.departures and hot.reweight("potential").reasons[0].kind == "outside_data"
-    for kelvin, is_outside in ((50, False), (2500, True)):
-        energies = free_energies_of([*tmp_path.glob("*/records.h5")], temperature_K=kelvin)
+    for run, is_outside in ((cool, False), (hot, True)):
+        write_records(tmp_path / "state.h5", [run])
+        energies = free_energies_of([tmp_path / "state.h5"])
         assert ("outside_data" in [x.kind for x in energies.reasons]) == is_outside
 
 

@@ -95,7 +95,8 @@ def test_command(crystal, capsys):
     assert report["inputs"]["n_members"] == 5 and report["inputs"]["reference"] == "mean"
     digest = sha256_of(crystal / "oscillators.pt")
     assert report["inputs"]["models"] == [{"file": "oscillators.pt", "sha256": digest}]
-    assert f"\nmodel: oscillators.pt (SHA-256 {digest})\n" in text
+    assert main(["reweight", log, "--verbose"]) == 0
+    assert f"\nmodel: oscillators.pt (SHA-256 {digest})\n" in capsys.readouterr().out
 
 
 def test_temperature_of_the_momenta_is_compared(crystal):

@@ -74,7 +74,6 @@ def test_an_element_needs_some_energy():
 
 def test_the_command_names_an_added_file_with_another_zero(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("quorum_md.cli.committees._SANITY_S", 0.0)
     ase.io.write("old.extxyz", copper()[:32])
     ase.io.write("new.extxyz", changed(copper()[32:], energy=lambda energy: energy + 0.4))
     options = "--members 4 --cutoff 4 --epochs 1 --threads 1 --no-fence --json fit.json"

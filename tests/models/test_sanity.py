@@ -14,6 +14,7 @@ from quorum_md.errors import QuorumError
 from quorum_md.models import _hot_run, _sanity
 from quorum_md.models._sanity import examine
 from quorum_md.models.load import load_quietly
+from quorum_md.structures._lengths import MOST_GROWTH
 from quorum_md.units import BOLTZMANN_EV_K
 
 DEPTH_EV, BOND_A = 0.6, 2.5
@@ -98,7 +99,7 @@ def test_free_atoms_behind_a_barrier():
 
 def test_matter_that_boils():
     result = examine(copper(), temperature_K=30_000)
-    assert result.run.failure == "it flew apart" and result.run.volumes[-1] > 1.7
+    assert result.run.failure == "it flew apart" and result.run.volumes[-1] > MOST_GROWTH
     assert result.verdict == "not sane"
 
 

@@ -231,7 +231,7 @@ def test_crystal_whose_atoms_diffuse_is_anchored_colder(melting, tmp_path):
 def test_periods_that_scatter_beyond_their_dissipation_widen_the_error(melting, tmp_path):
     melting["melt"] = replace(MELT, jumps_eV=0.01)
     (found,) = diagram_of(tmp_path, TWO, RANGE, "[goal]\nerror_K = 10").transitions
-    assert "uneven_states" in map(kind_of, found.reasons)
+    assert "irreversible" in map(kind_of, found.reasons)
     assert abs(score(found, 1300)) < 3
 
 

@@ -75,7 +75,8 @@ def test_each_element_vibrates_or_has_flowed(tmp_path, first, second, expected):
     path = log(tmp_path / "log", types=2, c_a4=squares_A2(first), c_b4=squares_A2(second))
     write_records(tmp_path / "r.h5", load_runs(path))
     assert kinds(path) == kinds(read_records(tmp_path / "r.h5")) == expected
-    assert load_runs(path)[0].names() == ["PotEng"]
+    path.write_text(path.read_text().replace("c_a", "c_motion").replace(" a A", " motion A"))
+    assert load_runs(path)[0].names() == ["PotEng", "c_b[4]"]
 
 
 def test_rare_trials_show_too_few_swaps_without_their_column(tmp_path):
@@ -125,6 +126,15 @@ def test_a_trajectory_shows_the_motion(tmp_path, phase, expected):
     ase.io.write(tmp_path / "run.extxyz", frames)
     reasons = average(log(tmp_path / "log"), "pe", trajectories=tmp_path / "run.extxyz").reasons
     assert [x.kind for x in reasons] == expected and all("(Ag)" in x.fact for x in reasons)
+
+
+def test_a_doubt_on_the_members_leaves_the_mean_standing(tmp_path, capsys):
+    energies, gaps = 0.3 * noise(400), 0.01 * noise(400, seed=1)
+    path = log(
+        tmp_path / "log", Press=noise(400, seed=2), c_m1=energies + gaps, c_m2=energies - gaps
+    )
+    assert main(["reweight", str(path), "--member-column", "c_m", "--observable", "press"]) == 0
+    assert "Press: the mean and its sampling error stand" in capsys.readouterr().out
 
 
 def test_a_reason_of_all_rows_is_printed_once_below_the_table(tmp_path, capsys):

@@ -85,7 +85,6 @@ def add_reweight(parser: Parser, add: Add) -> None:
       quorum reweight log.lammps
       quorum reweight --input input.xml
       quorum reweight log.lammps --each temperature --observable heat_capacity
-      quorum reweight log.zhou log.mishin --each potential
       quorum reweight --input 300K.xml --pool 400K.xml --at-temperature 300 350 400
       quorum reweight --input input.xml --trajectory pos.xyz --observable rdf:Nb-Mo --plot g.png
     """

@@ -207,9 +207,6 @@ class Workflow(Groups):
         self.file, self.settings = ready.file, ready.file.settings
         check_plugin(ready)
         super().__init__(ready.file, world, ready.files(), began)
-        if world.rank == 0:
-            check_folder(ready)
-        world.Barrier()
 
     def run_job(self, job: Planned) -> bool:
         """Run a job, and repeat it while the analysis refuses it and attempts are left."""
@@ -388,4 +385,7 @@ def run(
     file = read_pin(path)
     with contextlib.chdir(file.root):  # paths in scripts are relative to pin.toml
         workflow = Workflow(make_ready(file), world, report, began)
+        if world.rank == 0:
+            check_folder(workflow.ready)
+        world.Barrier()
         return workflow.run(prepare) if only is None else workflow.only(only)

@@ -40,6 +40,7 @@ REPLICA = "replica"  # column with the replica that each frame of a replica exch
 HEAT_CAPACITY = "heat_capacity"  # an observable without a column
 ALLOWED_KT = 0.1  # error of the driving energy, in kT, that does not change averages visibly
 _RESIDUAL = 1e-3  # relative residual below which a column is linear in the potential energy
+_FOR_VERDICT = "c_motion"  # displacements whose names begin so are not averaged by default
 _EDGES = ("Lx", "Ly", "Lz", "cell_h", "cell_abcABC")
 _OF_CELL = ("volume", "density", "lattice_parameter", "cell", "unit_cell", "a", "b", "c", "c/a")
 
@@ -140,9 +141,17 @@ class Run:
     first_step: int | None = None
     damping_time_fs: float | None = None  # time of the thermostat of a `damped` run
     _starts: tuple[int, ...] = ()  # steps at which a `run` of LAMMPS computed the forces anew
+    _has_one_temperature: bool = True  # this and the next are arguments of 0.2.0, for two traits
+    _shares_kicks: bool = False
     _traits: frozenset[Trait] = frozenset()
     _swap_trials: float = np.inf  # in each step, if the input states them
     _relaxation: Relaxation | None = None  # of all its rows; None for a replica exchange
+
+    def __post_init__(self) -> None:
+        if not self._has_one_temperature:
+            object.__setattr__(self, "_traits", self._traits | {Trait.MODE_TEMPERATURES})
+        if self._shares_kicks:
+            object.__setattr__(self, "_traits", self._traits | {Trait.SHARED_KICKS})
 
     @property
     def rows(self) -> NDArray[np.intp]:
@@ -324,7 +333,7 @@ class Run:
         counters = tuple(column.name for column in self.table.columns if self._counts(column))
         others = counters + roles.no_observable + roles.momenta + roles.forces
         others += roles.with_driving + roles.with_members + roles.accumulated
-        others += roles._displacements
+        others += tuple(name for name in roles._displacements if name.startswith(_FOR_VERDICT))
         if Trait.MODE_TEMPERATURES in self._traits:  # only one kinetic energy is right then
             others = (*(x for x in others if x != "kinetic_cv"), "kinetic_td", "spring")
         names = []
