@@ -58,7 +58,7 @@ def test_no_part_of_our_table_is_too_long():
 def test_only_tests_that_passed_are_in_the_rotation(tmp_path):
     tests = tmp_path / "tests"
     tests.mkdir()
-    for module in (rotation, rotation.forked):
+    for module in (rotation, rotation.forked, rotation.forked.hangs):
         shutil.copy(module.__file__, tests)
     (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = tests\nmarkers = slow\n")
     (tests / "conftest.py").write_text('pytest_plugins = ["rotation"]\n')
