@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._reasons import Kind, Reason, as_reason, doubted, overruled
+from .._reasons import OF_MEMBERS, Kind, Reason, as_reason, doubted, overruled
 from .._unit_symbols import symbol
 from ..arrays import Array, Integers
 from ..averages import ensemble
@@ -267,7 +267,8 @@ class Run:
         if observable.fault:
             return overruled(result, observable.fault)
         name, relaxation = observable.name, self._relaxation
-        doubts = [*self._doubts_on(name), *observable._doubts]
+        own = (x for x in observable._doubts if result.n_members > 1 or x.kind not in OF_MEMBERS)
+        doubts = [*self._doubts_on(name), *own]
         if not (relaxation and relaxation.is_solid):
             doubts += filter(None, [conduction(name, result, self._traits)])
         if faults := [reason for reason in doubts if as_reason(reason).level == "invalid"]:
@@ -425,12 +426,12 @@ class Run:
         doubts = []
         if self.is_of_driving(column, share):
             fact = (
-                f"{label} is computed from forces or parts of the driving potential, so its model "
+                "is computed from forces or parts of the driving potential, so its model "
                 "error lacks what the members differ by in these"
             )
             advice = "run single members (`quorum import --member`)"
-            doubts.append(Reason(Kind.NO_REWEIGHTING, fact, advice))
-            notes.append(fact)
+            doubts.append(Reason(Kind.NO_REWEIGHTING, f"it {fact}", advice))
+            notes.append(f"{label} {fact}")
         elif not share and not _is_one_of(column.name, roles.positions + roles.momenta):
             notes.append(
                 f"{label} is taken for a function of positions and cell alone: if energies "
