@@ -5,6 +5,8 @@ import pytest
 
 from quorum_md._reasons import OF_MEMBERS
 from quorum_md.averages import reweight
+from quorum_md.averages._uniformity import harmonic_size
+from quorum_md.averages.ensemble import ensemble
 
 KT_EV, N_FRAMES, N_MEMBERS, N_BRANCHES = 0.05, 400, 16, 4
 SIZES = [100, 1000, 10_000, 100_000]
@@ -72,3 +74,15 @@ def test_a_larger_box_does_not_excuse_a_state_near_a_transition(n_modes):
     energies = crystal(n_modes, 0, rng)[0] + 20 * transformed
     h = np.outer(transformed, np.linspace(-4, 4, N_MEMBERS))
     assert doubts_members(averaged(energies, energies, h, n_modes))
+
+
+def test_only_a_uniform_phase_has_a_harmonic_size():
+    def size(energies, h):
+        return harmonic_size(ensemble(KT_EV * (energies[:, None] + h), KT_EV, "mean", None), 1000)
+
+    energies, h, _ = crystal(3000, 0.08, rng := np.random.default_rng(0))
+    assert size(energies, h) == pytest.approx(1500, rel=0.15)
+    assert size(2 * energies, h) == 0  # four times the heat capacity
+    place, strengths = rng.normal(size=N_FRAMES), np.linspace(-6, 6, N_MEMBERS)
+    for defect in (np.sign(place), place**2):
+        assert size(energies, h + np.outer(defect, strengths)) == 0
