@@ -21,7 +21,7 @@ def test_input(name, tmp_path):
     run = run_lammps((INPUTS / name).read_text(), tmp_path, 2, "-var", "steps", "100")
     table = run.thermo()
     members = np.array([table[f"c_members[{k}]"] for k in range(1, 33)])
-    assert members.shape == (32, 2)
+    assert members.shape == (32, 6 if name == "in.npt" else 2)
     np.testing.assert_allclose(members.mean(axis=0), table["PotEng"], rtol=1e-6)
     assert (members.std(axis=0, ddof=1) > 0).all()
     assert np.isfinite(table["Press"]).all() and 0 < table["Temp"][1] < 1000
