@@ -16,7 +16,7 @@ _HARMONIC = 1.5  # configurational heat capacity of an atom, in k
 _MOST_HEAT = 4.5  # the same, beyond which a transition is near; liquids have 2 to 3.5
 _FEWEST_ATOMS = 30
 _STIFFNESS = 0.3  # largest ε, which is then the ratio of successive orders
-SECOND = 0.75  # largest spread of the second order over the model error; that adds 25 % to it
+_SECOND = 0.75  # largest spread of the second order over the model error; that adds 25 % to it
 _SHAPE, _SIGMAS = 0.5, 4.0  # skewness and kurtosis count beyond this size, and these errors
 
 
@@ -72,4 +72,4 @@ def nonlinearity(size: float, sigma_h: Array, sigma_a: float, model_error: float
     if not (size and model_error > 0):
         return np.inf
     second = sigma_a * np.std(sigma_h**2) / np.sqrt(size)
-    return float(max(sigma_h.max() / np.sqrt(size) / _STIFFNESS, second / model_error / SECOND))
+    return float(max(sigma_h.max() / np.sqrt(size) / _STIFFNESS, second / model_error / _SECOND))

@@ -8,7 +8,6 @@ import numpy as np
 
 from .._reasons import VERDICTS, Kind, Reason, verdict_of
 from ..arrays import Array
-from . import _uniformity
 
 # second over first order of the cumulant expansion
 SECOND_TO_FIRST_DOUBTFUL = 0.3
@@ -197,14 +196,11 @@ def _expansion(e: Evidence) -> Reason | None:
         and (order.size > 0.5 * e.sampling or e.ratio(order) > SECOND_TO_FIRST_INVALID)
     ]
     largest = max(significant, key=lambda order: order.size, default=None)
-    # a small box must not fail by a measured order that a large one may have by its estimate
-    is_estimated = e._nonlinearity < 1 and significant == [e.higher[0]]
-    limit = _uniformity.SECOND if is_estimated else SECOND_TO_FIRST_DOUBTFUL
-    if largest and e.ratio(largest) > limit:
+    if largest and e.ratio(largest) > SECOND_TO_FIRST_DOUBTFUL:
         return Reason(
             Kind.HIGHER_ORDERS,
             f"cumulant expansion: the {largest.name} order is {100 * e.ratio(largest):.0f} % of "
-            f"the first (limit {100 * limit:.0f} %), {spread}",
+            f"the first (limit {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} %), {spread}",
             _OWN_RUNS,
             level="invalid" if e.ratio(largest) > SECOND_TO_FIRST_INVALID else "doubtful",
         )
