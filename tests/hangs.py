@@ -18,7 +18,7 @@ def share_of_core():
 
 
 def has_changed(since):
-    """Whether a file of `folders` was written after a moment of `time.time`."""
+    """True if a file of `folders` was written after a moment of `time.time`."""
     for folder in folders:
         for parent, _, names in os.walk(folder):
             for name in names:

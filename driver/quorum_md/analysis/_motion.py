@@ -1,4 +1,4 @@
-"""What a trajectory shows of its run: how its atoms move, swap and vibrate."""
+"""The motion of atoms in a trajectory: their diffusion, swaps and fastest vibrations."""
 
 from collections.abc import Iterator
 from dataclasses import replace

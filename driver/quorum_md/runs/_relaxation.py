@@ -1,4 +1,4 @@
-"""Whether a run has outlasted its slowest motion, which the series of one observable may not show.
+"""Tests of the length of a run against its slowest motion, which one observable may not show.
 
 A short run sees only vibrations, and its sampling error is then too small. So the whole run is
 judged by its slowest column, by how far its atoms have moved, and by how often they were swapped.
@@ -71,7 +71,7 @@ def independent_frames(slow: Array, fast: Array) -> Array:
 
 @dataclass(frozen=True)
 class Relaxation:
-    """What a run shows of its slow motions."""
+    """The slow motions of a run: its slowest column, diffusion and swaps."""
 
     n_rows: int  # that are averaged, in all pooled runs
     n_steps: int  # that these rows span in one run
