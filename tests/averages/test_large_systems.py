@@ -44,6 +44,21 @@ def test_a_harmonic_crystal_is_ok_and_right_at_any_size(n_modes):
         assert doubts_members(averaged(energies, energies, h, None))
 
 
+@pytest.mark.parametrize("n_modes", SIZES)
+def test_stiffer_members_have_the_energy_of_equipartition(n_modes):
+    """Only their offsets differ. The term −var h alone would lower a member by 0.003 kT a mode."""
+    offsets, misses = 0.01 * n_modes * np.linspace(-1, 1, N_MEMBERS), []
+    for seed in range(12):
+        energies, h, _ = crystal(n_modes, 0.08, np.random.default_rng(seed))
+        members_eV = KT_EV * (energies[:, None] + h + offsets)
+        options = {"method": "cumulant", "committee": "paired", "n_atoms": n_modes // 3}
+        result = reweight(members_eV, members_eV, kT_eV=KT_EV, **options)
+        assert not doubts_members(result)
+        misses.append(result.members - result.mean - KT_EV * offsets)
+        assert abs(misses[-1].mean()) < 1e-9 * n_modes
+    assert np.std(misses) == pytest.approx(result.model_error_noise, rel=0.35)
+
+
 @pytest.mark.parametrize("n_modes", SIZES[1:])
 def test_members_that_differ_much_are_refused_at_any_size(n_modes):
     energies, h, _ = crystal(n_modes, 0.3, np.random.default_rng(0))

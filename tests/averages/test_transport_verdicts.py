@@ -7,6 +7,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from scipy.signal import lfilter
 from test_transport import KAPPA, axes, liquid_mixture, relaxing, table
 
 import hangs
@@ -102,6 +103,19 @@ OUTSIDE = Departure(500, 900, "atom 3 (Ar) has a neighbour at 1 Å")
 def test_faults_of_a_run(run, verdict, reason):
     measured = conductivity(run)
     assert measured.verdict == verdict and reason in "".join(measured.doubts[:1])
+
+
+@pytest.mark.parametrize(("period", "expected"), [(5, []), (15, ["short_run"])])
+def test_a_solid_must_have_vibrated_often(period, expected):
+    """The current looks the same in both runs. `period` is that of the temperature, in rows."""
+    kelvins = (
+        300
+        + 10 * np.cos(2 * np.pi * np.arange(3000) / period)
+        + 0.1 * lfilter([1, -1], [1, -1.6, 0.8], NOISE[0])
+    )
+    assert [
+        x.kind for x in conductivity(table(axes(CURRENT) | {"Temp": kelvins})).doubts
+    ] == expected
 
 
 def test_a_stress_that_stays_gives_no_viscosity():

@@ -474,6 +474,20 @@ def of_theirs(kind, folder, trials, seed=3):
     return refused
 
 
+@pytest.mark.parametrize("kind", ["ipi_properties", "ipi_extras", "log_one", "extxyz"])
+def test_extreme_numbers_in_every_column(kind, tmp_path):
+    name, read = THEIRS[kind](tmp_path)
+    whole = (tmp_path / name).read_bytes()
+    numbers = list(re.finditer(rb"-?\d+\.\d+(e[-+]\d+)?", whole))
+    refused = 0
+    for one in numbers[len(numbers) // 2 :][:12]:
+        for word in (b"nan", b"inf", b"-inf", b"1e308", b"-1e200", b"1e-320", b"0"):
+            refused += tried(
+                tmp_path / name, whole[: one.start()] + word + whole[one.end() :], read
+            )
+    assert refused
+
+
 @pytest.mark.parametrize(
     ("kind", "changes"),
     [  # rare kinds of damage

@@ -231,7 +231,7 @@ def test_the_first_run_from_a_wheel_without_torch(wheel, tmp_path):
     file.write_text(re.sub("<total_steps>[^<]*", "<total_steps> 200 ", file.read_text()))
     code, said = quorum("i-pi", "npt.xml")
     assert code == 0, said
-    code, said = quorum("reweight", "--input", "npt.xml", "--plot", "averages.png")
+    code, said = quorum("reweight", "--input", "npt.xml", "--plot", "averages.png", "--verbose")
     assert code == 0 and "32 members" in said and re.search("^volume", said, flags=re.M), said
     code, said = quorum("check", "nbmotaw", "start.xyz")
     assert code == 0 and "compiled kernel" in said, said

@@ -104,6 +104,15 @@ def test_the_density_needs_all_atoms(tmp_path):
     assert kinds(replace(run, n_atoms=64), "density", trajectories=path) == ["wrong_positions"]
 
 
+@pytest.mark.parametrize(("filled", "expected"), [(1, []), (0.8, []), (0.5, ["wrong_boundary"])])
+def test_a_periodic_slab_has_no_dielectric_constant(tmp_path, filled, expected):
+    places_A = 20 * np.random.default_rng(0).random((300, 3)) * [1, filled, 1]
+    places_A[0, 1] = 15  # vapour
+    frames = [Atoms("O300", places_A, cell=[20] * 3, pbc=True, info={"step": k}) for k in (0, 10)]
+    ase.io.write(path := tmp_path / "run.extxyz", frames)
+    assert kinds(replace(run_of(tmp_path), n_atoms=300), EPSILON, trajectories=path) == expected
+
+
 def test_beads_and_centroids(tmp_path):
     run = replace(run_of(tmp_path, n=60), n_beads=2)
     bead = molecules(tmp_path / "bead.extxyz", range(0, 600, 10))

@@ -9,6 +9,7 @@ from ase.build import bulk
 from scipy.signal import lfilter
 
 from quorum_md import average, load_runs
+from quorum_md.analysis.free_energy import free_energies_of
 from quorum_md.cli import main
 from quorum_md.runs._relaxation import independent_frames, motion_of
 from quorum_md.runs.records import read_records, write_records
@@ -126,6 +127,15 @@ def test_a_trajectory_shows_the_motion(tmp_path, phase, expected):
     ase.io.write(tmp_path / "run.extxyz", frames)
     reasons = average(log(tmp_path / "log"), "pe", trajectories=tmp_path / "run.extxyz").reasons
     assert [x.kind for x in reasons] == expected and all("(Ag)" in x.fact for x in reasons)
+
+
+@pytest.mark.parametrize(("growth", "expected"), [(3, []), (0.2, ["slow_diffusion"])])
+def test_free_energies_need_a_liquid_that_has_flowed(tmp_path, growth, expected):
+    energies, gaps = 0.3 * noise(400), 0.1 + 0.01 * noise(400, seed=1)
+    path = log(
+        tmp_path / "log", c_a4=squares_A2(growth), c_m1=energies + gaps, c_m2=energies - gaps
+    )
+    assert [x.kind for x in free_energies_of([path], member_columns=["c_m"]).reasons] == expected
 
 
 def test_a_doubt_on_the_members_leaves_the_mean_standing(tmp_path, capsys):

@@ -8,6 +8,7 @@ from .._reasons import Kind, Reason
 from ..arrays import Array
 from ..averages.currents import zero_frequency
 from ..runs._departures import reason_of
+from ..runs._relaxation import advice_in_steps
 from ._currents import Sample
 
 _TIMES_DOUBTFUL, _TIMES_INVALID = 50, 10  # fewest relaxation times
@@ -18,6 +19,7 @@ _MOST_ALIASED = 0.2  # power at the highest frequencies over S(0); one relaxatio
 _MOST_OFFSET = 6.0  # mean of a current, in standard errors
 _MOST_DRIFT = 0.05  # of the temperature, from the start of a run to its end
 _MOST_EXCHANGE = 0.5  # fluctuation of the total energy over that of the kinetic energy
+_FEWEST_PERIODS = 150  # of vibration, in a run of a solid
 _FEWEST_ORDINATES = 8  # points of a spectrum at low frequencies
 _GAP = 0.4  # largest power of a solid's temperature at low frequencies, over that of its vibrations
 
@@ -130,19 +132,43 @@ def _trend(values: Array) -> Array:
     return np.asarray(np.polyval(np.polyfit(rows, values, 1), rows), dtype=float)
 
 
+def _spectrum(temperatures: Sequence[Array]) -> tuple[Array, Array] | None:
+    """Frequencies per row, and the power of the temperature there; None if it is constant."""
+    frequencies, powers = [], []
+    for values in temperatures:
+        frequencies.append(np.fft.rfftfreq(len(values))[1:])
+        powers.append(np.abs(np.fft.rfft(values - _trend(values))[1:]) ** 2 / len(values))
+    power = np.concatenate(powers)
+    varies = power.all() and power.mean() > (1e-9 * temperatures[0].mean()) ** 2  # beyond rounding
+    return (np.concatenate(frequencies), power) if varies else None
+
+
+def too_short_for_phonons(samples: Sequence[Sample]) -> Reason | None:
+    """The reason against the conductivity of a solid whose phonons may outlive its longest run."""
+    longest = max(samples, key=lambda sample: len(sample.temperature_K))
+    if not (spectrum := _spectrum([longest.temperature_K])):
+        return None
+    # the kinetic energy oscillates twice in a period
+    periods = np.average(spectrum[0], weights=spectrum[1]) * len(longest.temperature_K) / 2
+    if periods >= _FEWEST_PERIODS:
+        return None
+    return Reason(
+        Kind.SHORT_RUN,
+        f"a run lasts only {periods:.0f} periods of vibration (limit {_FEWEST_PERIODS}), and the "
+        "phonons of a solid may live longer",
+        advice_in_steps(2 * np.ptp(longest.table.steps) * _FEWEST_PERIODS / periods),
+    )
+
+
 def is_liquid(temperatures: Sequence[Array]) -> bool | None:
     """Tell a liquid (True) from a solid at constant energy; None if the runs are too short.
 
     The kinetic energy of a solid changes as fast as its atoms vibrate: its power spectrum has a gap
     at low frequencies, where less than a tenth is left. In a liquid it also follows the structure.
     """
-    frequencies, powers = [], []
-    for values in temperatures:
-        frequencies.append(np.fft.rfftfreq(len(values))[1:])
-        powers.append(np.abs(np.fft.rfft(values - _trend(values))[1:]) ** 2 / len(values))
-    frequency, power = np.concatenate(frequencies), np.concatenate(powers)
-    if not power.all() or not all(map(np.ptp, temperatures)):
+    if not (spectrum := _spectrum(temperatures)):
         return None
+    frequency, power = spectrum
     typical = frequency @ power / power.sum()
     low, middle, high = (
         power[(begin < frequency) & (frequency < end)]

@@ -24,6 +24,7 @@ _MOST_FOR_PEAKS = 5000  # atoms; the cost of all density waves grows with their 
 _SAMPLE_ATOMS, _SAMPLE_FRAMES = 400_000, 2000  # most atoms in all frames of the sample, and frames
 _TAIL = 32  # consecutive frames in which bonds are measured
 _LONGEST_BOND_A = 4.0
+_VACUUM_A = 6.0  # layered crystals have thinner gaps
 
 
 class Survey(Watched):
@@ -94,7 +95,7 @@ class Survey(Watched):
             Trait.CENTROIDS: run.n_beads > 1 and first.centroid,
             Trait.ONE_BEAD: n_files < run.n_beads and not first.centroid,
             Trait.SOME_ATOMS: is_part,
-            Trait.OPEN_BOUNDARY: not first.pbc.all(),
+            Trait.OPEN_BOUNDARY: not first.pbc.all() or (not is_part and _has_vacuum(self._tail)),
         }
         run = replace(run, _traits=run._traits | {trait for trait in found if found[trait]})
         if is_part:
@@ -152,6 +153,19 @@ class Survey(Watched):
         steps = max(1, int(period_fs / 6 / timestep_fs))
         advice = f"write frames more often, every {steps} steps"
         return Reason(Kind.RARE_FRAMES, fact, advice, "invalid")
+
+
+def _has_vacuum(frames: Frames | None) -> bool:
+    """True if the last frame has a nearly empty layer, as a periodic slab or a droplet has."""
+    if frames is None:
+        return False
+    inverse = np.linalg.inv(frames.cells[-1])
+    fractions = np.sort(frames.positions[-1] @ inverse % 1, axis=0)
+    n_vapour = frames.n_atoms // 100  # atoms that the layer may hold
+    widths = ((np.roll(fractions, -1 - n_vapour, axis=0) - fractions) % 1).max(axis=0)
+    is_thick = widths / np.linalg.norm(inverse, axis=0) > _VACUUM_A
+    # a gas has such gaps by chance, but few atoms are missing from them
+    return bool((is_thick & (widths * frames.n_atoms > 30 + 10 * n_vapour)).any())
 
 
 def _bond_inertias(frames: Frames) -> Iterator[tuple[str, float]]:

@@ -66,6 +66,8 @@ def free_energies_of(
             weights=frames.frame_weights,
             order=order,
         )
+        if frames._relaxation:
+            energies = frames._relaxation.judged(energies)
         energies = doubted(energies, *frames._doubts_on("free energy"))
         for bias in frames.biases:
             fact = f"{frames.table.path}: {bias.name} acted, which changes free energies"

@@ -22,7 +22,7 @@ from ..runs.lammps.log import ThermoTable
 from ..tables import PathLike
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
 from . import _currents
-from ._current_checks import faults_of_currents, faults_of_runs, is_liquid
+from ._current_checks import faults_of_currents, faults_of_runs, is_liquid, too_short_for_phonons
 from ._currents import Sample, runs_at_constant_energy
 from ._heat_flux import NotUnderstood
 from ._species import Species, species_in
@@ -243,6 +243,8 @@ def measure(
         levels = [(level, level * error)]
     found = faults_of_currents(currents, *levels[0], times, first.step_fs, heat)
     faults += [fault.about(name) for fault in found]
+    if heat and not liquid and all(fault.kind != Kind.SHORT_RUN for fault in faults):
+        faults += [fault.about(name) for fault in [too_short_for_phonons(samples)] if fault]
     kT_eV = BOLTZMANN_EV_K * float(np.mean([x.temperature_K.mean() for x in samples]))
     # 1 eV/(fs Å K) = 1.602e6 W/(m K); 1 eV fs/Å³ = 1.602e-4 Pa s
     unit = BOLTZMANN_EV_K / kT_eV**2 * 1e4 if heat else 1e-3 / kT_eV

@@ -115,21 +115,39 @@ def condense(values: Array, run: CommitteeRun, *, direct: bool) -> Moments:
     return Moments(series, np.atleast_2d(origin), weights, by_state)
 
 
-def estimate(values: Array, run: CommitteeRun, *, method: str, order: int) -> MemberAverages:
+def estimate(
+    values: Array, run: CommitteeRun, *, method: str, order: int, about_mean: bool = False
+) -> MemberAverages:
     """Averages under all members of an observable (n, m).
 
     If every member has its own observable, these and, last, their mean are given as (n, K + 1, m).
+    With `about_mean`, their differences from the mean count as first order, like h. Energies need
+    that: their two terms of second order cancel in a harmonic crystal, so one alone is a bias.
     """
     n_components = values.shape[-1]
+    about_mean = about_mean and values.ndim == 3 and method == "cumulant"
     n_blocks = _FEWER_BLOCKS if n_components >= _MANY_COMPONENTS else MAX_BLOCKS
     size = max(1, _CHUNK // ((run.n_members + 1) * min(n_blocks, run.n_frames)))
     parts = []
     for start in range(0, n_components, size):
-        moments = condense(values[..., start : start + size], run, direct=method == "direct")
-        parts.append(evaluate(moments, method=method, order=order))
-    names = [array.name for array in fields(MemberAverages)]
-    joined = (np.concatenate([getattr(part, x) for part in parts], axis=-1) for x in names)
-    return MemberAverages(*joined)
+        own = values[..., start : start + size]
+        both = np.concatenate(np.broadcast_arrays(own, own[:, -1:]), -1) if about_mean else own
+        moments = condense(both, run, direct=method == "direct")
+        part = evaluate(moments, method=method, order=order, about_mean=about_mean)
+        parts.append([getattr(part, x.name)[..., : own.shape[-1]] for x in fields(part)])
+    return MemberAverages(*(np.concatenate(x, axis=-1) for x in zip(*parts, strict=True)))
+
+
+def _about_mean(*orders: Array) -> list[Array]:
+    """Sort terms by their order in both h and the difference of a member's own observable.
+
+    The arguments are the orders in h alone, (…, 2m): for the own observable, then for the mean one.
+    """
+    carried, terms = np.zeros(1), []
+    for own, mean in (np.split(order, 2, axis=-1) for order in orders):
+        terms.append(np.tile(mean + carried, 2))
+        carried = own - mean
+    return terms
 
 
 def spread(members: Array, sampling_centred: Array) -> tuple[Any, Any, Any]:
@@ -317,6 +335,7 @@ def evaluate(
     order: int,
     curvature: Array | float = 0.0,
     third_order: Array | float = 0.0,
+    about_mean: bool = False,
 ) -> MemberAverages:
     """Averages under all members, with their errors, from sums over the frames.
 
@@ -326,6 +345,7 @@ def evaluate(
         curvature: (K + 1, m) term to add to the second order, if the observable is a linearised
             function of averages: the second order of the function itself.
         third_order: the same for the third order.
+        about_mean: as in `estimate`; the second half of the components is the mean observable.
     """
     whole, n_frames = moments.total, moments.n_frames
     mean_w, scale = whole.w[0] / n_frames, whole.unbias
@@ -358,7 +378,10 @@ def evaluate(
             of_third = sum_ah3 - 3 * square_h * sum_ah - ah3 * w - cube_h * zeroth
             of_third -= 3 * (ah2 * linear + ah * (square - square_h * w))
             of_third *= -scale * unit / 6
-            of_values = unit * (zeroth - scale * (sum_ah - ah * w))
+            of_first = -unit * scale * (sum_ah - ah * w)
+            if about_mean:
+                of_first, of_second, of_third = _about_mean(of_first, of_second, of_third)
+            of_values = unit * zeroth + of_first
             if order == 2:
                 of_values = of_values + of_second
         members = of_values[:, :-1]
@@ -366,6 +389,8 @@ def evaluate(
         return of_values, against, of_second[:, :-1], of_third[:, :-1], unit * zeroth[:, -1]
 
     sampling, centred, of_second, of_third, of_mean = squared_errors(moments, influence)
+    if about_mean:
+        first, second, third = _about_mean(first, second, third)
     plain = moments.origin + mean_a
     values = plain + first + (second if order == 2 else 0.0)
     if method == "direct":

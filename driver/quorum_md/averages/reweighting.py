@@ -27,6 +27,7 @@ from .expansion import (
     without_noise,
 )
 from .free_energy import excess_scatter
+from .timeseries import block_length
 from .verdict import Evidence, Heaviest, Order, judge, severity
 
 
@@ -127,7 +128,8 @@ def reweight(
             energy does. "independent": observable[:, j] is member j of another committee, and the
             squares of the two model errors are added.
         n_atoms: number of atoms, if all of them contribute alike to the observable, as to an energy
-            or a volume. The verdict on a large box needs it.
+            or a volume. The verdict on a large box needs it. Paired energies are then expanded
+            about their mean, which is exact for harmonic crystals.
 
     Raises:
         QuorumError: arrays of different lengths, NaN, fewer than two frames, or a kT not in eV.
@@ -150,13 +152,23 @@ def reweight(
     else:
         source, shape = values.reshape(len(values), -1), values.shape[1:]
 
+    is_energy = bool(n_atoms) and committee == "paired" and _holds_energies(source, run)
+
     def average(method: str) -> Reweighted:
         if committee == "independent":
             return _independent(values, run, overlaps, method, order)
-        result = estimate(source, run, method=method, order=order)
+        result = estimate(source, run, method=method, order=order, about_mean=is_energy)
         return summarise(result, overlaps, run.kT_eV, run.n_frames, method, order, shape)
 
     return by_method(method, average)
+
+
+def _holds_energies(values: Array, run: CommitteeRun) -> bool:
+    """True if the members' observables (n, K + 1, m) differ as their energies do."""
+    rows = slice(None, None, block_length(run.n_frames))
+    own, h = (x[:, :-1] - x[:, -1:] for x in (values[rows], run.reduced(rows)[..., None]))
+    own, h = ((x - x.mean(axis=0)).reshape(-1, x.shape[-1]) for x in (own, h))
+    return bool(np.linalg.norm(h.T @ own) > 0.999 * np.linalg.norm(h) * np.linalg.norm(own))
 
 
 def by_method(method: str, average: Callable[[str], Reweighted]) -> Reweighted:

@@ -69,7 +69,8 @@ def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
 
     def series(names: Sequence[str]) -> dict[str, Array]:
         columns = (x for x in map(run.table.get, names) if x and x.values.ndim == 1)
-        return {x.name: x.values for x in columns if np.isfinite(x.values).all() and fluctuates(x)}
+        with np.errstate(all="ignore"):
+            return {x.name: x.values for x in columns if x.values.std() < np.inf and fluctuates(x)}
 
     if Trait.SWAPS in run._traits:
         counts = [x.values for x in map(run.table.get, roles._accepted_swaps) if x]

@@ -71,7 +71,7 @@ _REASONS = {
     Trait.OPEN_BOUNDARY: Reason(
         Kind.WRONG_BOUNDARY,
         "the system is a slab or a cluster, but this formula is for the bulk",
-        "run a box that is periodic in all directions",
+        "run a box that is periodic in all directions, without vacuum",
         "invalid",
     ),
     Trait.MASSLESS_SITES: Reason(

@@ -10,12 +10,13 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, TypeVar
 
 import numpy as np
 
 from .._reasons import Kind, Reason, as_reason, doubted, kind_of
 from ..arrays import Array
+from ..averages.free_energy import FreeEnergies
 from ..averages.reweighting import Reweighted
 from ..averages.timeseries import block_length, block_means
 from ..averages.verdict import INDEPENDENT_DOUBTFUL
@@ -29,6 +30,7 @@ _PLATEAU = 0.15  # largest one of vibrations
 _GROWTH = 0.25  # largest relative change of a plateau from the first to the last quarter of a run
 _LARGEST_SPACING_A = 4.0  # a larger volume per atom is mostly vacuum
 FEWEST_ROWS = 16
+_Judged = TypeVar("_Judged", Reweighted, FreeEnergies)
 
 
 class Motion(NamedTuple):
@@ -88,14 +90,15 @@ class Relaxation:
         """True if the run shows that all of its atoms only vibrate."""
         return {motion.state for motion in self.motions} == {"vibrates"}
 
-    def judged(self, result: Reweighted, is_of_cell: bool) -> Reweighted:
+    def judged(self, result: _Judged, is_of_cell: bool = False) -> _Judged:
         """A result with one reason on the length of the run at most, which names the steps needed.
 
         `is_of_cell` says that the observable is a function of the cell.
         """
         own = [as_reason(x) for x in result.reasons if kind_of(x) == Kind.SHORT_RUN]
-        # an observable may be known in a part of the rows only
-        frames = result.independent_frames * max(1.0, self.n_rows / result.n_frames)
+        frames = self.independent * self.n_runs
+        if isinstance(result, Reweighted):  # it may be known in a part of the rows only
+            frames = result.independent_frames * max(1.0, self.n_rows / result.n_frames)
         found = [*own, *self._shortfalls(is_of_cell)]
         unseen = [*self._unseen(frames)]
         if not (found or unseen):
@@ -103,7 +106,7 @@ class Relaxation:
         reason = own[0] if own else max(found or unseen, key=lambda x: x.shortfall)
         # the estimate from a short run is noisy, and mostly too low
         steps = 2 * max(x.shortfall for x in found + unseen) * self.n_steps
-        advice = f"run longer, at least {_rounded_up(steps + self.n_discarded_steps)} steps"
+        advice = advice_in_steps(steps + self.n_discarded_steps)
         if self.n_runs > 1:
             advice += " in each run"
         if not own and reason.advice:
@@ -159,7 +162,7 @@ def of_pool(parts: Sequence[Relaxation]) -> Relaxation:
     return replace(typical, n_rows=int(rows[-1]), n_runs=len(parts))
 
 
-def _rounded_up(number: float) -> int:
-    """The next number with one significant digit."""
-    unit = 10 ** int(math.log10(max(number, 1.0)))
-    return int(math.ceil(number / unit) * unit)
+def advice_in_steps(n_steps: float) -> str:
+    """The advice to run this long, rounded up to one significant digit."""
+    unit = 10 ** int(math.log10(max(n_steps, 1.0)))
+    return f"run longer, at least {math.ceil(n_steps / unit) * unit} steps"

@@ -488,6 +488,8 @@ class Run:
             return 0.0
         scaled = np.column_stack([(term - term.mean()) / max(term.std(), 1e-300) for term in terms])
         values = column.values - column.values.mean()
+        if not (np.isfinite(scaled).all() and np.isfinite(values).all()):
+            return 0.0
         slopes = np.linalg.lstsq(scaled, values, rcond=None)[0]
         if not np.std(values - scaled @ slopes) < _RESIDUAL * abs(slopes[0]):
             return 0.0
