@@ -5,6 +5,7 @@ from metatomic.torch import ModelMetadata
 
 from quorum_md.models.committee import assemble, save
 from quorum_md.models.density import DensityNet, DensityPotential, export
+from quorum_md.models.density._lesson import kernel_weights
 from quorum_md.models.metatomic import MetatomicPotential, quiet_metatomic
 
 
@@ -38,6 +39,19 @@ def random_potential(
         deviation - deviation.mean(1, keepdim=True),
         shift - shift.mean(1, keepdim=True),
     )
+
+
+def with_remainders(potential: DensityPotential, seed: int = 0) -> DensityPotential:
+    """The same potential with members that differ in all weights, at random."""
+    net = potential.net
+    weights = (
+        *kernel_weights(net, net.weight_1, net.bias_1, potential.mean_weight),
+        potential.mean_shift,
+    )
+    shape = potential.n_members, sum(x.numel() for x in weights)
+    changes = 0.002 * torch.randn(shape, generator=torch.Generator().manual_seed(seed)).double()
+    potential.remainder_weights, potential.remainder_format = changes - changes.mean(0), 1
+    return potential
 
 
 def write_model(path, potential, species, dtype="float64"):

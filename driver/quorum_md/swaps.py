@@ -517,7 +517,12 @@ class SwapMonteCarlo:
     @property
     def member_energies_eV(self) -> Array:
         """(K,) energies of the members in the current state."""
-        return self.potential.members_eV(self.energies.totals_eV)
+        members_eV = self.potential.members_eV(self.energies.totals_eV)
+        if not self.potential._has_remainders:
+            return members_eV
+        return np.asarray(
+            members_eV + self.potential._remainders([self.atoms], False).energies_eV[0]
+        )
 
     @property
     def pair_statistics(self) -> dict[tuple[str, str], PairCount]:

@@ -79,7 +79,7 @@ def numbers(result, scale=1.0, shift=0.0):
     }
 
 
-def analyse(folder, model="nbmotaw2"):
+def analyse(folder, model="nbmotaw3"):
     """Everything about the runs in ``folder`` (one subfolder per temperature)."""
     atoms = ase.io.read(folder / "alloy.xyz")
     atoms.calc = None

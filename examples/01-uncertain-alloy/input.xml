@@ -14,7 +14,7 @@
   <ffdirect name='committee'>
     <pes> custom </pes>
     <pes_path> quorum_ipi_pes.py </pes_path>
-    <parameters> {model: nbmotaw2, template: alloy.xyz} </parameters>
+    <parameters> {model: nbmotaw3, template: alloy.xyz} </parameters>
   </ffdirect>
   <system>
     <initialize nbeads='1'>

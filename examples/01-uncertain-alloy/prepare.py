@@ -19,7 +19,7 @@ def random_alloy(repeats: int, seed: int):
     return atoms
 
 
-def prepare(path, *, model="nbmotaw2", repeats=4, seed=2020):
+def prepare(path, *, model="nbmotaw3", repeats=4, seed=2020):
     """Write the relaxed crystal (shape of the cell kept) to ``path`` and return it."""
     atoms = random_alloy(repeats, seed)
     atoms.calc = load_potential(model, dtype="float64").calculator()

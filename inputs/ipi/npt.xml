@@ -24,7 +24,7 @@
   <ffdirect name='committee'>
     <pes> custom </pes>
     <pes_path>quorum_ipi_pes.py</pes_path>
-    <parameters> {model: nbmotaw2, template: start.xyz} </parameters>
+    <parameters> {model: nbmotaw3, template: start.xyz} </parameters>
   </ffdirect>
 
   <system>

@@ -27,7 +27,7 @@
   <ffdirect name='committee'>
     <pes> custom </pes>
     <pes_path>quorum_ipi_pes.py</pes_path>
-    <parameters> {model: nbmotaw2, template: start.xyz} </parameters>
+    <parameters> {model: nbmotaw3, template: start.xyz} </parameters>
   </ffdirect>
 
   <!-- the bias of a PLUMED input, computed by quorum-md, or with backend: plumed by the kernel

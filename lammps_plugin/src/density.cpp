@@ -24,6 +24,8 @@ struct QuorumDensity {
   const int *numbers;
   const double *tensors[18];
   int64_t lengths[18];
+  const double *remainder_weights;
+  int64_t n_remainder_weights;
 };
 
 // Edges (n_edges, 2) of a full list in any order, and the vectors along them. Where there are
@@ -109,6 +111,8 @@ class Kernel {
         &p.pair_outer};
     for (int k = 0; k < 18; k++)
       tensors[k]->assign(from.tensors[k], from.tensors[k] + from.lengths[k]);
+    p.remainder_weights.assign(from.remainder_weights,
+                               from.remainder_weights + from.n_remainder_weights);
     for (const double range_A : p.pair_outer)    // one such number would hide the repulsion of all
       if (std::isnan(range_A))
         throw std::runtime_error("a range of its repulsion is not a number; fit the model again");
@@ -140,13 +144,16 @@ class Kernel {
 
   void evaluate(const QuorumAtoms &of)
   {
-    Box box;
-    std::copy_n(of.cell_A, 9, box.vectors_A.begin());
-    std::copy_n(of.periodic, 3, box.periodic.begin());
-    neighbors_[std::min(size_t(of.slot), SLOTS)].edges_of(
-        of.positions_A, size_t(of.n_atoms), box, kernel_->info().requests[0].cutoff_A,
-        std::max(of.n_threads, 1), cluster_.edges[0]);
+    find_edges(of);
     evaluate_edges(of);
+  }
+
+  void remainders(const QuorumAtoms &of)
+  {
+    find_edges(of);
+    take_atoms(of);
+    const auto sums_eV = kernel_->remainders_eV(cluster_);
+    std::copy(sums_eV.begin(), sums_eV.end(), of.rows_eV);
   }
 
   void answer(const QuorumQuestions &asked, double *rows)
@@ -173,13 +180,28 @@ class Kernel {
   }
 
  private:
-  // Evaluates a structure whose edges are in the cluster.
-  template <class Structure> void evaluate_edges(const Structure &of)
+  void find_edges(const QuorumAtoms &of)
+  {
+    Box box;
+    std::copy_n(of.cell_A, 9, box.vectors_A.begin());
+    std::copy_n(of.periodic, 3, box.periodic.begin());
+    neighbors_[std::min(size_t(of.slot), SLOTS)].edges_of(
+        of.positions_A, size_t(of.n_atoms), box, kernel_->info().requests[0].cutoff_A,
+        std::max(of.n_threads, 1), cluster_.edges[0]);
+  }
+
+  template <class Structure> void take_atoms(const Structure &of)
   {
     n_threads_ = std::max(of.n_threads, 1);
     cluster_.n_centers = int(of.n_atoms);
     cluster_.atomic_numbers.assign(of.numbers, of.numbers + of.n_atoms);
     use_elements({{of.numbers, of.n_atoms}});
+  }
+
+  // Evaluates a structure whose edges are in the cluster.
+  template <class Structure> void evaluate_edges(const Structure &of)
+  {
+    take_atoms(of);
     const auto &rows = kernel_->forward(cluster_, of.cotangents != nullptr);
     std::copy(rows.begin(), rows.end(), of.rows_eV);
     if (!of.cotangents) return;
@@ -283,17 +305,6 @@ class Kernel {
   std::vector<int32_t> before_;
 };
 
-// A network without tensors.
-template <class Real> Network<Real> bare_network(const DensitySizes &sizes, double cutoff_A)
-{
-  Network<Real> net{};
-  static_cast<DensitySizes &>(net) = sizes;
-  net.n_channels = sizes.n_alchemical;
-  net.cutoff_A = cutoff_A;
-  net.radial_norm = std::sqrt(2.0 / cutoff_A);
-  return net;
-}
-
 template <class Real> void teach(QuorumLesson &of)
 {
   const auto reals = [](void *start) { return static_cast<Real *>(start); };
@@ -301,17 +312,7 @@ template <class Real> void teach(QuorumLesson &of)
     return Slopes<Real>{reals(t[0]), reals(t[1]), reals(t[2]), reals(t[3]), reals(t[4]),
                         reals(t[5]), reals(t[6]), reals(t[7]), reals(t[8])};
   };
-  auto net = bare_network<Real>(of.sizes, of.cutoff_A);
-  const auto weights = tensors(of.weights);
-  net.mixing = weights.mixing;
-  net.scale = weights.scale;
-  net.shift = weights.shift;
-  net.linear = weights.weight_1;
-  net.gate = weights.gate;
-  net.bias_1 = weights.bias_1;
-  net.weight_2 = weights.weight_2;
-  net.bias_2 = weights.bias_2;
-  net.heads = weights.head;
+  const auto net = lesson_network(of.sizes, of.cutoff_A, tensors(of.weights));
   const Lesson<Real> lesson{long(of.n_atoms), of.first_edge,      of.species,
                             of.owner,         of.second,          reals(of.vectors_A),
                             of.memory,        reals(of.energies), reals(of.forces),
@@ -392,6 +393,12 @@ int quorum_density_evaluate(void *handle, const QuorumStructure *of, char *probl
 int quorum_density_atoms(void *handle, const QuorumAtoms *of, char *problem, int length)
 {
   return without_exceptions(problem, length, [&] { static_cast<Kernel *>(handle)->evaluate(*of); });
+}
+
+// Writes one row, with the remainders of the members in eV.
+int quorum_density_remainders(void *handle, const QuorumAtoms *of, char *problem, int length)
+{
+  return without_exceptions(problem, length, [&] { static_cast<Kernel *>(handle)->remainders(*of); });
 }
 
 // Rows of the members in eV, question by question, center by center.

@@ -259,12 +259,8 @@ class TorchModel : public Evaluator {
       throw std::runtime_error(options.file + " has no output energy; use a model of energies");
     names_ = {ensemble ? "energy_ensemble" : "energy"};
     if (info_.has_baseline) names_.push_back("energy/baseline");
-    for (const auto &name : names_) {
-      auto output = torch::make_intrusive<mta::ModelOutputHolder>();
-      output->set_unit("eV");
-      output->set_sample_kind("atom");
-      outputs_.insert(name, output);
-    }
+    for (const auto &name : names_) outputs_.insert(name, in_eV("atom"));
+    info_.has_remainders = ensemble && offered.contains(REMAINDERS);
     const auto ints = torch::TensorOptions().dtype(at::kInt).device(device_);
     xyz_ = torch::make_intrusive<mts::LabelsHolder>("xyz", at::arange(3, ints).reshape({3, 1}));
     distance_ = torch::make_intrusive<mts::LabelsHolder>("distance", at::zeros({1, 1}, ints));
@@ -277,22 +273,7 @@ class TorchModel : public Evaluator {
     const Quiet quiet;
     try {
       torch::AutoGradMode mode(gradients);
-      // the optimiser compiles again for every new number of atoms or pairs. That takes seconds on
-      // a CPU, where no step is faster for it, and up to minutes on a GPU.
-      const torch::jit::GraphOptimizerEnabledGuard optimiser(false);
-      auto structure = system(cluster, gradients);
-      c10::optional<mts::Labels> selected;
-      if (cluster.select) {
-        auto pairs = at::zeros({cluster.n_centers, 2}, at::kInt);
-        pairs.select(1, 1) = at::arange(cluster.n_centers, at::kInt);
-        selected = torch::make_intrusive<mts::LabelsHolder>(
-            std::vector<std::string>{"system", "atom"}, pairs.to(device_),
-            metatensor::assume_unique{});
-      }
-      auto options =
-          torch::make_intrusive<mta::ModelEvaluationOptionsHolder>("angstrom", outputs_, selected);
-      const auto result =
-          module_.forward({std::vector<mta::System>{structure}, options, false}).toGenericDict();
+      const auto result = run(cluster, outputs_, gradients, cluster.select);
       std::vector<torch::Tensor> columns;
       for (const auto &name : names_) {
         auto map = result.at(name).toCustomClass<mts::TensorMapHolder>();
@@ -335,6 +316,22 @@ class TorchModel : public Evaluator {
     return gradient_;
   }
 
+  std::vector<double> remainders_eV(const Cluster &cluster) override
+  {
+    const Quiet quiet;
+    try {
+      const torch::NoGradGuard no_gradients;
+      torch::Dict<std::string, mta::ModelOutput> outputs;
+      outputs.insert(REMAINDERS, in_eV("system"));
+      const auto result = run(cluster, outputs, false, true).at(REMAINDERS);
+      const auto map = result.toCustomClass<mts::TensorMapHolder>();
+      const auto values = mts::TensorMapHolder::block_by_id(map, 0)->values().to(at::kDouble);
+      return to_vector(values.sub(values.mean()));
+    } catch (const std::exception &failure) {
+      throw std::runtime_error("the model does not run: " + reason(failure));
+    }
+  }
+
   // The C++ kernel that can replace this model. Throws Unlike if there is none.
   std::unique_ptr<Evaluator> kernel()
   {
@@ -343,6 +340,37 @@ class TorchModel : public Evaluator {
   }
 
  private:
+  static constexpr const char *REMAINDERS = "quorum::remainders";
+
+  static mta::ModelOutput in_eV(const std::string &sample_kind)
+  {
+    auto output = torch::make_intrusive<mta::ModelOutputHolder>();
+    output->set_unit("eV");
+    output->set_sample_kind(sample_kind);
+    return output;
+  }
+
+  // With `select`, the model is told which atoms are centers.
+  c10::impl::GenericDict run(const Cluster &cluster,
+                             const torch::Dict<std::string, mta::ModelOutput> &outputs,
+                             bool gradients, bool select)
+  {
+    // the optimiser compiles again for every new number of atoms or pairs. That takes seconds on
+    // a CPU, where no step is faster for it, and up to minutes on a GPU.
+    const torch::jit::GraphOptimizerEnabledGuard optimiser(false);
+    auto structure = system(cluster, gradients);
+    c10::optional<mts::Labels> selected;
+    if (select) {
+      auto pairs = at::zeros({cluster.n_centers, 2}, at::kInt);
+      pairs.select(1, 1) = at::arange(cluster.n_centers, at::kInt);
+      selected = torch::make_intrusive<mts::LabelsHolder>(
+          std::vector<std::string>{"system", "atom"}, pairs.to(device_), metatensor::assume_unique{});
+    }
+    auto options =
+        torch::make_intrusive<mta::ModelEvaluationOptionsHolder>("angstrom", outputs, selected);
+    return module_.forward({std::vector<mta::System>{structure}, options, false}).toGenericDict();
+  }
+
   torch::Tensor leaf(const torch::Tensor &values, bool gradients)
   {
     // copy, as the caller owns the memory of `values`

@@ -57,7 +57,7 @@ def closer(frames):
 
 def compare(name, template, n_cells, steps, own_steps, n_members):
     script = (INPUTS / f"in.{template}").read_text().replace("0 4 0 4 0 4", f"0 {n_cells} " * 3)
-    script = re.sub(r"(?m)^restart.*", "", script)
+    script = re.sub(r"(?m)^restart.*", "", script).replace("nbmotaw3", "nbmotaw2")
     script = re.sub(r"run +3000", "run 1500", re.sub(r"run +2000", "run 1000", script))
     if template == "npt":
         script = re.sub(r"thermo +20", "thermo 100", script)

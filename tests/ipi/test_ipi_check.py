@@ -51,7 +51,7 @@ OTHERS = {INPUTS / f"{name}.xml" for name in ("swaps", "remd", "pin", "water")}
 
 @pytest.mark.parametrize("path", sorted(set(INPUTS.glob("*.xml")) - OTHERS), ids=lambda p: p.name)
 def test_inputs_to_copy(folder, path):
-    text = path.read_text().replace("model: nbmotaw2", "model: model.pt")
+    text = path.read_text().replace("model: nbmotaw3", "model: model.pt")
     (folder / "input.xml").write_text(text)
     sizes = {"path_integrals.xml": "1 systems, 8 beads", "temperatures.xml": "4 systems, 4 beads"}
     assert check_input("input.xml")[1].startswith(sizes.get(path.name, "1 systems, 1 beads"))

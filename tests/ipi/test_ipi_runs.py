@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from ase.build import bulk
 from ase.io import read, write
 from ipi.utils.units import unit_to_user
 
@@ -32,6 +33,8 @@ from ipi_tools import (
 )
 from quorum_md.cli import main
 from quorum_md.files import sha256_of
+from quorum_md.models.load import load_potential
+from quorum_md.units import HARTREE_EV
 from swap_tools import toy, write_start
 
 POTENTIAL = "step, potential{electronvolt}"
@@ -134,7 +137,22 @@ def test_extras_of_i_pi(folder):
     assert read_members(folder / "simulation.committee_virial_0")[1].shape == (15, 9)
 
 
-REPLACEMENTS = {"model: nbmotaw2": "model: model.pt", "<total_steps> 10000": "<total_steps> 20"}
+@pytest.mark.parametrize("program", [("i-pi",), ("quorum", "i-pi")])
+def test_members_from_all_weights_are_there_at_the_steps_that_print_them(tmp_path, program):
+    (atoms := bulk("Mo", cubic=True) * 2).write(tmp_path / "start.xyz")
+    outputs = "<trajectory filename='x' format='ase' stride='1'> positions </trajectory>"
+    text = simulation(
+        force_field=direct(model="nbmotaw3"), systems=system(), steps=12, stride=5, outputs=outputs
+    )
+    run_input(tmp_path, text, program)
+    steps, members = read_members(tmp_path / "simulation.committee_pot_0")
+    frames = read(tmp_path / "simulation.x_0.extxyz", "::5")
+    exact = [x.member_energies_eV for x in load_potential("nbmotaw3").evaluate(frames)]
+    assert steps.tolist() == [0, 5, 10] and len(frames[0]) == len(atoms)
+    np.testing.assert_allclose(members * HARTREE_EV, exact, rtol=0, atol=2e-4)
+
+
+REPLACEMENTS = {"model: nbmotaw3": "model: model.pt", "<total_steps> 10000": "<total_steps> 20"}
 
 
 def prepared(folder, name, address=""):

@@ -384,7 +384,7 @@ def test_input_to_copy(folder):
     """inputs/ipi/swaps.xml with the toy alloy, by `quorum i-pi` and by plain i-PI."""
     text = (INPUTS / "swaps.xml").read_text()
     for old, new in [
-        ("model: nbmotaw2", "model: model.pt"),
+        ("model: nbmotaw3", "model: model.pt"),
         ("<total_steps> 10000", "<total_steps> 20"),
         ("[ Nb, Mo, Ta, W ]", "[ Cu, Ni ]"),
         ("<pes_path>quorum_ipi_pes.py", f"<pes_path>{PES}"),

@@ -91,8 +91,8 @@ def test_fluctuations_against_strained_runs_and_runs_of_members(tmp_path):
     # a soft and a stiff member, each in a run of its own
     for k in (24, 16):
         model = tmp_path / f"member-{k}.pt"
-        assert main(["import", "nbmotaw2", "--member", str(k), "-o", str(model)]) == 0
-        text = ELASTIC.replace("quorum nbmotaw2", f"quorum {model}").replace(" c_members[*]", "")
+        assert main(["import", "nbmotaw3", "--member", str(k), "-o", str(model)]) == 0
+        text = ELASTIC.replace("quorum nbmotaw3", f"quorum {model}").replace(" c_members[*]", "")
         text = text.replace("compute         members", "#")
         own = quorum_md.average(
             log_of(text, tmp_path / f"{k}", steps=15000), "elastic_constants:cubic"

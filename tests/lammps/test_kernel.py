@@ -4,12 +4,13 @@ import os
 import subprocess
 import zipfile
 
+import ase.io
 import numpy as np
 import pytest
 from ase import Atoms
 from ase.build import bulk
 
-from density_models import random_potential, write_model
+from density_models import random_potential, with_remainders, write_model
 from lammps_structures import structures
 from lammps_tools import NKTV2P, Run, read_dump, run_lammps, write_data
 from quorum_md.models import load_potential
@@ -373,3 +374,36 @@ def test_library_serves_older_processors():
             assert "avx512::" in function, function
         elif "%ymm" in line:
             assert "avx512::" in function or "avx2::" in function, function
+
+
+@pytest.mark.parametrize(("model", "ranks"), [("m.pt", 3), ("m.pt kernel off", 2), ("m.py", 2)])
+def test_members_from_all_weights_reach_every_reader(tmp_path, model, ranks):
+    """Thermo and a fix read them at different steps, while swaps ask for the energy in between."""
+    potential = with_remainders(random_potential([79, 29, 47], 5, (5, 2, 7, 3, (13, 10)), 4.5))
+    potential = load_potential(write_model(tmp_path / "m.pt", potential, [79, 29, 47]))
+    (tmp_path / "m.py").write_text("members = ['m.pt']")
+    atoms = bulk("Cu", a=3.9, cubic=True) * 3
+    atoms.symbols[::3] = "Ag"
+    atoms.rattle(0.1)
+    write_data(tmp_path / "a.data", atoms, ["Cu", "Ag"])
+    script = f"""units metal
+read_data a.data
+pair_style quorum {model}
+pair_coeff * * Cu Ag
+compute m all pair quorum
+fix move all nve
+fix swap all atom/swap 1 1 1 50000 types 1 2
+fix log all ave/time 3 1 3 c_m[*] file m.txt format " %.15g"
+dump d all custom 1 a.dump id type x y z
+dump_modify d format float %.17g
+thermo_style custom step c_m[*]
+thermo_modify format float %.17g
+thermo 5
+run 7
+"""
+    (table,) = run_lammps(script, tmp_path, ranks).tables()
+    rows = np.vstack([np.transpose([*table.values()]), np.loadtxt(tmp_path / "m.txt")])
+    frames = ase.io.read(tmp_path / "a.dump", ":", "lammps-dump-text", specorder=["Cu", "Ag"])
+    exact = [x.member_energies_eV for x in potential.evaluate([frames[int(k)] for k in rows[:, 0]])]
+    assert rows[:, 0].tolist() == [0, 5, 7, 0, 3, 6]
+    np.testing.assert_allclose(rows[:, 1:], exact, rtol=0, atol=1e-7)

@@ -10,7 +10,7 @@ that grows with the system.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import fields
+from dataclasses import fields, replace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -23,6 +23,7 @@ from .expansion import MemberAverages, Overlap, condense, evaluate, memory, over
 from .reweighting import Reweighted, by_method, summarise
 
 _STEP = 2.0**-13  # of derivatives, in standard deviations of the variables
+_CLOSER = 2.0**-10  # factor on the members' deviations, which leaves only their first order
 _CHUNK = 1 << 23  # numbers in an array over frames, members and components: 64 MB
 
 
@@ -130,31 +131,65 @@ def response_and_noise(
     memories = [memory(condense(x[:, None], run, direct=False)) for x in variables]
     inefficiency = max(x["inefficiency"] for x in memories)
     relaxations = min(x["relaxations"] for x in memories)
-    size = max(1, _CHUNK // (run.n_frames * (run.n_members + 1)))
+    method = "cumulant" if method == "auto" and run._is_linear else method
 
     def average(method: str) -> Reweighted:
-        linearised, parts, least = _Linearised(response, run, method), [], []
-        for start in range(0, linearised.curvature.shape[1], size):
-            components = slice(start, start + size)
-            values = linearised.in_frames(components)
-            own = {
-                "curvature": linearised.curvature[:, components],
-                "third_order": linearised.third[:, components],
-            }
-            sums = condense(values, run, direct=method == "direct")
-            parts.append(evaluate(sums, method=method, order=order, **own))
-            least += [_least_error2(series, run, overlaps) for series in values[:, -1].T]
-        names = [array.name for array in fields(MemberAverages)]
-        joined = (np.concatenate([getattr(part, x) for part in parts], axis=-1) for x in names)
+        averages, least, shape = _averages(response, run, overlaps, method, order)
+        if run._is_linear and (method, order) == ("cumulant", 1):
+            averages = _to_first_order(averages, response, run, overlaps)
         more: dict[str, Any] = {"inefficiency": inefficiency, "relaxations": relaxations}
-        about = run.kT_eV, run.n_frames, method, order, linearised.shape
-        more["least_error2"] = np.array(least)
-        averages = MemberAverages(*joined)
+        about = run.kT_eV, run.n_frames, method, order, shape
         noises[method] = np.sqrt(averages.sampling_centred)
-        return summarise(averages, overlaps, *about, **more)
+        return summarise(averages, overlaps, *about, least_error2=least, **more)
 
     result = by_method(method, average)
     return result, noises[result.method]
+
+
+def _averages(
+    response: Response, run: CommitteeRun, overlaps: Overlap, method: str, order: int
+) -> tuple[MemberAverages, Array, tuple[int, ...]]:
+    """A response under all members, its least squared errors, and its shape."""
+    size = max(1, _CHUNK // (run.n_frames * (run.n_members + 1)))
+    linearised, parts, least = _Linearised(response, run, method), [], []
+    for start in range(0, linearised.curvature.shape[1], size):
+        components = slice(start, start + size)
+        values = linearised.in_frames(components)
+        own = {
+            "curvature": linearised.curvature[:, components],
+            "third_order": linearised.third[:, components],
+        }
+        sums = condense(values, run, direct=method == "direct")
+        parts.append(evaluate(sums, method=method, order=order, **own))
+        least += [_least_error2(series, run, overlaps) for series in values[:, -1].T]
+    names = [array.name for array in fields(MemberAverages)]
+    joined = (np.concatenate([getattr(part, x) for part in parts], axis=-1) for x in names)
+    return MemberAverages(*joined), np.array(least), linearised.shape
+
+
+def _to_first_order(
+    averages: MemberAverages, response: Response, run: CommitteeRun, overlaps: Overlap
+) -> MemberAverages:
+    """Count as second order what is not linear in the members' own variables, such as energies."""
+    if response.variables.shape[1] == 1:
+        return averages
+
+    def closer(values: Array) -> Array:
+        mean = values.mean(axis=1, keepdims=True)
+        return np.asarray(mean + _CLOSER * (values - mean))
+
+    near = ensemble(closer(run.energies_eV), run.kT_eV, "mean", run.weights)
+    response = response._replace(variables=closer(response.variables))
+    small = _averages(response, near, overlaps, "cumulant", 1)[0]
+    first, higher = small.first / _CLOSER, averages.higher.copy()
+    higher[0, 0] += averages.first - first
+    return replace(
+        averages,
+        values=averages.values[-1] + np.pad(first, [(0, 1), (0, 0)]),
+        first=first,
+        higher=higher,
+        sampling_centred=small.sampling_centred / _CLOSER**2,
+    )
 
 
 def _least_error2(y: Array, run: CommitteeRun, overlap: Overlap) -> float:

@@ -11,12 +11,12 @@ import numpy as np
 from ..arrays import Array
 from .ensemble import CommitteeRun
 from .timeseries import block_length, variance_of_mean
+from .verdict import _ADDS_A_QUARTER
 
 _HARMONIC = 1.5  # configurational heat capacity of an atom, in k
 _MOST_HEAT = 4.5  # the same, beyond which a transition is near; liquids have 2 to 3.5
 _FEWEST_ATOMS = 30
 _STIFFNESS = 0.3  # largest ε, which is then the ratio of successive orders
-_SECOND = 0.75  # largest spread of the second order over the model error; that adds 25 % to it
 _SHAPE, _SIGMAS = 0.5, 4.0  # skewness and kurtosis count beyond this size, and these errors
 
 
@@ -38,14 +38,25 @@ def harmonic_size(run: CommitteeRun, n_atoms: int) -> float:
     """
     if n_atoms < _FEWEST_ATOMS or not run.weights.one_state and len(run.weights.lengths) > 1:
         return 0.0
-    rows = slice(None, None, block_length(run.n_frames))
-    series = np.column_stack([run.driving_eV[rows] / run.kT_eV, run.reduced(rows)[:, :-1]])
-    heat, widths = series[:, 0].var() / n_atoms, series.std(axis=0)
-    # the expansion is harmless for members that differ by less than kT
-    scaled = (series - series.mean(axis=0))[:, widths > 1] / widths[widths > 1]
-    if heat > _MOST_HEAT or (scaled.size and not _is_gaussian(scaled)):
+    heat = (run.driving_eV[:: block_length(run.n_frames)] / run.kT_eV).var() / n_atoms
+    if heat > _MOST_HEAT or not has_gaussian_energies(run):
         return 0.0
     return float(_HARMONIC * n_atoms * _HARMONIC / max(heat, _HARMONIC))
+
+
+def has_gaussian_energies(run: CommitteeRun) -> bool:
+    """True if the energy and every h are Gaussian, in the run that has the most weight."""
+    rows = slice(0, run.n_frames)
+    if not run.weights.one_state:
+        ends = np.cumsum([0, *run.weights.lengths])
+        heaviest = np.add.reduceat(run.weights.values, ends[:-1]).argmax()
+        rows = slice(ends[heaviest], ends[heaviest + 1])
+    rows = slice(rows.start, rows.stop, block_length(rows.stop - rows.start))
+    series = np.column_stack([run.driving_eV[rows] / run.kT_eV, run.reduced(rows)[:, :-1]])
+    widths = series.std(axis=0)
+    # the expansion is harmless for members that differ by less than kT
+    scaled = (series - series.mean(axis=0))[:, widths > 1] / widths[widths > 1]
+    return not scaled.size or _is_gaussian(scaled)
 
 
 def _is_gaussian(scaled: Array) -> bool:
@@ -72,4 +83,6 @@ def nonlinearity(size: float, sigma_h: Array, sigma_a: float, model_error: float
     if not (size and model_error > 0):
         return np.inf
     second = sigma_a * np.std(sigma_h**2) / np.sqrt(size)
-    return float(max(sigma_h.max() / np.sqrt(size) / _STIFFNESS, second / model_error / _SECOND))
+    return float(
+        max(sigma_h.max() / np.sqrt(size) / _STIFFNESS, second / model_error / _ADDS_A_QUARTER)
+    )

@@ -10,11 +10,14 @@ from numpy.typing import ArrayLike
 from .. import former
 from ..arrays import Array
 from ..errors import QuorumError
+from ._linear_members import are_linear
 from .ensemble import ALIKE, check_method, differences, finite, reference_energies, thermal_energy
 from .expansion import Moments, OverlapSums, evaluate
 from .moments import Chunk, SeriesSums, Sums, block_sums, concat_blocks
 from .reweighting import Reweighted, by_method, summarise, with_mean
 from .timeseries import MAX_BLOCKS
+
+_RECOGNISED = 64  # first frames, which show if the members are a linear response
 
 
 class RunningAverage:
@@ -47,6 +50,7 @@ class RunningAverage:
         # subtracted from V − V_ref and from the observable: their size in the first frames
         self._offset, self._origin = np.empty(0), np.empty(0)
         self._agree, self._top = True, 0.0
+        self._first_eV: list[list[float]] = []
         self._overlap = OverlapSums()
         self._blocks: list[Sums] = []
         self._length = 1  # frames in a block; doubled whenever there are too many blocks
@@ -100,6 +104,7 @@ class RunningAverage:
             h[:, -1] = 0.0
         self._sum_up((w, h, a - self._origin, np.empty((len(w), 0))))
         self._overlap.add(w, h[:, :-1])
+        self._first_eV += energies[: max(0, _RECOGNISED - self.n_frames)].tolist()
         self.n_frames += len(w)
 
     def _sum_up(self, chunk: Chunk) -> None:
@@ -143,4 +148,6 @@ class RunningAverage:
             estimate = evaluate(moments, method=method, order=self.order)
             return summarise(estimate, overlap, self.kT_eV, n, method, self.order, self._shape)
 
-        return by_method(self.method, average)
+        is_linear = self.method == "auto" and self.reference == "mean" and not self.paired
+        is_linear = is_linear and are_linear(np.array(self._first_eV))
+        return by_method("cumulant" if is_linear else self.method, average)

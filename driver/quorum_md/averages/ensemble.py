@@ -6,6 +6,7 @@ import logging
 import warnings
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import pairwise
 from numbers import Real
 from typing import Any
@@ -17,6 +18,7 @@ from .. import former
 from ..arrays import Array
 from ..checks import expect, one_of
 from ..errors import QuorumError
+from ._linear_members import are_linear
 
 FrameRows = slice | NDArray[np.intp]  # frames by their numbers
 
@@ -339,6 +341,11 @@ class CommitteeRun:
     @property
     def n_frames(self) -> int:
         return self.energies_eV.shape[0]
+
+    @cached_property
+    def _is_linear(self) -> bool:
+        """True if the members count to first order only; see `_linear_members`."""
+        return self.driven_by_mean and are_linear(self.energies_eV)
 
     def reduced(self, rows: FrameRows) -> Array:
         """(c, K + 1) h = (V − V_ref)/kT of the K members and, last, of their mean.

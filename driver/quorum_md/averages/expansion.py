@@ -22,6 +22,7 @@ import numpy as np
 
 from ..arrays import Array
 from ..errors import QuorumError
+from ._uniformity import has_gaussian_energies
 from .ensemble import CHUNK_FRAMES, CommitteeRun, FrameRows, FrameWeights, chunks
 from .equilibration import drift, heaviest
 from .moments import Chunk, SeriesSums, Summation, Sums, concat_blocks
@@ -213,6 +214,7 @@ class Overlap:
     one_state: bool = False  # all runs sampled one state
     _harmonic_size: float = 0.0  # of a uniform phase, for a sum over its atoms; see `_uniformity`
     _thermal_share: float = 1.0  # of that sum
+    _is_linear: bool = False  # the members are a linear response, and their energies Gaussian
 
 
 def overlap(run: CommitteeRun) -> Overlap:
@@ -221,7 +223,12 @@ def overlap(run: CommitteeRun) -> Overlap:
     for rows in chunks(run.n_frames, CHUNK_FRAMES):
         sums.add(run.weights.values[rows], run.reduced(rows)[:, :-1])
     weights = run.weights
-    return replace(sums.result(), n_runs=len(weights.sources()), one_state=weights.one_state)
+    return replace(
+        sums.result(),
+        n_runs=len(weights.sources()),
+        one_state=weights.one_state,
+        _is_linear=run._is_linear and has_gaussian_energies(run),
+    )
 
 
 class OverlapSums:

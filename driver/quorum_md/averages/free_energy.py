@@ -16,6 +16,7 @@ from .._reasons import Kind, Reason, verdict_of
 from ..arrays import Array
 from ..checks import expect
 from ..errors import QuorumError
+from ._linear_members import are_linear
 from ._origin import Origin, check_same_committee, joined_origin
 from ._result import Result
 from .ensemble import METHODS, CommitteeRun, FrameWeights, check_method, ensemble, finite
@@ -158,7 +159,8 @@ def free_energies(
         method: "cumulant" expansion, or "direct", which is exact but needs effective samples.
         order: order of the cumulant expansion: 1 (⟨ΔV_i⟩) or 2 (exact if ΔV_i is Gaussian). The
             first order lacks −var ΔV_i/2kT. No error includes this term, which is similar for all
-            members.
+            members. Those of `quorum fit` are a linear response: they differ from their mean to
+            first order only.
 
     Raises:
         QuorumError: as `reweight`.
@@ -179,6 +181,9 @@ def free_energies(
         values = values - np.log(mean_e)
     elif order == 2:
         values = values - 0.5 * total.unbias * variance
+    if is_linear := (method, order) == ("cumulant", 2) and are_linear(run.energies_eV):
+        h = run.reduced(slice(None))
+        values = values + 0.5 * total.unbias * run.weights.values @ (h - h[:, -1:]) ** 2
 
     def influence(s: Sums, length: int) -> tuple[Array, ...]:
         unit = n_frames / (total.w[0] * length)
@@ -186,7 +191,8 @@ def free_energies(
         if method == "direct":
             of_values = -unit * (s.e / mean_e - s.w[:, None])
         elif order == 2:
-            of_values = linear - 0.5 * unit * (s.h[:, 2] - variance * s.w[:, None])
+            squares = s.h[:, 2] - variance * s.w[:, None]
+            of_values = linear - 0.5 * unit * (squares[:, -1:] if is_linear else squares)
         members = of_values[:, :-1]
         return members, members - members.mean(axis=1, keepdims=True), linear[:, :-1]
 

@@ -119,7 +119,8 @@ def reweight(
             them, or its energies in eV (n,), e.g. of a weighted baseline.
         method: "direct" reweighting is exact, but leaves only n e^{−var h} effective samples. The
             "cumulant" expansion suits large systems. "auto" takes direct reweighting if it is
-            reliable for all members, else the method with the better verdict.
+            reliable for all members, else the method with the better verdict. The members of
+            `quorum fit` are a linear response, and for them it takes the first order.
         weights: (n,) weights of the frames; equal if None. `FrameWeights` also describe several
             runs, and weights that were estimated from the frames: see `bias_weights`,
             `temperature_weights` and `mbar_weights`. kT_eV is that of the weighted frames.
@@ -152,12 +153,15 @@ def reweight(
     else:
         source, shape = values.reshape(len(values), -1), values.shape[1:]
 
+    method = "cumulant" if method == "auto" and run._is_linear else method
     is_energy = bool(n_atoms) and committee == "paired" and _holds_energies(source, run)
 
     def average(method: str) -> Reweighted:
         if committee == "independent":
             return _independent(values, run, overlaps, method, order)
-        result = estimate(source, run, method=method, order=order, about_mean=is_energy)
+        result = estimate(
+            source, run, method=method, order=order, about_mean=is_energy or run._is_linear
+        )
         return summarise(result, overlaps, run.kT_eV, run.n_frames, method, order, shape)
 
     return by_method(method, average)
@@ -245,6 +249,7 @@ def summarise(
         drift=float(np.sqrt(_ratio(*result.trend.sum(axis=1)))),
         average=_heaviest(result.heaviest[0], result.sampling_reference),
         members=_heaviest(result.heaviest[1], np.nan_to_num(uncorrected) ** 2),
+        _is_linear=overlap._is_linear,
         _nonlinearity=nonlinearity(
             overlap._harmonic_size,
             overlap.sigma_h,

@@ -12,6 +12,7 @@ from ..arrays import Array
 # second over first order of the cumulant expansion
 SECOND_TO_FIRST_DOUBTFUL = 0.3
 SECOND_TO_FIRST_INVALID = 1.0
+_ADDS_A_QUARTER = 0.75  # the same ratio, if it would add 25 % to the model error in quadrature
 # independent effective samples of a member in direct reweighting
 EFFECTIVE_DOUBTFUL = 50.0
 EFFECTIVE_INVALID = 10.0
@@ -70,6 +71,8 @@ class Evidence:
     members: Heaviest = Heaviest()  # the same for the differences between the members' averages
 
     _nonlinearity: float = np.inf  # below 1 if higher orders are small; see `_uniformity`
+
+    _is_linear: bool = False  # see `Overlap`
 
     def ratio(self, order: Order) -> float:
         """Size of a higher order over that of the first."""
@@ -196,15 +199,18 @@ def _expansion(e: Evidence) -> Reason | None:
         and (order.size > 0.5 * e.sampling or e.ratio(order) > SECOND_TO_FIRST_INVALID)
     ]
     largest = max(significant, key=lambda order: order.size, default=None)
-    if largest and e.ratio(largest) > SECOND_TO_FIRST_DOUBTFUL:
+    # the value of a single linear member is no prediction: only their spread must hold
+    limit = _ADDS_A_QUARTER if e._is_linear else SECOND_TO_FIRST_DOUBTFUL
+    if largest and e.ratio(largest) > limit:
+        is_invalid = e.ratio(largest) > SECOND_TO_FIRST_INVALID and not e._is_linear
         return Reason(
             Kind.HIGHER_ORDERS,
             f"cumulant expansion: the {largest.name} order is {100 * e.ratio(largest):.0f} % of "
-            f"the first (limit {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} %), {spread}",
-            _OWN_RUNS,
-            level="invalid" if e.ratio(largest) > SECOND_TO_FIRST_INVALID else "doubtful",
+            f"the first (limit {100 * limit:.0f} %), {spread}",
+            "fit the committee to more data of this state" if e._is_linear else _OWN_RUNS,
+            level="invalid" if is_invalid else "doubtful",
         )
-    if e._nonlinearity < 1:
+    if e._nonlinearity < 1 or e._is_linear:
         return None
     for order in e.higher[:2]:  # the last, third order of all of h, is always noisy
         if order.noise > max(0.5 * e.first, e.sampling) and least < EFFECTIVE_DOUBTFUL:

@@ -85,6 +85,7 @@ def run_fit(args: argparse.Namespace) -> None:
         shown=True,
         kept_state=state,
         charges=charges,
+        last_layer=args.last_layer,
         training=Training(**training),
         **options,
     )
@@ -217,7 +218,10 @@ def _compare_zeros(parts: list[MetatomicPotential], species: tuple[str, ...]) ->
 
 def run_calibrate(args: argparse.Namespace) -> None:
     """Scale the spread to the errors on held-out structures; write the committee, and draw."""
-    options = {name: getattr(args, name) for name in ("energy_key", "device", "extensions")}
+    options = {
+        name: getattr(args, name)
+        for name in ("data", "energy_key", "forces_key", "device", "extensions")
+    }
     calibration = calibrate(args.model, args.heldout, args.output, **options, **unsaid(args))
     n_structures, n_members = calibration.members_eV.shape
     print(*calibration.notes, calibration.table, sep="\n")

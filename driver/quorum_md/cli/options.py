@@ -29,7 +29,7 @@ Add = Callable[..., Any]  # add_argument of a parser, or of a group of options
 
 # help of every argument that names a model
 MODEL = (
-    "nbmotaw2, hea25, water, a metatomic file (.pt), a MACE file (.model), a Python file that "
+    "nbmotaw3, hea25, water, a metatomic file (.pt), a MACE file (.model), a Python file that "
     "defines `members` (ASE calculators or model files), or several of these in quotes"
 )
 _CODE = "compiled code that the model needs; like the model, it runs with your permissions"
@@ -51,6 +51,7 @@ _SHARED: dict[str, dict[str, Any]] = {
         **{"action": Elements, "nargs": "+", "metavar": "X"},
         "help": "element of each type in a LAMMPS dump",
     },
+    "--forces-key": {"metavar": "KEY", "help": "name of the forces"},
     "--energy-key": {"metavar": "KEY", "help": "name of the energies, if it cannot be guessed"},
     "--extensions": {"metavar": "FOLDER", "help": _CODE},
     "--json": {"type": ReportFile, "metavar": "FILE", "help": _REPORT},
@@ -196,7 +197,7 @@ def add_check(parser: Parser, add: Add) -> None:
     _add_report_before_inputs(add)
     add = parser.add_argument_group("the model and the results in the file").add_argument
     add_shared(add, "--device", "--dtype", "--extensions", "--energy-key")
-    add("--forces-key", metavar="KEY", help="name of the forces")
+    add_shared(add, "--forces-key")
     add_unsaid(parser, elements=False)
 
 
@@ -252,7 +253,7 @@ def add_fit(parser: Parser, add: Add) -> None:
     add("--threads", type=int, help="threads that share the work [all cores]")
     add = parser.add_argument_group("details of the fit").add_argument
     add_shared(add, "--energy-key")
-    add("--forces-key", metavar="KEY", help="name of the forces")
+    add_shared(add, "--forces-key")
     add("--learning-rate", type=float, default=0.01, help="[0.01]; a tenth with --fine-tune")
     weight = (
         "weight of squared energy errors per atom, (eV/atom)⁻², against squared force "
@@ -263,6 +264,8 @@ def add_fit(parser: Parser, add: Add) -> None:
     add("--energy-weight", type=float, **energy)
     fence = "no made-up structures that keep matter from boiling or collapsing outside the data"
     add("--no-fence", dest="fence", action="store_false", help=fence)
+    narrow = "members differ only in the last layer: a smaller file, but too small model errors"
+    add("--last-layer", action="store_true", help=narrow)
     add("--no-stress", dest="stress", action="store_false", help="ignore stress in the data")
     rare = "give rare groups the weight (median size / size)^X [0.7]"
     add("--balance", type=float, default=0.7, metavar="X", help=rare)
@@ -310,12 +313,15 @@ def add_calibrate(parser: Parser, add: Add) -> None:
     Examples:
       quorum calibrate committee.pt heldout.extxyz -o calibrated.pt
       quorum calibrate members.py heldout.extxyz -o calibrated.py
+      quorum calibrate former.pt data.extxyz --data data.extxyz -o new.pt
     """
     add("model", metavar="MODEL", help="committee of 4 members or more")
     add("heldout", metavar="HELDOUT.extxyz", help="structures that no member was trained on")
     written = "file to write; a Python file, unless MODEL is one metatomic file"
     add("-o", "--output", required=True, type=_CalibratedFile, metavar="OUT", help=written)
-    add_shared(add, "--energy-key", "--device", "--extensions")
+    fitted = "the files of its `quorum fit`: draw new members, which differ in all weights"
+    add("--data", nargs="+", default=[], metavar="FILE", help=fitted)
+    add_shared(add, "--energy-key", "--forces-key", "--device", "--extensions")
     trust = "draw how far the spread can be trusted: .png, .pdf or .svg"
     add_figure(add, trust)
     _add_unsaid_of_data(parser)
@@ -394,7 +400,7 @@ def add_i_pi(parser: Parser, add: Add) -> None:
 def add_client(parser: Parser, add: Add) -> None:
     """The input of i-PI needs <ffsocket mode='unix'> <address>ADDRESS</address> </ffsocket>.
     Example:
-      quorum client --unix $SLURM_JOB_ID --model nbmotaw2 --template start.xyz
+      quorum client --unix $SLURM_JOB_ID --model nbmotaw3 --template start.xyz
     """
     where = parser.add_mutually_exclusive_group(required=True)
     where.add_argument("--unix", metavar="ADDRESS", help="UNIX socket, as in i-PI's <address>")

@@ -144,11 +144,11 @@ def _torch() -> str:
     from ..models import load_potential
     from ..models.compiled import CompiledPotential
 
-    potential = load_potential("nbmotaw2")
+    potential = load_potential("nbmotaw3")
     potential.evaluate(bulk("Nb", cubic=True))
     kind = "the compiled kernel" if isinstance(potential, CompiledPotential) else "torch"
     gpu = f"{torch.cuda.device_count() or 'no'} GPU"
-    return f"{version}, {gpu}; nbmotaw2 with {potential.n_members} members runs in {kind}"
+    return f"{version}, {gpu}; nbmotaw3 with {potential.n_members} members runs in {kind}"
 
 
 def _i_pi() -> str:

@@ -93,5 +93,27 @@ class Lookout:
                 output.out.flush()
 
 
+def spare_members(simulation: Any) -> None:
+    """Let the models in i-PI's process compute members only for steps at which extras are written.
+
+    Only dynamics is sure to evaluate the forces anew in every step.
+    """
+    drivers = [patches._driver_of(field) for field in simulation.fflist.values()]
+    models = [x.model for x in drivers if isinstance(getattr(x, "model", None), IpiModel)]
+    models = [model for model in models if model.potential._has_remainders]
+    strides = {
+        output.stride
+        for output in simulation.outputs
+        if getattr(output, "what", "").startswith("extras")
+    }
+
+    def plan(step: int) -> None:  # the output of this step may still need an evaluation
+        for model in models:
+            model._are_members_due = any((step + 1) % stride < 2 for stride in strides)
+
+    if models and all(map(_has_dynamics, simulation.syslist)):
+        patches._after_every_step(simulation, plan)
+
+
 def _has_dynamics(system: Any) -> bool:
     return any(type(x).__name__.endswith("Dynamics") for x in patches.motions(system.motion))

@@ -40,7 +40,7 @@ from ipi.utils.softexit import softexit
 
 from ..errors import QuorumError, warn
 from . import patches
-from ._lookout import Lookout
+from ._lookout import Lookout, spare_members
 from .input import from_words
 from .model import IpiModel, Reply
 
@@ -153,6 +153,7 @@ class PathDriver(Dummy_driver):
             if simulation is not None and simulation not in _JOINED:
                 _JOINED.add(simulation)
                 Lookout(simulation, _fail)
+                spare_members(simulation)
 
 
 # --- Clients on sockets ---------------------------------------------------------------------------

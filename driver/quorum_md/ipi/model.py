@@ -306,6 +306,7 @@ class IpiModel(IpiStructures):
     pbc: bool = True  # i-PI always has a cell; False ignores it
     outside: str = "warn"  # when the run leaves the data of the model: warn, stop or ignore
     collided = False  # whether a warning about atoms that are too close was given
+    _are_members_due = True  # False at steps whose extras nobody reads
     _is_watched = False  # whether i-PI's own process looks at the run, so that `_serve` need not
 
     def __post_init__(self) -> None:
@@ -330,6 +331,7 @@ class IpiModel(IpiStructures):
             virial=has_virial,
             member_forces=self.member_forces,
             member_virials=self.member_virials,
+            member_energies=self._are_members_due,
         )
         for atoms, prediction in zip(structures, predictions, strict=True):
             energy_eV, forces_eV_A = prediction.energy_eV, prediction.forces_eV_A
@@ -349,7 +351,7 @@ class IpiModel(IpiStructures):
         assert self.alarm is not None
         if not self.alarm.needs_members:
             return self.alarm.look(atoms, None)
-        (prediction,) = self.potential.evaluate(atoms, forces=False)
+        (prediction,) = self.potential.evaluate(atoms, forces=False, member_energies=False)
         return self.alarm.look(atoms, prediction.atom_member_energies_eV)
 
     def _serve(self, cells_bohr: Arrays, positions_bohr: Arrays) -> list[Reply]:

@@ -28,7 +28,7 @@ from ..mpi import _n_started
 from ..order_parameters import find_kernel, open_variables
 from ..runs.ipi_files import MOVING_CELL
 from . import BIAS_FILE, PES_FILE, patches
-from ._lookout import Lookout
+from ._lookout import Lookout, spare_members
 from .driver import Clients, PathDriver, end_i_pi, end_with_thread
 from .exchange import ExchangeRun, check_exchange
 from .input import copy_options, from_words, read_input, read_options, read_state, state_line
@@ -333,6 +333,7 @@ def run_ipi(
         if isinstance(driver, PathDriver):
             driver.model.start_known = True
     Clients._lookout = Lookout(simulation, end_i_pi)
+    spare_members(simulation)
     simulation.outputs.append(HeatCheck(path, simulation))
     room = SpareRoom(simulation)
     # as in i-PI's own program: threads of libraries may crash an interpreter that ends normally

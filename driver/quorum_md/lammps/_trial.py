@@ -15,7 +15,7 @@ from ..models import load_potential
 from ..units import EV_A3_GPA
 from ._program import alone
 
-_MODEL, _SIDE_A, _KAPPA_EV_A2 = "nbmotaw2", 9.72, 2.0
+_MODEL, _SIDE_A, _KAPPA_EV_A2 = "nbmotaw3", 9.72, 2.0
 _BIAS = (
     f"UNITS LENGTH=A ENERGY=eV\nd: DISTANCE ATOMS=1,2\nRESTRAINT ARG=d AT=2 KAPPA={_KAPPA_EV_A2}\n"
 )

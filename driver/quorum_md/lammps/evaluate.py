@@ -35,10 +35,14 @@ class _Model:
         self.evaluation: Evaluation
 
     def facts(self) -> list[float]:
-        """The first answer: number of columns, error of the baseline, known atomic numbers."""
+        """The first answer: number of columns, error of the baseline, known atomic numbers.
+
+        The number of columns is negative for members that have remainders.
+        """
         numbers = [atomic_numbers[s] for s in self.potential.species or chemical_symbols[1:]]
         sigma_eV = 0.0 if self.weighting is None else self.weighting.sigma_eV
-        return [self.potential.n_members + (self.weighting is not None), sigma_eV, *numbers]
+        n_columns = self.potential.n_members + (self.weighting is not None)
+        return [-n_columns if self.potential._has_remainders else n_columns, sigma_eV, *numbers]
 
     def answer(self, message: Array) -> Array:
         """Answer one message, whose first number is its type.
@@ -46,7 +50,10 @@ class _Model:
         Type 2 brings a factor for each column, and asks for the `gradient`. Types 0 and 1 bring
         pbc, cell, and (ID, Z, x, y, z) of each atom; 1 says that type 2 will follow. Their answer
         is the energies (N, columns), or the totals (1, columns) of a model without atomic energies.
+        Type 3 asks for the remainders (1, K) of the last structure.
         """
+        if message[0] == 3:
+            return self.potential._remainders([self.atoms], False).energies_eV
         if message[0] == 2:
             return self.gradient(message[None, 1:].copy())
         table = message[13:].reshape(-1, 5)

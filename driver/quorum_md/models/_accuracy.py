@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
+from itertools import islice
 from typing import Any
 
 import numpy as np
@@ -19,6 +20,8 @@ from ._sanity import cell, within
 from .potential import Potential
 
 FORCE_LEAST_EV_A = 1e-3  # rms below which forces are zero by symmetry, and have no slope
+SPREAD_WIDE = 2.0  # spread of forces over their error, beyond which it is pointed out
+_FOR_SPREAD = 8  # structures for that ratio; each takes a backward pass for every member
 SLOPE_OFF = 0.1  # distance of the slope from 1 beyond which it is pointed out
 
 
@@ -43,6 +46,8 @@ class Accuracy:
     # errors. Empty if there are none to speak of; None if the structures are too few to tell.
     offsets_eV: dict[str, float] | None
     n_given: int  # structures that could have been compared
+    # in a few structures: rms spread of the forces of single members, over the error of the mean's
+    force_spread_ratio: float = math.nan
 
     def table(self) -> str:
         """The errors as text with a ``#`` header, and what follows from them."""
@@ -69,11 +74,21 @@ class Accuracy:
                 f"The model is too {kind}: its forces are {100 * whole.force_slope:.0f} % of those "
                 "in the file; fit to such structures."
             )
+        if math.isfinite(ratio := self.force_spread_ratio):
+            lines.append(
+                f"The forces of single members spread by {ratio:.2g} times their mean's error."
+            )
+        if ratio > SPREAD_WIDE:
+            lines.append("A run of one member may be unstable: let the mean drive, and reweight.")
         return "\n".join(lines)
 
     def numbers(self) -> dict[str, Any]:
         """The numbers of `table`, for programs."""
-        return {"groups": [asdict(g) for g in self.groups], "offsets_eV": self.offsets_eV}
+        return {
+            "groups": [asdict(g) for g in self.groups],
+            "offsets_eV": self.offsets_eV,
+            "force_spread_ratio": self.force_spread_ratio,
+        }
 
 
 def compare(
@@ -108,17 +123,33 @@ def compare(
         error, size = (math.sqrt(x / (n_forces or math.nan)) for x in (squared_error, squared))
         slope = product / squared if size > FORCE_LEAST_EV_A else math.nan
         groups.append(Errors(group, int(member.sum()), energy_meV, error, size, slope))
+    ratio = _force_spread_ratio(potential, [frames[k] for k in rows][: 1 + len(rows) // 4])
     if offsets_eV is None:
-        return Accuracy(groups, None, len(frames))
+        return Accuracy(groups, None, len(frames), ratio)
     named = dict(zip(Atoms(elements).symbols, offsets_eV.tolist(), strict=False))
-    return Accuracy(groups, named, len(frames))
+    return Accuracy(groups, named, len(frames), ratio)
+
+
+def _force_spread_ratio(potential: Potential, frames: Sequence[Atoms]) -> float:
+    """`Accuracy.force_spread_ratio`, of the members as `quorum import --member` writes them."""
+    if potential.n_members < 2 or potential.weighting:
+        return math.nan
+    variance = squared_error = 0.0
+    pairs = ((atoms, atoms.calc.results.get("forces", 0.0)) for atoms in frames)
+    moved = (pair for pair in pairs if _rms(np.asarray(pair[1])) > FORCE_LEAST_EV_A)
+    for atoms, given in islice(moved, _FOR_SPREAD):
+        gradient = potential.forward([atoms], True).gradient
+        forces = np.array([gradient(row[None])[0][0] for row in np.eye(potential.n_members)])
+        variance += forces.var(axis=0, ddof=1).sum()
+        squared_error += np.square(forces.mean(axis=0) - given).sum()
+    return math.sqrt(variance / squared_error) if squared_error > FORCE_LEAST_EV_A**2 else math.nan
 
 
 def _row(potential: Potential, atoms: Atoms) -> tuple[float, ...]:
     """Given and own energy; number of given forces, and Σ (F − G)², Σ G², Σ F G of own forces F
     and given ones G."""
     results = atoms.calc.results
-    (own,) = potential.evaluate(atoms, forces="forces" in results)
+    (own,) = potential.evaluate(atoms, forces="forces" in results, member_energies=False)
     forces, given = np.zeros(0), np.ravel(results.get("forces", []))
     if own.forces_eV_A is not None:
         known = np.isfinite(given)

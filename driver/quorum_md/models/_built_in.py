@@ -15,6 +15,10 @@ _ELECTRONS = re.compile(r"__torch__\.quorum_md\.models\.electrons\.(\w+\.)?HotEl
 # Format of a file with charges; one without has format 1. The kernel and the pair style replace the
 # code of only those formats that they know.
 CHARGED_FORMAT = 2
+# Output with the part of the members' total energies in eV that the energies of atoms lack. Only
+# members from all weights have one. TorchScript needs the name written out.
+REMAINDERS = "quorum::remainders"
+REMAINDER_FORMAT = 1  # of their weights
 # key in the metadata of a model file
 SEEN_KEY = "quorum:fitted_to"  # digests (`labels.digest_of`) of the training data, as a JSON list
 

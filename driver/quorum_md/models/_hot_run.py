@@ -174,7 +174,7 @@ def _dynamics(
     thermal, kept = np.sqrt(kT_eV / masses), math.exp(-1 / RELAXATION)
     velocities, volume, kick_fs = thermal * rng.normal(size=(n, 3)), 1.0, 0.5 * step_fs
     while True:
-        (now,) = potential.evaluate(atoms, virial=stiffness_eV is not None)
+        (now,) = potential.evaluate(atoms, virial=stiffness_eV is not None, member_energies=False)
         assert now.forces_eV_A is not None
         velocities += kick_fs * now.forces_eV_A / masses
         yield now.energy_eV / n, float(np.mean(masses * velocities**2)), volume

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ctypes
 from collections.abc import Sequence
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from typing import Any
 
 import numpy as np
@@ -74,6 +74,16 @@ class _Batch:
             if not all(periodic):
                 cell_A = complete_cells(periodic_box(atoms)[None])
             self._boxes.append((periodic, tuple(cell_A.ravel().tolist())))
+
+    def remainders_eV(self) -> Array:
+        """(S, K) `Potential._remainders` of all structures."""
+        result = np.empty((len(self._boxes), self._kernel.n_members))
+        for k, (start, end) in enumerate(pairwise(self._starts)):
+            head = n_threads(), self._first_slot + k, end - start, *self._boxes[k]
+            atoms = self._numbers[start:end], self._positions_A[start:end]
+            one = _Atoms(*head, *atoms, None, result[k], None, None)
+            self._kernel.call("remainders", self._kernel.handle, ctypes.byref(one))
+        return result
 
     def evaluate(self, chosen: Sequence[int], cotangents: Array | None) -> list[_Results]:
         """Results of the chosen structures, as `DensityKernel.of_atoms` describes them."""

@@ -56,7 +56,12 @@ class ScaledPotential(JoinedPotential):
         return mean + self.calibrated.alpha * (columns - mean)
 
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
-        plain = super().forward(structures, gradients)
+        return self._scaled_evaluation(super().forward(structures, gradients))
+
+    def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+        return self._scaled_evaluation(super()._remainders(structures, gradients))
+
+    def _scaled_evaluation(self, plain: Evaluation) -> Evaluation:
         tables = plain.atom_energies_eV
         return Evaluation(
             self.scaled(plain.energies_eV),

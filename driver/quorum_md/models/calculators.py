@@ -12,6 +12,7 @@ import threading
 import warnings
 import weakref
 from collections.abc import Iterator, Sequence
+from functools import partial
 from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import Any
@@ -51,7 +52,7 @@ class AsePotential(Potential):
         if self._suffix and "energy_comm" not in offered:
             raise QuorumError(f"{self.name} gives only the mean of its models; list one for each")
 
-    def calculator(self, outside: str = "warn") -> Any:
+    def calculator(self, outside: str = "warn", members: bool = True) -> Any:
         alarm_of(self.name, self._data_range, outside)  # refuses what it cannot do
         return self.calculator_
 
@@ -159,6 +160,18 @@ def elemental_crystal(number: int) -> Atoms:
     return bulk(symbol, "fcc", a=2**1.5 * 1.05 * covalent_radii[number])
 
 
+def _joined_gradient(
+    parts: Sequence[Evaluation], cotangents: Array
+) -> tuple[list[Array], list[Array]]:
+    """`Evaluation.gradient` of columns that stand side by side."""
+    stops = np.cumsum([part.energies_eV.shape[1] for part in parts])
+    factors = zip(parts, np.split(cotangents, stops[:-1], axis=1), strict=True)
+    gradients = [part.gradient(own) for part, own in factors if own.any()]
+    forces = zip(*(f for f, _ in gradients), strict=True)
+    virials = zip(*(w for _, w in gradients), strict=True)
+    return [np.sum(f, axis=0) for f in forces], [np.sum(w, axis=0) for w in virials]
+
+
 class JoinedPotential(Potential):
     """Committee whose members are those of several potentials.
 
@@ -199,6 +212,7 @@ class JoinedPotential(Potential):
         self.interaction_range_A = max(p.interaction_range_A for p in parts)
         self.name = " + ".join(p.name for p in parts)
         self.has_virial = all(p.has_virial for p in parts)
+        self._has_remainders = weighting is None and any(p._has_remainders for p in parts)
         self.digest = hashlib.sha256(" ".join(p.digest for p in parts).encode()).hexdigest()
         if len({None if p._charges_e is None else p._charges_e.tobytes() for p in parts}) == 1:
             self._charges_e = parts[0]._charges_e
@@ -228,15 +242,12 @@ class JoinedPotential(Potential):
             rows = zip(*tables, shifts, strict=True)
             atom_energies = [np.concatenate(parts_of, axis=1) + shift for *parts_of, shift in rows]
 
-        def gradient(cotangents: Array) -> tuple[list[Array], list[Array]]:
-            stops = np.cumsum([part.energies_eV.shape[1] for part in parts])
-            factors = zip(parts, np.split(cotangents, stops[:-1], axis=1), strict=True)
-            gradients = [part.gradient(own) for part, own in factors if own.any()]
-            forces = zip(*(f for f, _ in gradients), strict=True)
-            virials = zip(*(w for _, w in gradients), strict=True)
-            return [np.sum(f, axis=0) for f in forces], [np.sum(w, axis=0) for w in virials]
+        return Evaluation(energies, atom_energies, partial(_joined_gradient, parts))
 
-        return Evaluation(energies, atom_energies, gradient)
+    def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+        parts = [p._remainders(structures, gradients) for p in self.parts]
+        energies = np.concatenate([part.energies_eV for part in parts], axis=1)
+        return Evaluation(energies, None, partial(_joined_gradient, parts))
 
     def _compare(self, structures: Sequence[Atoms], parts: Sequence[Evaluation]) -> None:
         """Refuse members with different zeros of energy; once for each composition."""

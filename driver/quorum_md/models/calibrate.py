@@ -2,9 +2,11 @@
 
 import json
 import math
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
@@ -14,15 +16,16 @@ from ..arrays import Array
 from ..averages import reliability
 from ..averages._rounding import rounded
 from ..errors import QuorumError, progress, warn
-from ..outputs import _CalibratedFile
+from ..outputs import ModelFile, _CalibratedFile
 from ..structures.consistency import better_unit
 from ..structures.labels import digest_of, groups_of, is_free_atom, take_results
 from ..structures.read import read_frames
 from ..tables import PathLike
 from ._built_in import SEEN_KEY
 from ._scaled import write_members
-from .committee import assemble
+from .committee import assemble, save
 from .compiled import CompiledPotential, compiled
+from .density._redraw import training_and_held_out, with_new_members
 from .density.fit import FIT_KEY
 from .load import find_model, load_quietly, several
 from .metatomic import MetatomicPotential
@@ -72,7 +75,9 @@ def calibrate(
     heldout: PathLike,
     output: PathLike,
     *,
+    data: Sequence[PathLike] = (),
     energy_key: str | None = None,
+    forces_key: str | None = None,
     device: str = "cpu",
     extensions: str | None = None,
     elements: Sequence[str] | None = None,
@@ -87,7 +92,10 @@ def calibrate(
         heldout: structures with DFT energies, to which the committee was not fitted.
         output: the file to write. Unless `model` is one metatomic file, this is a Python file of
             members that names the files of `model`, and its name must end in .py.
-        energy_key: name of the energies, if it cannot be guessed.
+        data: the files that a model of `quorum fit` was fitted to. It then gets new members,
+            which differ in all weights. `heldout` may be one of these files: its structures that
+            the fit held out are taken.
+        energy_key, forces_key: names of the energies and forces, if they cannot be guessed.
         device, extensions: as in `load_potential`.
         elements, units, cell: facts that `heldout` lacks, as in `iter_frames`.
 
@@ -108,14 +116,42 @@ def calibrate(
             f"{out}: the members of {path} are not one metatomic file, so the result is a Python "
             f"file; give the output {out.with_suffix('.py')}"
         )
-    metadata = _metadata_of(potential, extensions)
     if potential.n_members <= 3:
         raise QuorumError(f"{path} has {potential.n_members} member(s); expected 4 or more")
     if potential.weighting is not None:
         raise QuorumError(f"{path} has a weighted baseline already; calibrate the committee first")
-    data, notes = str(heldout), list[str]()
-    frames = read_frames(data, elements=elements, units=units, cell=cell)
-    take_results(frames, data, energy_key, forces_key="")
+    stated: dict[str, Any] = {"elements": elements, "units": units, "cell": cell}
+    frames, training = read_frames(heldout, **stated), list[Atoms]()
+    take_results(frames, str(heldout), energy_key, forces_key="")
+    if not data:
+        metadata = _metadata_of(potential, extensions)
+        return _scaled(potential, one_file, metadata, files, path, frames, str(heldout), out)
+    if one_file is None:
+        raise QuorumError(f"--data: {path} is not one file of `quorum fit`; leave this option out")
+    ModelFile(out).check()
+    for name in [data] if isinstance(data, str | os.PathLike) else data:
+        training += (part := read_frames(name, **stated))
+        take_results(part, str(name), energy_key, forces_key, needs_energy=False)
+    training, frames = training_and_held_out(one_file, training, frames)
+    with TemporaryDirectory() as folder:
+        save(with_new_members(one_file, training), new := Path(folder, path.name))
+        drawn = MetatomicPotential(new, device)
+        drawn.name = one_file.name
+        return _scaled(drawn, drawn, drawn.metadata.extra, files, path, frames, str(heldout), out)
+
+
+def _scaled(
+    potential: Potential,
+    one_file: MetatomicPotential | None,
+    metadata: dict[str, str],
+    files: Sequence[Path],
+    path: Path,
+    frames: list[Atoms],
+    data: str,
+    out: Path,
+) -> Calibration:
+    """Calibrate the committee of `files`, called `path`, on the frames of the file `data`."""
+    notes: list[str] = []
     if 0 < (n_free := sum(map(is_free_atom, frames))) < len(frames):
         warn(f"{data}: {n_free} isolated atoms are left out")
         frames = [atoms for atoms in frames if not is_free_atom(atoms)]

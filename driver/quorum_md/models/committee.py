@@ -37,9 +37,10 @@ from torch import Tensor
 from ..errors import QuorumError
 from ..files import write_atomically, writing
 from ..outputs import ModelFile
+from ._built_in import REMAINDERS
 from ._data_range import RANGE_KEY, as_metadata
 from .calculators import AsePotential, JoinedPotential, mace_calculator
-from .density import energy_map
+from .density import _needs_remainders, _remainder_output, energy_map
 from .metatomic import (
     ALPHA_ERROR_KEY,
     ALPHA_KEY,
@@ -87,7 +88,7 @@ def energy_outputs(
     """Make the outputs that metatomic requests, from tables by the names of the outputs.
 
     The rows of the tables are atoms if ``per_atom``, else systems. ``energy_uncertainty`` is
-    computed from ``energy_ensemble``.
+    computed from ``energy_ensemble``. A table of remainders always has systems as rows.
     """
     owner, first = rows_of_systems(systems, per_atom)
     chosen = torch.arange(owner.shape[0], device=owner.device)
@@ -103,14 +104,23 @@ def energy_outputs(
         of_atoms = output.sample_kind == "atom"
         if of_atoms and not per_atom:
             raise ValueError("this committee gives no energies per atom")
-        table = tables["energy_ensemble" if name == "energy_uncertainty" else name][chosen]
-        if not of_atoms:
-            table = sum_by_system(table, owner, len(systems))
+        source = "energy_ensemble" if name == "energy_uncertainty" else name
+        table = tables[source]
+        if name != "quorum::remainders":
+            table = table[chosen] if of_atoms else sum_by_system(table[chosen], owner, len(systems))
+        if source == "energy_ensemble" and not of_atoms and "quorum::remainders" in tables:
+            table = table + tables["quorum::remainders"]
         if name == "energy_uncertainty":
             table = table.std(dim=1, keepdim=True)
         table = table.to(systems[0].positions.dtype)
         results[name] = energy_map(table, owner, atom, len(systems), of_atoms)
     return results
+
+
+def _remainder_options(length_unit: str, selected: Optional[Labels]) -> mta.ModelEvaluationOptions:
+    """The request for the remainders of a model."""
+    outputs = {"quorum::remainders": mta.ModelOutput(unit="eV", sample_kind="system")}
+    return mta.ModelEvaluationOptions(length_unit, outputs, selected)
 
 
 class Committee(torch.nn.Module):
@@ -135,6 +145,11 @@ class Committee(torch.nn.Module):
         self.sigma_eV = weighting.sigma_eV if weighting is not None else 1.0
         self.correction = weighting is not None and weighting.correction
         self.register_buffer("offsets_eV", offsets_eV)
+        # the mixing of a baseline needs forces of the members, and so is left to their heads
+        self.has_remainders: List[bool] = [
+            weighting is None and per_atom and REMAINDERS in model.capabilities().outputs
+            for model in models
+        ]
 
     def forward(
         self,
@@ -147,6 +162,7 @@ class Committee(torch.nn.Module):
         # w needs the energies of all atoms; without a baseline, the selected atoms are enough
         selection = None if self.has_baseline else selected_atoms
         columns: List[Tensor] = []
+        remainders: List[Tensor] = []
         for m, model in enumerate(self.models):
             name = self.names[m]
             request = mta.ModelOutput(unit="eV", sample_kind="atom" if self.per_atom else "system")
@@ -155,6 +171,10 @@ class Committee(torch.nn.Module):
             )
             block = model(systems, options, False)[name].block()
             columns.append(dense_rows(block, first, owner.shape[0]))
+            remainders.append(columns[-1].new_zeros([len(systems), columns[-1].shape[1]]))
+            if self.has_remainders[m] and _needs_remainders(outputs):
+                own = model(systems, _remainder_options(self.length_unit, selection), False)
+                remainders[-1] = remainders[-1] + own["quorum::remainders"].block().values
 
         base = columns[-1]
         if self.has_baseline:
@@ -174,6 +194,8 @@ class Committee(torch.nn.Module):
             w = self.sigma_eV**2 / (self.sigma_eV**2 + variance)
             energy = base + w[owner][:, None] * (mean - base)
         tables = {"energy": energy, "energy_ensemble": members, "energy/baseline": base}
+        if any(self.has_remainders):
+            tables["quorum::remainders"] = self.alpha * torch.cat(remainders, dim=1)
         return energy_outputs(tables, self.per_atom, systems, outputs, selected_atoms)
 
 
@@ -231,7 +253,8 @@ def assemble(
     devices = [p.supported_devices for p in declared]
     capabilities = mta.ModelCapabilities(
         # metatomic warns of variants of the energy that have no description
-        outputs={n: mta.ModelOutput(unit="eV", sample_kind=kind, description=n) for n in names},
+        outputs={n: mta.ModelOutput(unit="eV", sample_kind=kind, description=n) for n in names}
+        | _remainder_output(any(module.has_remainders)),
         atomic_types=[atomic_numbers[s] for s in joined.species],
         interaction_range=joined.interaction_range_A / mta.unit_conversion_factor(unit, "angstrom"),
         length_unit=unit,

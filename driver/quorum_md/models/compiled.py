@@ -34,10 +34,19 @@ from ..errors import QuorumError, warn
 from ..files import sha256_of, write_atomically
 from ..native import _KERNEL_MADE_OF, _open_kernel_library, kept_folder, make_folder, n_threads
 from ..neighbours import Neighbours
-from ._built_in import CHARGED, COMMITTEE, NETWORK, charges_of, class_of, may_have_charges
+from ._built_in import (
+    CHARGED,
+    COMMITTEE,
+    NETWORK,
+    REMAINDER_FORMAT,
+    charges_of,
+    class_of,
+    may_have_charges,
+)
 from ._data_range import RANGE_KEY, of_file
 from ._ewald import Ewald
 from ._kernel_batch import _DOUBLES, _INTS, _LONGS, _Batch, _Results, _Struct
+from ._weight_layout import with_changed_weights
 from .frozen import Frozen, Question, near_of, rows_of
 from .potential import DATA, Evaluation, Potential
 from .torchscript import read_torchscript
@@ -70,6 +79,7 @@ _TENSORS = {
     "pair_inner": "p",
     "pair_outer": "p",
 }
+_STEP = 2.0**-24  # of the finite difference in the weights that gives forces of remainders
 _SIZES = "snaqthgk"  # sizes that the kernel gets, in this order
 
 
@@ -81,6 +91,8 @@ class _Density(_Struct):
         ("numbers", _INTS),
         ("tensors", _DOUBLES * len(_TENSORS)),
         ("lengths", ctypes.c_int64 * len(_TENSORS)),
+        ("remainder_weights", _DOUBLES),
+        ("n_remainder_weights", ctypes.c_int64),
     )
 
 
@@ -144,6 +156,8 @@ class DensityKernel:
             parameters["numbers"],
             tuple(tensor.ctypes.data for tensor in tensors),
             tuple(tensor.size for tensor in tensors),
+            remainder_weights := parameters.get("remainder_weights", np.empty(0)),
+            remainder_weights.size,
         )
         self.n_members = sizes["k"]
         self.handle = ctypes.c_void_p(self.call("open", ctypes.byref(struct)))
@@ -208,6 +222,8 @@ class CompiledPotential(Potential):
         self.species = tuple(chemical_symbols[z] for z in sorted(parameters["numbers"]))
         self._mean = np.full(self.n_members, 1.0 / self.n_members)  # as cotangents
         self._data_range = of_file({RANGE_KEY: str(parameters.get("data_range"))}, self.cutoff_A)
+        self._has_remainders, self._parameters = "remainder_weights" in parameters, parameters
+        self._displaced_kernels: dict[bytes, DensityKernel] = {}
         if "charges_e" in parameters:
             self._charges_e, self._ewald = parameters["charges_e"], Ewald(self.cutoff_A)
             self.interaction_range_A = math.inf
@@ -236,6 +252,30 @@ class CompiledPotential(Potential):
         charged = [(atoms, self._charges_e[atoms.numbers]) for atoms in structures]
         parts = [self._ewald(*both, gradients, slot) for slot, both in enumerate(charged)]
         return evaluation._with_shared(parts)
+
+    def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+        if not self._has_remainders:
+            return super()._remainders(structures, gradients)
+
+        def displaced(slot: int, factors: Array) -> _Results:
+            return self._displaced(factors).of_atoms(structures[slot], slot)(np.ones(1))
+
+        origins = [displaced(k, 0 * self._mean) for k in range(len(structures) * gradients)]
+
+        def gradient(cotangents: Array) -> tuple[list[Array], list[Array]]:
+            pairs = [(displaced(k, row), origins[k]) for k, row in enumerate(cotangents)]
+            forces, virials = ([(a[n] - b[n]) / _STEP for a, b in pairs] for n in (1, 2))
+            return forces, virials
+
+        return Evaluation(_Batch(self.kernel, structures).remainders_eV(), None, gradient)
+
+    def _displaced(self, factors: Array) -> DensityKernel:
+        """The mean, with its weights moved by `_STEP` along a combination (K,) of remainders."""
+        if (key := factors.tobytes()) not in self._displaced_kernels:
+            changes = (factors - factors.mean()) @ self._parameters["remainder_weights"]
+            parameters = with_changed_weights(self._parameters, _STEP * changes)
+            self._displaced_kernels[key] = DensityKernel(parameters)
+        return self._displaced_kernels[key]
 
     def frozen(self, atoms: Atoms) -> Frozen:
         return _FrozenKernel(self, atoms) if self._charges_e is None else Frozen(self, atoms)
@@ -330,6 +370,8 @@ def compiled(potential: MetatomicPotential) -> Potential:
     if not _agree(by_kernel, potential):
         return potential
     content = io.BytesIO()
+    if by_kernel._has_remainders:  # they are most of the file
+        parameters["remainder_weights"] = parameters["remainder_weights"].astype(potential.dtype)
     np.savez(content, **parameters)
     with suppress(QuorumError, OSError):  # with a read-only home, the next start imports torch
         for dtype in {potential.dtype, potential.asked_dtype}:
@@ -438,6 +480,9 @@ def _network(module: Any) -> tuple[Any, dict[str, Any]] | None:
                 tensors[f"mean_{name}"] += mean
                 tensors[f"deviation_{name}"] -= mean[:, None]
                 tensors[f"deviation_{name}"] *= module.alpha
+            weights = tensors.pop("remainder_weights", None)
+            if weights is not None and hasattr(module, "has_remainders"):
+                tensors["remainder_weights"] = module.alpha * weights
         return parts
     if CHARGED.fullmatch(kind):
         parts, charges_e = _network(module.short_range), charges_of(module)
@@ -449,8 +494,10 @@ def _network(module: Any) -> tuple[Any, dict[str, Any]] | None:
     if not NETWORK.fullmatch(kind):
         inner = getattr(module, "module", None)
         return None if inner is None else _network(inner)
-    tensors = {}
-    for name in _TENSORS:
+    tensors, remainder_format = {}, getattr(module, "remainder_format", 0)
+    if remainder_format > REMAINDER_FORMAT:
+        return None
+    for name in [*_TENSORS, "remainder_weights"] if remainder_format else _TENSORS:
         try:
             value = attrgetter(name)(module)
         except AttributeError:

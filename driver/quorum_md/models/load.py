@@ -31,7 +31,7 @@ def load_potential(
     """Load a committee. A single model gives a warning, because it has no model error.
 
     Args:
-        source: path of a metatomic ``.pt`` file; name of a shipped model ("nbmotaw2"); an ASE
+        source: path of a metatomic ``.pt`` file; name of a shipped model ("nbmotaw3"); an ASE
             calculator; or a list of these, whose members form one committee
         device: "cpu", "cuda", "cuda:1", …
         dtype: "float32" or "float64"; None for that of the file

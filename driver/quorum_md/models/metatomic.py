@@ -41,7 +41,7 @@ from ..errors import QuorumError, warn
 from ..files import sha256_of
 from ..neighbours import Neighbours
 from ..structures._molecules import whole_molecules
-from ._built_in import built_in_cutoff_A, charges_of
+from ._built_in import REMAINDERS, built_in_cutoff_A, charges_of
 from ._data_range import of_file
 from .potential import DATA, WeightedBaseline, check_gpu, find_model
 from .probe import BASELINE_OUTPUT, check_gradient, probe, say, say_first_use
@@ -199,6 +199,7 @@ class MetatomicPotential(SystemPotential):
         if sigma is not None:
             self.weighting = WeightedBaseline(float(sigma))
             self.output_names.append(BASELINE_OUTPUT)
+        self._has_remainders = REMAINDERS in capabilities.outputs
         if cutoff_A := built_in_cutoff_A(self.model.module):
             self._data_range = of_file(self.metadata.extra, cutoff_A)
         if (charges_e := charges_of(self.model.module)) is not None:

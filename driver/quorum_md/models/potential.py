@@ -45,7 +45,8 @@ class Prediction:
         member_forces_eV_A: (K, N, 3) forces of the members; None unless requested
         member_virials_eV: (K, 3, 3) virials of the members; None unless requested
         atom_energies_eV: (N,) energies of the atoms; None if the model does not give them
-        atom_member_energies_eV: (N, K) energies of the atoms by each member, likewise
+        atom_member_energies_eV: (N, K) energies of the atoms by each member, likewise. Of members
+            from all weights these are the heads, which do not add up to their energies.
         baseline_energy_eV: V_b of a weighted baseline, else None
         mixing: w of a weighted baseline, else None
     """
@@ -178,6 +179,7 @@ class Potential(ABC):
     # range of the training data, for the alarm of runs; only the built-in potential has one
     _data_range: DataRange | None = None
     _charges_e: Array | None = None  # (119,) by atomic number, of the built-in potential
+    _has_remainders: bool = False  # its members differ in all weights; see `_remainders`
     _offsets_seen: bool = False
     _background_seen: bool = False
 
@@ -192,6 +194,15 @@ class Potential(ABC):
     @abstractmethod
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
         """Energies of all columns for all structures, in one call of the model."""
+
+    def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+        """What the members' total energies have beyond the columns of `forward`; their mean is 0.
+
+        They cost about as much as forces, so that dynamics and swaps leave them out.
+        """
+        forces = [np.zeros((len(atoms), 3)) for atoms in structures]
+        zeros = np.zeros((len(forces), self.n_members))
+        return Evaluation(zeros, None, lambda _: (forces, [np.zeros((3, 3))] * len(forces)))
 
     def frozen(self, atoms: Atoms) -> Frozen:
         """Energies at the fixed positions of a structure, see `quorum_md.models.frozen.freeze`."""
@@ -252,6 +263,8 @@ class Potential(ABC):
         virial: bool = False,
         member_forces: bool = False,
         member_virials: bool = False,
+        *,
+        member_energies: bool = True,
     ) -> list[Prediction]:
         """Evaluate structures in one batched call of the model.
 
@@ -261,6 +274,8 @@ class Potential(ABC):
                 backward pass for any number of members.
             member_forces, member_virials: compute those of every member. This takes K backward
                 passes.
+            member_energies: False saves the backward pass that members from all weights need;
+                their energies are then NaN.
 
         Raises:
             QuorumError: an unknown element, positions that are not finite, or a flat cell.
@@ -289,13 +304,22 @@ class Potential(ABC):
 
         of_mean = evaluation.gradient(cotangents) if wants_mean else ([], [])
         self.check_finite(of_mean[0])
-        of_members = []
+        of_members, remainders = [], None
+        if self._has_remainders and (member_energies or wants_members):
+            remainders = self._remainders(structures, wants_members)
+            members = members + remainders.energies_eV
+        elif self._has_remainders:
+            members = np.full_like(members, np.nan)
         for k in range(self.n_members if wants_members else 0):
             factors = np.zeros_like(columns)
             factors[:, k] = 1.0
             if self.weighting is not None:
                 factors[:, -1] = self.weighting.baseline_in_member
-            of_members.append(evaluation.gradient(factors))
+            own = evaluation.gradient(factors)
+            if remainders:
+                more = remainders.gradient(factors)
+                own = [*map(np.add, own[0], more[0])], [*map(np.add, own[1], more[1])]
+            of_members.append(own)
 
         predictions = []
         for s in range(len(structures)):
@@ -342,9 +366,9 @@ class Potential(ABC):
     def __deepcopy__(self, memo: dict[int, Any]) -> Potential:
         return self  # only caches in it ever change
 
-    def calculator(self, outside: str = "warn") -> Calculator:
-        """This potential as an ASE calculator; `QuorumCalculator` explains *outside*."""
-        return QuorumCalculator(self, outside=outside)
+    def calculator(self, outside: str = "warn", members: bool = True) -> Calculator:
+        """This potential as an ASE calculator; `QuorumCalculator` explains the options."""
+        return QuorumCalculator(self, outside=outside, members=members)
 
 
 class QuorumCalculator(Calculator):
@@ -354,16 +378,27 @@ class QuorumCalculator(Calculator):
     eV/Å³ and ``energies`` (N,) belong to the potential that drives the dynamics.
     ``results["energy_ensemble"]`` (K,) has the energies of the members, and
     ``results["energy_uncertainty"]`` their standard deviation, except for a single model. Both are
-    also put into ``atoms.info``, so that extxyz files keep them.
+    also put into ``atoms.info``, so that extxyz files keep them. With ``members=False`` they are
+    computed only by ``get_property("energy_ensemble", atoms)``, which saves time if the members
+    differ in all weights.
 
     The keyword *outside* says what happens when dynamics leaves the data of the built-in potential:
     "warn" once (the default); "stop", which writes the frame to ``outside-STEP.extxyz`` and raises
     QuorumError; or "ignore".
     """
 
-    implemented_properties = ["energy", "free_energy", "forces", "stress", "energies"]
+    results: dict[str, Any]
+    implemented_properties = [
+        "energy",
+        "free_energy",
+        "forces",
+        "stress",
+        "energies",
+        "energy_ensemble",
+    ]
 
     def __init__(self, potential: Potential, **kwargs: Any):
+        self._always_members = kwargs.pop("members", True)
         outside = kwargs.pop("outside", "warn")  # all other keywords are ASE's
         super().__init__(**kwargs)
         self.potential = potential
@@ -401,15 +436,21 @@ class QuorumCalculator(Calculator):
         if "stress" in properties and not stress:
             name = self.potential.name
             raise PropertyNotImplementedError(f"{name} gives no stress, or not all pbc are true")
+        has_members = self._always_members or "energy_ensemble" in properties
         (result,) = self.potential.evaluate(
-            structure, forces=gradients, virial=gradients and stress
+            structure, forces=gradients, virial=gradients and stress, member_energies=has_members
         )
         members: dict[str, Any] = {"energy_ensemble": result.member_energies_eV}
         if len(result.member_energies_eV) > 1:
             members["energy_uncertainty"] = result.spread_eV
+        if not has_members:
+            for name in members:  # those of an earlier step
+                structure.info.pop(name, None)
+            members = {}
         structure.info.update(members)
         energy_eV = result.energy_eV
-        self.results = {"energy": energy_eV, "free_energy": energy_eV, **members}
+        known: dict[str, Any] = {} if system_changes else self.results
+        self.results = {**known, "energy": energy_eV, "free_energy": energy_eV, **members}
         if result.atom_energies_eV is not None:
             self.results["energies"] = result.atom_energies_eV
         if gradients:

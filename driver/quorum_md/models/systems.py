@@ -16,6 +16,7 @@ from metatomic.torch import NeighborListOptions, System
 
 from ..arrays import Array, Integers
 from ..neighbours import NeighborList, Neighbours, periodic_box
+from ._built_in import REMAINDERS
 from .frozen import Frozen, Question, Rows, near_rows, rows_of
 from .potential import Evaluation, Potential
 
@@ -181,6 +182,15 @@ class SystemPotential(Potential):
             totals = torch.stack([r.sum(dim=0) for r in rows])
         tables = [r.detach().cpu().numpy() for r in rows] if self.per_atom else None
         return Evaluation(totals.detach().cpu().numpy(), tables, partial(batch.gradient, totals))
+
+    def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
+        if not self._has_remainders:
+            return super()._remainders(structures, gradients)
+        with torch.set_grad_enabled(gradients):
+            batch = self.batch(structures, gradients)
+            totals = self.run(batch.systems, [REMAINDERS], False, None)[REMAINDERS].values.double()
+            totals = totals - totals.mean(dim=1, keepdim=True)
+        return Evaluation(totals.detach().cpu().numpy(), None, partial(batch.gradient, totals))
 
     def columns(
         self, systems: list[System], centers: Sequence[Integers] | None = None

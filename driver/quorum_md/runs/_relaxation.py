@@ -95,8 +95,8 @@ class Relaxation:
 
         `is_of_cell` says that the observable is a function of the cell.
         """
-        own = [as_reason(x) for x in result.reasons if kind_of(x) == Kind.SHORT_RUN]
-        frames = self.independent * self.n_runs
+        own: list[Reason] = [as_reason(x) for x in result.reasons if kind_of(x) == Kind.SHORT_RUN]
+        frames: float = self.independent * self.n_runs
         if isinstance(result, Reweighted):  # it may be known in a part of the rows only
             frames = result.independent_frames * max(1.0, self.n_rows / result.n_frames)
         found = [*own, *self._shortfalls(is_of_cell)]

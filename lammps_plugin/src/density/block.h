@@ -93,6 +93,10 @@ template <class Real> struct BlockCode {
   unsigned long (*lesson_bytes)(const Network<Real> &, const Lesson<Real> &);
   void (*predict)(const Network<Real> &, const Lesson<Real> &);
   void (*learn)(const Network<Real> &, const Lesson<Real> &, const Slopes<Real> &);
+  // the gradient of the energy of all atoms; it needs neither `predict`, nor owners and labels
+  unsigned long (*gradient_bytes)(const Network<Real> &, const Lesson<Real> &);
+  void (*weight_gradient)(const Network<Real> &, const Lesson<Real> &, const Slopes<Real> &);
+  double (*dot)(const Real *, const Real *, long n);
 };
 
 // The best code for the processor that runs this. The environment variable QUORUM_KERNEL (generic,

@@ -88,6 +88,7 @@ static unsigned long bytes(const Net &net, int capacity)
 #include "density/network.inl"
 #include "density/training.inl"
 #include "density/lesson.inl"
+#include "density/weight_gradient.inl"
 
 static double run(const Net &net, const Block<real> &block, Workspace<real> &work)
 {
@@ -119,4 +120,5 @@ static double run(const Net &net, const Block<real> &block, Workspace<real> &wor
   return shortest_A;
 }
 
-static const BlockCode<real> code = {PROCESSOR, LANES, bytes, run, train, lesson_bytes, predict, learn};
+static const BlockCode<real> code = {PROCESSOR, LANES, bytes, run, train, lesson_bytes, predict, learn,
+                                     gradient_bytes, weight_gradient, dot};

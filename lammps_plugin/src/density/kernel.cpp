@@ -1,6 +1,7 @@
 // The code for each kind of processor, and the evaluator that cuts a cluster into blocks for it.
 
 #include "density/kernel.h"
+#include "density/remainders.h"
 
 #include <algorithm>
 #include <cmath>
@@ -82,10 +83,7 @@ Network<Real> network_of(const DensityParameters &p, bool members,
   const auto keep = [&kept](const std::vector<double> &values) {
     return kept.emplace_back(values.begin(), values.end()).data();
   };
-  Network<Real> net{};
-  static_cast<DensitySizes &>(net) = p;
-  net.cutoff_A = p.cutoff_A;
-  net.radial_norm = std::sqrt(2.0 / p.cutoff_A);
+  auto net = bare_network<Real>(p, p.cutoff_A);
   // the fewer channels the better: mixing costs channels · radial · Q, for 16 harmonics
   const bool by_species = p.n_species <= p.n_alchemical;
   net.n_channels = by_species ? p.n_species : p.n_alchemical;
@@ -143,12 +141,6 @@ double repulsion_eV(const DensityParameters &p, int species, int neighbor, const
   return half * screening * off;
 }
 
-// Memory in pieces of a cache line, aligned to them.
-struct alignas(64) Line {
-  char bytes[64];
-};
-using Lines = std::vector<Line>;
-
 // Everything one thread writes to while it works on a block.
 template <class Real> class Desk {
  public:
@@ -197,7 +189,16 @@ template <class Real> class DensityEvaluator : public Evaluator {
     info_.evaluator = std::string("kernel (") + (sizeof(Real) == 4 ? "float32" : "float64") + ", " +
         code_.processor + ")";
     gradient_.edges_eV_A.resize(1);
+    info_.has_remainders = members && !p.remainder_weights.empty();
+    if (info_.has_remainders) {
+      auto first_layer = weights_of_products(p);
+      first_layer.insert(first_layer.begin(), p.weight_1.begin(),
+                         p.weight_1.begin() + size_t(p.n_mixed) * p.n_hidden_1);
+      remainders_ = std::make_unique<Remainders<Real>>(p, embedded_mixing(p), first_layer);
+    }
+    all_.remainder_weights = std::vector<double>();
     take(all_);
+    species_in_file_ = species_of_number_;
   }
 
   void use_elements(const std::vector<int> &atomic_numbers) override
@@ -231,6 +232,24 @@ template <class Real> class DensityEvaluator : public Evaluator {
       pass(cotangents, false);
     }
     return gradient_;
+  }
+
+  std::vector<double> remainders_eV(const Cluster &cluster) override
+  {
+    if (!remainders_) return Evaluator::remainders_eV(cluster);
+    cluster_ = &cluster;
+    with_gradients_ = false;
+    sort_edges();
+    const auto &list = cluster.edges[0];
+    const auto species = [&](int atom) { return species_in_file_[cluster.atomic_numbers[atom]]; };
+    for (int c = 0; c < cluster.n_centers; c++) {
+      for (int k = first_edge_[c]; k < first_edge_[c + 1]; k++) {
+        const size_t edge = edge_order_.empty() ? k : edge_order_[k];
+        remainders_->add_edge(species(list.pairs[2 * edge + 1]), &list.vectors_A[3 * edge]);
+      }
+      remainders_->add_center(species(c));
+    }
+    return remainders_->take_eV();
   }
 
   // Threads would add to the same forces.
@@ -471,7 +490,7 @@ template <class Real> class DensityEvaluator : public Evaluator {
     }
   }
 
-  const DensityParameters all_;         // of the file
+  DensityParameters all_;               // of the file
   DensityParameters p_;                 // restricted to the elements in use
   ModelInfo info_;
   bool members_;
@@ -480,7 +499,8 @@ template <class Real> class DensityEvaluator : public Evaluator {
   Network<Real> net_;
   const BlockCode<Real> code_;
   double core_A_ = 0.0;                 // atoms this close repel each other
-  std::vector<int> species_of_number_;
+  std::vector<int> species_of_number_, species_in_file_;
+  std::unique_ptr<Remainders<Real>> remainders_;
 
   const Cluster *cluster_ = nullptr;    // of the last forward
   bool with_gradients_ = false;

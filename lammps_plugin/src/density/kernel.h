@@ -10,10 +10,12 @@
 #include "model/evaluator.h"
 
 #include <algorithm>
+#include <cmath>
 #include <functional>
 #include <future>
 #include <map>
 #include <system_error>
+#include <utility>
 
 namespace quorum {
 
@@ -31,7 +33,43 @@ struct DensityParameters : DensitySizes {
   std::vector<double> embedding, mixing, scale, shift, weight_1, gate, bias_1, weight_2, bias_2;
   std::vector<double> reference_eV, mean_weight, mean_shift, deviation_weight, deviation_shift;
   std::vector<double> pair_strength, pair_length, pair_inner, pair_outer;    // (S, S)
+  std::vector<double> remainder_weights;    // (K, weights); empty if the heads are the members
 };
+
+// Memory in pieces of a cache line, aligned to them.
+struct alignas(64) Line {
+  char bytes[64];
+};
+using Lines = std::vector<Line>;
+
+// A network without tensors.
+template <class Real> Network<Real> bare_network(const DensitySizes &sizes, double cutoff_A)
+{
+  Network<Real> net{};
+  static_cast<DensitySizes &>(net) = sizes;
+  net.n_channels = sizes.n_alchemical;
+  net.cutoff_A = cutoff_A;
+  net.radial_norm = std::sqrt(2.0 / cutoff_A);
+  return net;
+}
+
+// The network of a Lesson.
+template <class Real>
+Network<Real> lesson_network(const DensitySizes &sizes, double cutoff_A, const Slopes<Real> &weights)
+{
+  auto net = bare_network<Real>(sizes, cutoff_A);
+  net.n_channels = sizes.n_species;
+  net.mixing = weights.mixing;
+  net.scale = weights.scale;
+  net.shift = weights.shift;
+  net.linear = weights.weight_1;
+  net.gate = weights.gate;
+  net.bias_1 = weights.bias_1;
+  net.weight_2 = weights.weight_2;
+  net.bias_2 = weights.bias_2;
+  net.heads = weights.head;
+  return net;
+}
 
 // Runs work(begin, end, thread) over 0 … n on at most `threads()` threads.
 struct Threads {

@@ -57,11 +57,17 @@ static int edge_capacity(const Lesson<real> &lesson, long first)
   return int(lesson.first_edge[last] - lesson.first_edge[first] + 31) / 16 * 16;
 }
 
-static Scratch scratch_of(const Net &net, const Lesson<real> &lesson, Allotment &room)
+static int most_edges(const Lesson<real> &lesson)
 {
-  long capacity = 0;
+  int capacity = 0;
   for (long first = 0; first < lesson.n_atoms; first += LANES)
     if (edge_capacity(lesson, first) > capacity) capacity = edge_capacity(lesson, first);
+  return capacity;
+}
+
+static Scratch scratch_of(const Net &net, const Lesson<real> &lesson, Allotment &room)
+{
+  const long capacity = most_edges(lesson);
   Scratch s;
   s.x_A = (double *) room.bytes(capacity * sizeof(double));
   s.y_A = (double *) room.bytes(capacity * sizeof(double));
@@ -214,7 +220,7 @@ QUORUM_INLINE void activate_twice(vec &z, vec &slope, vec &bend)
   z *= s;
 }
 
-// The network of one block, forward and backward; ∂E/∂density ends in m.density.
+// The network of one block, forward and backward; it ends with ∂E/∂c in m.mixed_gradient.
 static void predict_block(const Net &net, const Memory &m, const Tape &t, const Scratch &s)
 {
   const int n_1 = net.n_hidden_1, n_2 = net.n_hidden_2, n = net.n_mixed * LANE_VECTORS;
@@ -241,10 +247,24 @@ static void predict_block(const Net &net, const Memory &m, const Tape &t, const 
     m.gradient_1[k] = t.of_hidden_1[k] * m.slope_1[k] * m.gate[k];
   multiply(n_features(net), n_1, net.linear, n_1, 1, m.gradient_1, t.of_features, false);
   features_back(net, m.mixed, t.of_features, m.mixed_gradient);
-  Memory copy = m;    // `unmix` scales the gradient in its place, and `learn` needs it as it is
-  copy.mixed_gradient = s.to_mixed;
-  for (int k = 0; k < HARMONICS * n; k++) s.to_mixed[k] = m.mixed_gradient[k];
-  unmix(net, copy);
+}
+
+// Takes the atoms of a lesson from `first` on, and puts their densities into m.density.
+static void describe_block(const Net &net, const Lesson<real> &lesson, long first, int capacity,
+                           const Memory &m, const Scratch &s, Centers &c)
+{
+  take_centers(lesson, first, s, c);
+  const real *vectors = lesson.vectors_A + 3 * c.edges_before;
+  for (int e = 0; e < capacity; e++) {
+    const bool is_edge = e < c.block.n_edges;    // what fills the last vector must only be finite
+    s.x_A[e] = is_edge ? vectors[3 * e] : 1.0;
+    s.y_A[e] = is_edge ? vectors[3 * e + 1] : 1.0;
+    s.z_A[e] = is_edge ? vectors[3 * e + 2] : 1.0;
+  }
+  Workspace<real> tables{};
+  fill_tables(net, c.species, m, tables);
+  radial_functions(net, c.block, m, capacity);
+  densities(net, c.block, m, capacity, nullptr);
 }
 
 // Axes of the edge and of its gradient in each of the six components of a virial.
@@ -260,19 +280,14 @@ static void predict(const Net &net, const Lesson<real> &lesson)
     Memory m;
     const Tape t = tape_of(net, capacity, room, m);
     Centers c;
-    take_centers(lesson, first, s, c);
-    const real *vectors = lesson.vectors_A + 3 * c.edges_before;
-    for (int e = 0; e < capacity; e++) {
-      const bool is_edge = e < c.block.n_edges;    // what fills the last vector must only be finite
-      s.x_A[e] = is_edge ? vectors[3 * e] : 1.0;
-      s.y_A[e] = is_edge ? vectors[3 * e + 1] : 1.0;
-      s.z_A[e] = is_edge ? vectors[3 * e + 2] : 1.0;
-    }
-    Workspace<real> tables{};
-    fill_tables(net, c.species, m, tables);
-    radial_functions(net, c.block, m, capacity);
-    densities(net, c.block, m, capacity, nullptr);
+    describe_block(net, lesson, first, capacity, m, s, c);
     predict_block(net, m, t, s);
+    Memory copy = m;    // `unmix` scales the gradient in its place, and `learn` needs it as it is
+    copy.mixed_gradient = s.to_mixed;
+    for (int k = 0; k < HARMONICS * net.n_mixed * LANE_VECTORS; k++)
+      s.to_mixed[k] = m.mixed_gradient[k];
+    unmix(net, copy);
+    const real *vectors = lesson.vectors_A + 3 * c.edges_before;
     for (int a = 0; a < c.block.n_centers; a++) {
       if (a % WIDTH == 0) own_from_lanes(net, m, a / WIDTH);
       edge_gradients(net, c.block, m, capacity, a, m.own + a % WIDTH * n_own_vectors);
@@ -323,6 +338,16 @@ static void write_outer(int n_rows, int n_columns, const vec *sums, real *matrix
     for (int row = 0; row < n_rows; row++, sums += LANE_VECTORS)
       for (int k = 0; k < LANES && first + k < n_columns; k++)
         matrix[long(row) * n_columns + first + k] = ((const real *) sums)[k];
+}
+
+static void write_matrices(const Net &net, const Scratch &s, const Slopes<real> &to)
+{
+  const int n_own = net.n_channels * net.n_radial;
+  for (int l = 0; l < 4; l++)
+    write_outer(n_own, net.n_mixed, s.to_mixing + l * pieces(net.n_mixed) * n_own * LANE_VECTORS,
+                to.mixing + long(l) * n_own * net.n_mixed);
+  write_outer(n_features(net), net.n_hidden_1, s.to_weight_1, to.weight_1);
+  write_outer(net.n_hidden_1, net.n_hidden_2, s.to_weight_2, to.weight_2);
 }
 
 // Adds each lane of a row to table[stride · element of the lane]; a stride of 0 sums all lanes.
@@ -440,10 +465,5 @@ static void learn(const Net &net, const Lesson<real> &lesson, const Slopes<real>
     densities(net, c.block, m, capacity, s.directions);
     learn_block(net, m, t, s, c.species, to_energies, to);
   }
-  const int n_own = net.n_channels * net.n_radial;
-  for (int l = 0; l < 4; l++)
-    write_outer(n_own, net.n_mixed, s.to_mixing + l * pieces(net.n_mixed) * n_own * LANE_VECTORS,
-                to.mixing + long(l) * n_own * net.n_mixed);
-  write_outer(n_features(net), net.n_hidden_1, s.to_weight_1, to.weight_1);
-  write_outer(net.n_hidden_1, net.n_hidden_2, s.to_weight_2, to.weight_2);
+  write_matrices(net, s, to);
 }

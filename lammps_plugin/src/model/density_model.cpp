@@ -85,6 +85,10 @@ DensityParameters read_potential(const torch::jit::Module &module,
   p.pair_length = values(module, "pair_length", {s * s});
   p.pair_inner = values(module, "pair_inner", {s * s});
   p.pair_outer = values(module, "pair_outer", {s * s});
+  if (const auto format = module.attr("remainder_format", 0).toInt()) {
+    if (format != 1) throw Unlike("its members have a later format");
+    p.remainder_weights = to_vector(attribute(module, "remainder_weights").toTensor());
+  }
   p.reference_eV = attribute(module, "reference_eV").toDoubleVector();
   if (int64_t(p.reference_eV.size()) != s) throw Unlike("the length of reference_eV is unexpected");
   // files without this attribute make a tensor of the list, which TorchScript does in the default
@@ -117,6 +121,7 @@ void scale_members(DensityParameters &p, double alpha)
   };
   scale(p.mean_weight, p.deviation_weight);
   scale(p.mean_shift, p.deviation_shift);
+  for (auto &weight : p.remainder_weights) weight *= alpha;
 }
 
 // True for the built-in potential with charges, in the format whose Coulomb energy the pair style has.
@@ -230,6 +235,7 @@ static std::unique_ptr<Evaluator> open_density_kernel(const torch::jit::Module &
     throw Unlike("its potential is written in another way");
   }
   if (info.has_baseline) throw Unlike("it has a baseline");
+  if (!info.has_remainders) p.remainder_weights.clear();
   if (info.requests.size() != 1 || !info.requests[0].full ||
       std::abs(info.requests[0].cutoff_A - p.cutoff_A) > 1e-9)
     throw Unlike("its neighbour list is not that of its potential");

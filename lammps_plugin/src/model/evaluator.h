@@ -99,6 +99,7 @@ struct ModelInfo {
   double declared_range_A = 0.0;
   bool single_precision = false;
   bool has_extensions = false;
+  bool has_remainders = false;  // its members differ in all weights; see Evaluator::remainders_eV
   bool has_baseline = false;    // the last column is the baseline of a weighted baseline
   double sigma_eV = 0.0;        // its expected error
   double built_in_cutoff_A = 0.0;    // of the built-in potential, if all members are such
@@ -124,6 +125,12 @@ class Evaluator {
   // asked for again, with other cotangents, as long as every call but the last says `again`; what
   // is returned lasts until the next call.
   virtual const Gradient &gradient(const std::vector<double> &cotangents, bool again = false) = 0;
+  // What the members' energies of the centers have beyond the sums of their rows; the mean is 0. It
+  // costs as much as forces. Call it after the last gradient of a forward with the same atoms.
+  virtual std::vector<double> remainders_eV(const Cluster &)
+  {
+    return std::vector<double>(size_t(n_columns()), 0.0);
+  }
   // True if `forward_lists` can be used: it saves the copies of all edges in a Cluster.
   virtual bool reads_lists() const { return false; }
   // Energies as by `forward`. All edges and their gradients go to `take`, block by block.

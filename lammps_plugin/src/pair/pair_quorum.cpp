@@ -10,6 +10,7 @@
 #include "memory.h"
 #include "modify.h"
 #include "neighbor.h"
+#include "output.h"
 #include "common/styles.h"
 #include "update.h"
 
@@ -299,10 +300,38 @@ void PairQuorum::compute(int eflag, int vflag)
     kspace_energy_ = 0.0;
   }
   if (deviation) write_deviation();
+  if (model_->info().has_remainders) add_remainders(direct, empty);
   if (lookout_ && lookout_->is_due() && unit_ != 0.0)
     lookout_->look(*list, numbers_, spread_, std::abs(unit_));
   if (model_->info().whole_system && ++n_evaluated_ == 5 && comm->me == 0)
     utils::logmesg(lmp, "  {} takes {:.3g} ms per step\n", options_.file, 1e3 * model_->info().seconds);
+}
+
+// True if a compute pair may read the members at this step. Monte Carlo fixes, for one, ask for the
+// energy at many other steps. A minimisation does not know its last step in advance.
+bool PairQuorum::are_members_due() const
+{
+  if (!eflag_global) return false;
+  const auto step = update->ntimestep;
+  const bool is_certain = update->whichflag != 1 || update->setupflag || step == update->laststep ||
+      step == output->next;
+  for (auto *compute : modify->get_compute_by_style("^pair$"))
+    if (is_certain || compute->matchstep(step)) return true;
+  return false;
+}
+
+// Completes the members' energies where they are due. At other steps they are not numbers.
+void PairQuorum::add_remainders(bool direct, bool empty)
+{
+  std::vector<double> remainders_eV(size_t(n_members_), 0.0);
+  if (!are_members_due())
+    remainders_eV.assign(size_t(n_members_), std::nan(""));
+  else
+    together([&] {
+      if (direct) build_layout(false);
+      if (!empty) remainders_eV = model_->remainders_eV(layout_.cluster);
+    }, "pair_style quorum: " + options_.file + ": ");
+  for (int m = 0; m < nextra; m++) pvector[m] += unit_ * remainders_eV[size_t(m)];
 }
 
 // It may be called several times in a step, by rRESPA.

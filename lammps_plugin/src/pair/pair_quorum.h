@@ -79,6 +79,8 @@ class PairQuorum : public Pair {
   template <class... Edges> void take_atom_virials(const Edges &...edges);
   void take_gradient(const quorum::Gradient &gradient);
   void write_deviation();
+  bool are_members_due() const;
+  void add_remainders(bool direct, bool empty);
 
   Opener opener_;
   quorum::Options options_;

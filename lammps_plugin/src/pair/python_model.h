@@ -26,7 +26,8 @@ class PythonModel : public Evaluator {
   {
     MPI_Comm_rank(world, &rank_);
     for_all([&] { start(options); });
-    n_columns_ = int(answer_[0]);
+    n_columns_ = std::abs(int(answer_[0]));
+    info_.has_remainders = answer_[0] < 0.0;
     info_.sigma_eV = answer_[1];
     info_.has_baseline = info_.sigma_eV > 0.0;
     info_.atomic_numbers.assign(answer_.begin() + 2, answer_.end());
@@ -75,6 +76,14 @@ class PythonModel : public Evaluator {
     take_local(3, -1.0, gradient_.positions_eV_A);
     if (rank_ == 0) std::copy(answer_.end() - 9, answer_.end(), gradient_.cell_eV_A.begin());
     return gradient_;
+  }
+
+  // The first rank gets those of the whole system.
+  std::vector<double> remainders_eV(const Cluster &cluster) override
+  {
+    std::vector<double> message = {3.0};
+    for_all([&] { ask(message); });
+    return rank_ == 0 ? answer_ : Evaluator::remainders_eV(cluster);
   }
 
  private:
@@ -135,7 +144,7 @@ class PythonModel : public Evaluator {
     transfer(&n, sizeof(n), ::send);
     transfer(message.data(), message.size() * sizeof(double), ::send);
     receive();
-    info_.seconds = MPI_Wtime() - begin + (message[0] == 2.0 ? info_.seconds : 0.0);
+    info_.seconds = MPI_Wtime() - begin + (message[0] >= 2.0 ? info_.seconds : 0.0);
   }
 
   // Receives a text and numbers. Without numbers, the text is an error message.

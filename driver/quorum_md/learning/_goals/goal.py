@@ -61,7 +61,7 @@ def reshaped(plan: Plan, potential: Potential) -> list[Atoms]:
     if plan.barostat == "iso":
         return plan.cells
     crystal = plan.crystal.copy()
-    crystal.calc = potential.calculator(outside="ignore")
+    crystal.calc = potential.calculator(outside="ignore", members=False)
     LBFGS(UnitCellFilter(crystal, constant_volume=True), logfile=None).run(0.002, 60)
     strain = np.linalg.solve(plan.crystal.cell.array, crystal.cell.array) - np.eye(3)
     if not np.abs(strain).max() < _MOST_RESHAPED:

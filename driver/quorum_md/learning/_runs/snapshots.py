@@ -60,7 +60,9 @@ class _SmallRun:
     ) -> None:
         self.atoms, self.conditions, self.rng, self.last = atoms, conditions, rng, atoms.copy()
         self.sites = atoms.get_scaled_positions(wrap=False)
-        atoms.calc = potential.calculator(outside="ignore")  # `advance` has limits of its own
+        atoms.calc = potential.calculator(
+            "ignore", members=False
+        )  # `advance` has limits of its own
         # twice as hot as the crystal, which soon takes half of it as potential energy
         masses_kT = atoms.get_masses()[:, None] * 2 * units.kB * conditions.temperature_K
         atoms.set_momenta(rng.normal(size=(len(atoms), 3)) * np.sqrt(masses_kT))
@@ -76,6 +78,7 @@ class _SmallRun:
     def advance(self, force_max_eV_A: float = _FORCE_MAX_EV_A) -> None:
         """Run `_CHECKED` steps; raises `_LeftKnown` if they end beyond the limits."""
         self.dynamics.run(_CHECKED)
+        self.atoms.calc.get_property("energy_ensemble", self.atoms)
         results = self.atoms.calc.results
         spread_eV = float(results["energy_uncertainty"]) / len(self.atoms)
         force_eV_A = np.abs(results["forces"]).max()

@@ -1,4 +1,4 @@
-"""The built-in potential: density correlations with linear committee heads.
+"""The built-in potential: density correlations, with members that are linear in its weights.
 
 For a centre i of element Z_i and its neighbours j at r_ij = d u inside the cutoff r_c:
 
@@ -24,7 +24,9 @@ For a centre i of element Z_i and its neighbours j at r_ij = d u inside the cuto
 6. a screened nuclear repulsion (Ziegler, Biersack, Littmark 1985) at short distance, half of it
    to each atom of a pair, switched off smoothly between two fractions of the sum of the covalent
    radii (`repulsion`), so that atoms never fall into each other where there are no data. A fit
-   lets it end sooner if its data have closer atoms.
+   lets it end sooner if its data have closer atoms;
+7. in the total energy of member k, a remainder r_k·∂V/∂θ with all weights θ (`_posterior`). It
+   takes one backward pass for all members, and is not resolved by atoms.
 
 Units: eV, Å. Orders of the file's tensors: lm = l² + l + m; channel a n at a·n_radial + n − 1;
 features are c[00, :], then for l = 0…3 the products at q·Q₂ + q′.
@@ -46,6 +48,9 @@ from metatomic.torch import (
 )
 
 from ...units import COULOMB_EV_A
+from .._built_in import REMAINDER_FORMAT, REMAINDERS
+from .._weight_layout import distinct_features
+from ._weight_gradient import weight_gradient
 
 # --- Radial and angular basis ---------------------------------------------------------------------
 
@@ -161,6 +166,19 @@ def energy_map(
     return TensorMap(keys, [block])
 
 
+def _needs_remainders(outputs: Dict[str, ModelOutput]) -> bool:
+    """True if outputs ask for the members' energies of whole systems."""
+    found = "quorum::remainders" in outputs
+    for name in ["energy_ensemble", "energy_uncertainty"]:
+        found = found or (name in outputs and outputs[name].sample_kind != "atom")
+    return found
+
+
+def _remainder_output(is_offered: bool) -> dict[str, ModelOutput]:
+    """The entry of a model's capabilities that offers its remainders; none unless it has some."""
+    return {REMAINDERS: ModelOutput(unit="eV", sample_kind="system")} if is_offered else {}
+
+
 def environments(
     vectors: torch.Tensor, row: torch.Tensor, n_rows: int, cutoff_A: float
 ) -> Tuple[torch.Tensor, torch.Tensor]:
@@ -181,6 +199,15 @@ def environments(
     padding[0, 0] = cutoff_A
     padded = torch.index_select(torch.cat([vectors, padding]), 0, index)
     return index.reshape(n_rows, width), padded.reshape(n_rows, width, 3)
+
+
+def _density(
+    u: torch.Tensor, d: torch.Tensor, channels: torch.Tensor, cutoff_A: float, n_radial: int
+) -> torch.Tensor:
+    """`DensityNet.density`, from the weights (N, M, A) of the neighbours in its channels."""
+    radial = radial_basis(d, cutoff_A, n_radial)
+    radial = (channels.transpose(1, 2).unsqueeze(2) * radial.unsqueeze(1)).flatten(1, 2)
+    return torch.bmm(spherical_harmonics(u), radial.transpose(1, 2)).transpose(0, 1)
 
 
 class DensityNet(torch.nn.Module):
@@ -227,10 +254,7 @@ class DensityNet(torch.nn.Module):
 
         The neighbours are given by unit vectors (N, M, 3), and distances in Å and elements (N, M).
         """
-        weights = self.embedding[neighbor].transpose(1, 2)
-        radial = radial_basis(d, cutoff_A, self.n_radial)
-        radial = (weights.unsqueeze(2) * radial.unsqueeze(1)).flatten(1, 2)
-        return torch.bmm(spherical_harmonics(u), radial.transpose(1, 2)).transpose(0, 1)
+        return _density(u, d, self.embedding[neighbor], cutoff_A, self.n_radial)
 
     def features(self, density: torch.Tensor, centers: torch.Tensor) -> torch.Tensor:
         """Invariants p (N, n_features) of densities (16, N, A·n)."""
@@ -279,6 +303,7 @@ class DensityPotential(torch.nn.Module):
         mean_weight, mean_shift_eV: head of the mean, w̄ (H,) and e (S,)
         deviation_weight, deviation_shift_eV: δw (H, K) and δe (S, K); each row sums to zero
         reach: where the repulsion of each element ends; see `repulsion_tables`
+        remainder_weights: r (K, P); each column sums to zero. None if the heads are the members
     """
 
     def __init__(
@@ -292,6 +317,7 @@ class DensityPotential(torch.nn.Module):
         deviation_weight: torch.Tensor,
         deviation_shift_eV: torch.Tensor,
         reach: Sequence[float] | None = None,
+        remainder_weights: torch.Tensor | None = None,
     ):
         super().__init__()
         self.net = net
@@ -308,6 +334,13 @@ class DensityPotential(torch.nn.Module):
         self.register_buffer("mean_shift", mean_shift_eV)
         self.register_buffer("deviation_weight", deviation_weight)
         self.register_buffer("deviation_shift", deviation_shift_eV)
+        self.remainder_format: int = 0 if remainder_weights is None else REMAINDER_FORMAT
+        none = torch.zeros(1)
+        self.register_buffer(
+            "remainder_weights", none if remainder_weights is None else remainder_weights
+        )
+        distinct = distinct_features(net.n_mixed, net.n_partners)
+        self.register_buffer("distinct", torch.as_tensor(distinct))
         tables = repulsion_tables(atomic_types, cutoff_A, reach)
         for name, table in zip(("strength", "length", "inner", "outer"), tables, strict=True):
             self.register_buffer(f"pair_{name}", table.flatten())
@@ -350,6 +383,37 @@ class DensityPotential(torch.nn.Module):
     ) -> Tuple[torch.Tensor, torch.Tensor, torch.Tensor, torch.Tensor, torch.Tensor]:
         """Describe all atoms, or the selected ones: invariants (N, n_features), and for each atom
         (N,) its repulsion in eV, its element, its system and its index in the system."""
+        vectors, row, neighbors, species, owner, atom = self._edges(systems, selected_atoms)
+        features, core = self.atomic(vectors, row, neighbors, species)
+        return features, core, species, owner, atom
+
+    def _remainders_eV(
+        self, edges: List[torch.Tensor], features: torch.Tensor, n: int
+    ) -> torch.Tensor:
+        """(n, K) remainders of n systems, from their `_edges` and invariants."""
+        vectors, row, neighbors, species, owner, _ = edges
+        net, n_species = self.net, self.mean_shift.shape[0]
+        index, padded = environments(vectors, row, species.shape[0], self.cutoff_A)
+        d = torch.sqrt((padded * padded).sum(dim=2))
+        neighbors = torch.cat([neighbors, neighbors.new_zeros(1)])[index]
+        channels = torch.nn.functional.one_hot(neighbors, n_species).to(d.dtype)
+        density = _density(padded / d.unsqueeze(2), d, channels, self.cutoff_A, net.n_radial)
+        mixing = net.embedding @ net.mixing.reshape(4, net.embedding.shape[1], -1)
+        weights = [mixing.reshape(4, -1, net.n_mixed), net.scale, net.shift, net.weight_1, net.gate]
+        weights += [net.bias_1, net.weight_2, net.bias_2, self.mean_weight]
+        gradients: List[torch.Tensor] = []
+        for system in range(n):
+            own = torch.nonzero(owner == system).flatten()
+            gradients.append(
+                weight_gradient(
+                    weights, density[:, own], features[own], species[own], self.distinct
+                )
+            )
+        result = (torch.stack(gradients) @ self.remainder_weights.T).to(torch.float64)
+        return result - result.mean(dim=1, keepdim=True)
+
+    def _edges(self, systems: List[System], selected_atoms: Optional[Labels]) -> List[torch.Tensor]:
+        """The arguments of `atomic`, and for each centre its system and its index there."""
         device = self.mean_weight.device
         n_atoms = torch.tensor([len(system) for system in systems], device=device)
         first = torch.cumsum(n_atoms, 0) - n_atoms
@@ -371,9 +435,8 @@ class DensityPotential(torch.nn.Module):
             kept = torch.nonzero(mask[row]).flatten()
             row_of_atom = torch.cumsum(mask.to(torch.int64), 0) - 1
             row, second, vectors = row_of_atom[row[kept]], second[kept], vectors[kept]
-        features, core = self.atomic(vectors, row, species[second], species[centers])
         owner = owner[centers]
-        return features, core, species[centers], owner, centers - first[owner]
+        return [vectors, row, species[second], species[centers], owner, centers - first[owner]]
 
     def forward(
         self,
@@ -386,7 +449,12 @@ class DensityPotential(torch.nn.Module):
         if len(systems) == 0:
             return results
         device = self.mean_weight.device
-        features, core, species, owner, atom = self.describe(systems, selected_atoms)
+        edges = self._edges(systems, selected_atoms)
+        vectors, row, neighbors, species, owner, atom = edges
+        features, core = self.atomic(vectors, row, neighbors, species)
+        remainders = core.new_zeros([1, 1])
+        if self.remainder_format > 0 and _needs_remainders(outputs):
+            remainders = self._remainders_eV(edges, features, len(systems))
         hidden = self.net.hidden(features, self.net.weight_1, self.net.bias_1, species)
 
         # references of many eV and sums over many atoms would lose digits in single precision
@@ -408,7 +476,10 @@ class DensityPotential(torch.nn.Module):
                 n = len(systems)
                 table = mean.new_zeros([n, 1]).index_add(0, owner, mean)
                 deviation = mean.new_zeros([n, spread.shape[1]]).index_add(0, owner, spread)
-            if name == "energy_ensemble":
+                deviation = deviation + remainders
+            if name == "quorum::remainders":
+                table = remainders
+            elif name == "energy_ensemble":
                 table = table + deviation
             elif name == "energy_uncertainty":
                 total = (deviation * deviation).sum(dim=1, keepdim=True)
@@ -430,7 +501,8 @@ def export(
     if potential.n_members > 1:
         names += ["energy_ensemble", "energy_uncertainty"]
     capabilities = ModelCapabilities(
-        outputs={n: ModelOutput(unit="eV", sample_kind="atom") for n in names},
+        outputs={n: ModelOutput(unit="eV", sample_kind="atom") for n in names}
+        | _remainder_output(potential.remainder_format > 0),
         atomic_types=[int(t) for t in atomic_types],
         interaction_range=potential.cutoff_A,
         length_unit="angstrom",

@@ -116,7 +116,7 @@ class ChargedPotential(torch.nn.Module):
                     )
             parts.append(energies)
         for name, output in outputs.items():
-            if name != "energy_uncertainty":
+            if name in ["energy", "energy_ensemble"]:
                 block, per_atom = results[name].block(), output.sample_kind == "atom"
                 added = torch.cat(parts) if per_atom else torch.stack([x.sum() for x in parts])
                 table = (block.values + added.unsqueeze(1)).to(block.values.dtype)

@@ -20,6 +20,7 @@ from ...averages.reliability import (
 )
 from ...errors import warn
 from .._data_range import DataRange, measure
+from ._posterior import Members
 from .batches import TrainingBatch
 from .heads import _atom_features, energy_features
 from .training import Trainee
@@ -46,10 +47,11 @@ def judge(
     apart: Sequence[TrainingBatch],
     groups: Sequence[str],
     other_source: bool,
+    drawn: Members | None = None,
 ) -> tuple[float, float | None, list[Score], Array, Array]:
     """Calibrate the members on held-out structures, which may have other zeros of energy if they
     are from another source. Returns α, its standard error, the scores of the groups, and the errors
-    of all energies (n,) and forces (m,)."""
+    of all energies (n,) and forces (m,). The members are `drawn`, or else the heads (K, P)."""
     if not apart:
         warn(
             Reason(
@@ -69,6 +71,8 @@ def judge(
     y = np.concatenate([batch.energy.double().numpy() for batch in apart])
     x = np.concatenate([energy_features(model, batch) for batch in apart])
     v = x @ members.T
+    if drawn:
+        v = v.mean(axis=1, keepdims=True) + np.concatenate([*map(drawn.deviations_eV, apart)])
     n_atoms = np.concatenate([batch.n_atoms.double().numpy() for batch in apart])
     labels = [groups[k] for batch in apart for k in batch.indices]
     composition = x[:, -len(model.shift) :]

@@ -85,6 +85,16 @@ def _kernel_rows(n_mixed: int, n_partners: int) -> torch.Tensor:
     return torch.tensor([*range(n_mixed), *products])
 
 
+def kernel_weights(
+    net: DensityNet, weight_1: torch.Tensor, bias_1: torch.Tensor, head: torch.Tensor
+) -> _Tensors:
+    """The nine weights as the kernel has them, of a network with this first layer and this head."""
+    mixing = net.embedding @ net.mixing.view(L_MAX + 1, net.embedding.shape[1], -1)
+    rows = _kernel_rows(net.n_mixed, net.n_partners)
+    merged = weight_1.new_zeros(int(rows.max()) + 1, weight_1.shape[1]).index_add(0, rows, weight_1)
+    return mixing, net.scale, net.shift, merged, net.gate, bias_1, net.weight_2, net.bias_2, head
+
+
 def predicted(
     net: DensityNet,
     weight_1: torch.Tensor,
@@ -95,9 +105,5 @@ def predicted(
     """Energies (B,) without the shifts of the elements, forces (3, N) and virials (B, 6) of a
     batch, in eV and Å, for a network with this first layer and this head."""
     n_species = len(net.embedding)
-    mixing = net.embedding @ net.mixing.view(L_MAX + 1, net.embedding.shape[1], -1)
-    rows = _kernel_rows(net.n_mixed, net.n_partners)
-    merged = weight_1.new_zeros(int(rows.max()) + 1, weight_1.shape[1]).index_add(0, rows, weight_1)
     sizes = n_species, net.n_radial, n_species, net.n_mixed, net.n_partners, *net.weight_2.shape, 1
-    weights = mixing, net.scale, net.shift, merged, net.gate, bias_1, net.weight_2, net.bias_2, head
-    return _Predicted.apply(batch, sizes, *weights)
+    return _Predicted.apply(batch, sizes, *kernel_weights(net, weight_1, bias_1, head))

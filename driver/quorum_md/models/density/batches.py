@@ -216,6 +216,16 @@ class TrainingBatch:
         self.weight = column(weights[list(indices)])
         self.label_weights = column([s._label_weights for s in chosen]).T.contiguous()
 
+    def _structure(self, place: int) -> TrainingStructure:
+        """One of its structures; labels that it lacks are 0."""
+        first, end = np.searchsorted(self.owner.numpy(), [place, place + 1])
+        edges = slice(self._starts[first], self._starts[end])
+        i, j, vectors_A = (x[edges].numpy() for x in (self._first, self._second, self._vectors))
+        forces_eV_A = self.forces.T[first:end].numpy()
+        labels = float(self.energy[place]), forces_eV_A, self.virial[place].numpy()
+        species = self.centers[first:end].numpy()
+        return TrainingStructure(species, *labels, i - first, j - first, vectors_A)
+
     def density(self, net: DensityNet) -> torch.Tensor:
         """Neighbour density (16, N, A·n) of the atoms, with the embedding of a network."""
         if torch.is_grad_enabled() or not has_kernel():

@@ -65,10 +65,15 @@ class Binary:
     @cached_property
     def members(self) -> list[Hulls]:
         """The hulls of each member."""
+        return self.of_members(centred=False)
+
+    def of_members(self, centred: bool) -> list[Hulls]:
+        """The same; if `centred`, without the shift that all members share."""
         shifts = [phase.shifts for phase in self.phases if phase.shifts is not None]
         if not shifts or not self._by_members:
             return []
         tables = self.hulls.on_grid(shifts)
+        tables = [x - x.mean(axis=-1, keepdims=True) for x in tables] if centred else tables
         return [self.hulls.shifted([x[..., k] for x in tables]) for k in range(tables[0].shape[-1])]
 
     def of_driving(self) -> Binary:

@@ -11,6 +11,7 @@ from scipy.special import chdtrc
 
 from ..._material.symmetry import FREEDOMS
 from ...arrays import Array
+from ...averages._linear_members import are_linear
 from ...averages.timeseries import variance_of_mean
 from ...runs._departures import Outside
 from ...units import EV_A3_GPA, thermal_energy_eV
@@ -154,11 +155,15 @@ def cumulants(gaps_eV: Array, kT_eV: float, n_atoms: int) -> tuple[Cumulant, Cum
 
 
 def cumulant_rows(gaps_eV: Array, kT_eV: float) -> tuple[Array, Array]:
-    """Series (rows, K) whose means are the terms of `cumulants` for the whole box."""
+    """Series (rows, K) whose means are the terms of `cumulants` for the whole box.
+
+    Members that are a linear response get the first cumulant alone.
+    """
     centred = gaps_eV - gaps_eV.mean(axis=0)
     squares = centred**2 + variance_of_mean(gaps_eV)  # about the true mean
     cubes = centred**3 - 3 * squares.mean(axis=0) * centred  # with the noise of the mean
-    return gaps_eV - squares / (2 * kT_eV), cubes / (6 * kT_eV**2)
+    shifts_eV = gaps_eV if are_linear(gaps_eV) else gaps_eV - squares / (2 * kT_eV)
+    return shifts_eV, cubes / (6 * kT_eV**2)
 
 
 def cumulant_of(series: Array) -> Cumulant:

@@ -192,7 +192,7 @@ def _draw_binary(ax: Axes, diagram: Landscape, binary: Binary) -> None:
     )
     labels = _labels(hulls, kelvins, fractions)
     for others, (color, alpha) in zip(
-        (binary.members, binary.draws(_N_DRAWS)), _BANDS.values(), strict=True
+        (binary.of_members(centred=True), binary.draws(_N_DRAWS)), _BANDS.values(), strict=True
     ):
         if differences := [_labels(other, kelvins, fractions) != labels for other in others]:
             ax.contourf(
