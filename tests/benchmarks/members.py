@@ -10,7 +10,8 @@ import tempfile
 import time
 from pathlib import Path
 
-sys.path[0] = str(Path(__file__).resolve().parents[1])  # lammps.py of this folder would hide LAMMPS
+sys.path.pop(0)  # lammps.py of this folder would hide LAMMPS
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 import numpy as np
 from ase import units

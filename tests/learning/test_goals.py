@@ -149,7 +149,7 @@ def test_swaps_of_a_small_cell_sample_the_boltzmann_distribution():
 
     table = SimpleNamespace(get_potential_energy=lambda atoms: energies_eV[site_of(atoms)])
     atoms.symbols[0], state = "Au", Conditions(kelvin, 0.0, 1.0, 2)
-    potential = SimpleNamespace(calculator=lambda outside: table)
+    potential = SimpleNamespace(calculator=lambda outside, members: table)
     run, visits = _SmallRun(potential, atoms, state, 2.0, np.random.default_rng(0)), []
     for _ in range(8000):
         run.try_swap(range(4))

@@ -15,7 +15,7 @@ from .verdict import _ADDS_A_QUARTER
 
 _HARMONIC = 1.5  # configurational heat capacity of an atom, in k
 _MOST_HEAT = 4.5  # the same, beyond which a transition is near; liquids have 2 to 3.5
-_FEWEST_ATOMS = 30
+FEWEST_ATOMS = 30
 _STIFFNESS = 0.3  # largest ε, which is then the ratio of successive orders
 _SHAPE, _SIGMAS = 0.5, 4.0  # skewness and kurtosis count beyond this size, and these errors
 
@@ -36,7 +36,7 @@ def harmonic_size(run: CommitteeRun, n_atoms: int) -> float:
     Sums over many independent atoms are Gaussian, unlike energies that a defect or two phases
     dominate. Atoms that fluctuate together, as they do near a transition, raise the heat capacity.
     """
-    if n_atoms < _FEWEST_ATOMS or not run.weights.one_state and len(run.weights.lengths) > 1:
+    if n_atoms < FEWEST_ATOMS or not run.weights.one_state and len(run.weights.lengths) > 1:
         return 0.0
     heat = (run.driving_eV[:: block_length(run.n_frames)] / run.kT_eV).var() / n_atoms
     if heat > _MOST_HEAT or not has_gaussian_energies(run):

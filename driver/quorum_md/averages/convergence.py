@@ -148,6 +148,6 @@ class RunningAverage:
             estimate = evaluate(moments, method=method, order=self.order)
             return summarise(estimate, overlap, self.kT_eV, n, method, self.order, self._shape)
 
-        is_linear = self.method == "auto" and self.reference == "mean" and not self.paired
+        is_linear = self.method == "auto" and isinstance(self.reference, str) and not self.paired
         is_linear = is_linear and are_linear(np.array(self._first_eV))
         return by_method("cumulant" if is_linear else self.method, average)

@@ -15,7 +15,7 @@ from ..checks import expect
 from ..errors import QuorumError
 from ._origin import Origin
 from ._result import Result, added_model_errors
-from ._uniformity import harmonic_size, nonlinearity, thermal_share
+from ._uniformity import FEWEST_ATOMS, harmonic_size, nonlinearity, thermal_share
 from .ensemble import CommitteeRun, FrameWeights, check_method, ensemble, finite
 from .expansion import (
     MemberAverages,
@@ -129,8 +129,8 @@ def reweight(
             energy does. "independent": observable[:, j] is member j of another committee, and the
             squares of the two model errors are added.
         n_atoms: number of atoms, if all of them contribute alike to the observable, as to an energy
-            or a volume. The verdict on a large box needs it. Paired energies are then expanded
-            about their mean, which is exact for harmonic crystals.
+            or a volume. The verdict on a large box needs it. From 30 atoms on, paired energies are
+            expanded about their mean, which is exact for harmonic crystals.
 
     Raises:
         QuorumError: arrays of different lengths, NaN, fewer than two frames, or a kT not in eV.
@@ -154,7 +154,8 @@ def reweight(
         source, shape = values.reshape(len(values), -1), values.shape[1:]
 
     method = "cumulant" if method == "auto" and run._is_linear else method
-    is_energy = bool(n_atoms) and committee == "paired" and _holds_energies(source, run)
+    is_bulk = (n_atoms or 0) >= FEWEST_ATOMS
+    is_energy = is_bulk and committee == "paired" and _holds_energies(source, run)
 
     def average(method: str) -> Reweighted:
         if committee == "independent":
@@ -219,8 +220,11 @@ def summarise(
     result = _with_rare_frames(result, overlap, least_error2)
     model, uncorrected, noise = spread(result.values[:-1], result.sampling_centred)
     first2 = (result.first**2).mean(axis=0)
+    higher = result.higher[:, 0]
+    if overlap._is_linear:  # a shift that all members share is no part of their spread
+        higher = higher - higher.mean(axis=1, keepdims=True)
     # noise is taken out of each component separately
-    higher2 = np.maximum(0.0, (result.higher[:, 0] ** 2 - result.higher[:, 1]).mean(axis=1))
+    higher2 = np.maximum(0.0, (higher**2 - result.higher[:, 1]).mean(axis=1))
     sizes, noises = (np.sqrt(x.mean(axis=1)) for x in (higher2, result.higher[:, 1].mean(axis=1)))
     of_each = _ratio(n_frames * result.sampling_reference, result.variance)
     inefficiency = max(1.0, correlation, inefficiency)

@@ -104,7 +104,7 @@ def spare_members(simulation: Any) -> None:
     strides = {
         output.stride
         for output in simulation.outputs
-        if getattr(output, "what", "").startswith("extras")
+        if getattr(output, "what", "").startswith("extras") or hasattr(output, "_reads_extras")
     }
 
     def plan(step: int) -> None:  # the output of this step may still need an evaluation

@@ -375,10 +375,7 @@ class SwapOutput:
         self._system, self._chains = system, chains
         self._file: Any = None
 
-    @property
-    def what(self) -> str:
-        """What it reads, in the words of i-PI's trajectories."""
-        return "extras"
+    _reads_extras = True
 
     def active(self) -> bool:
         return (self._system.simul.step + 1) % self.stride == 0

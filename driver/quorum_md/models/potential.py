@@ -387,7 +387,6 @@ class QuorumCalculator(Calculator):
     QuorumError; or "ignore".
     """
 
-    results: dict[str, Any]
     implemented_properties = [
         "energy",
         "free_energy",
@@ -401,6 +400,7 @@ class QuorumCalculator(Calculator):
         self._always_members = kwargs.pop("members", True)
         outside = kwargs.pop("outside", "warn")  # all other keywords are ASE's
         super().__init__(**kwargs)
+        self.results: dict[str, Any] = {}
         self.potential = potential
         alarm = alarm_of(potential.name, potential._data_range, outside)
         self._watch = alarm and DynamicsWatch(alarm)
