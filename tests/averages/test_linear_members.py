@@ -46,6 +46,10 @@ def test_members_that_hardly_differ_are_not_reweighted_directly_either():
     running.add(branches[:, 0], members_eV)
     whole = reweight(branches[:, 0], members_eV, kT_eV=KT_EV)
     assert whole.method == "cumulant" and running.result().members == pytest.approx(whole.members)
+    written_eV = members_eV.mean(axis=1).round(4)
+    assert (
+        reweight(branches[:, 0], members_eV, kT_eV=KT_EV, reference=written_eV).method == "cumulant"
+    )
     assert reweight(branches[:, 0], crystal(0, 0.05 * PLAIN)[1], kT_eV=KT_EV).method == "direct"
 
 

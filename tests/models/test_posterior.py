@@ -8,11 +8,14 @@ from ase.calculators.emt import EMT
 
 from quorum_md import QuorumError, load_potential
 from quorum_md.averages._linear_members import are_linear
+from quorum_md.errors import QuorumWarning
 from quorum_md.models._accuracy import compare
 from quorum_md.models.calibrate import calibrate
 from quorum_md.models.density._posterior import bundles, posterior
+from quorum_md.models.density._redraw import training_and_held_out
 from quorum_md.models.density.fit import fit_potential
 from quorum_md.models.density.training import Training
+from quorum_md.models.metatomic import MetatomicPotential
 
 OPTIONS = {"n_members": 16, "n_hidden": 24, "cutoff_A": 4.5, "held_out_fraction": 0.3, "threads": 1}
 
@@ -69,9 +72,6 @@ def test_the_mean_stays_and_a_surface_that_the_data_lack_is_within_its_error(fol
 
 
 def test_the_file_has_the_members_that_the_fit_calibrated(folder):
-    from quorum_md.models.density._redraw import training_and_held_out
-    from quorum_md.models.metatomic import MetatomicPotential
-
     frames = ase.io.read(folder / "data.extxyz", ":")
     training, others = training_and_held_out(MetatomicPotential(folder / "all.pt"), frames, frames)
     assert (len(training), len(others)) == (63, 27)
@@ -93,4 +93,12 @@ def test_other_data_than_those_of_the_fit_are_refused(folder):
     ase.io.write(few := folder / "few.extxyz", ase.io.read(data := folder / "data.extxyz", ":20"))
     with pytest.raises(QuorumError, match="of the 63 training structures"):
         calibrate(folder / "last.pt", data, folder / "never.pt", data=[few])
+    frames = ase.io.read(data, ":")
+    with pytest.warns(QuorumWarning, match="model errors may be too large"):
+        training_and_held_out(MetatomicPotential(folder / "last.pt"), frames[3:], frames)
+    for atoms in frames:
+        atoms.calc.results["energy"] += 0.1 * len(atoms)
+    ase.io.write(shifted := folder / "shifted.extxyz", frames)
+    with pytest.raises(QuorumError, match="misses their energies"):
+        calibrate(folder / "last.pt", data, folder / "never.pt", data=[shifted])
     assert not (folder / "never.pt").exists()

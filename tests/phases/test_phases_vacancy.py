@@ -174,3 +174,15 @@ def test_walls_keep_the_vacancy_of_a_hot_crystal_on_its_site(monkeypatch, tmp_pa
     monkeypatch.setattr("quorum_md.phases._defects.run._WALL", 0.0)
     free = diagram_of_lammps(tmp_path / "none", script, state, COPPER, more)
     assert "leave their sites" in shortfalls(free._landscape)[0]
+
+
+@pytest.mark.slow
+def test_members_from_all_weights_are_centred_on_the_value(tmp_path):
+    (path := tmp_path / "phases.toml").write_text(
+        '[potential]\nmodel = "nbmotaw3"\n[state]\ntemperatures_K = 1500\n[phases]\n'
+        'bcc = { structure = "bcc", formula = "Mo", vacancy = true, atoms = 54 }\n'
+        "[goal]\nerror_meV = 30\nvacancy_meV = 100\n"
+    )
+    assert main(["phases", str(path)]) == 0
+    for result in (analyse(path).vacancy("bcc", 1500), analyse(path).free_energy("bcc", 1500)):
+        assert abs(result.members.mean() - result.mean) < 0.01 * result.model_error

@@ -345,7 +345,10 @@ class CommitteeRun:
     @cached_property
     def _is_linear(self) -> bool:
         """True if the members count to first order only; see `_linear_members`."""
-        return self.driven_by_mean and are_linear(self.energies_eV)
+        if not are_linear(self.energies_eV):
+            return False
+        # the energies of the mean may also be given as numbers, which are rounded
+        return bool(np.std(self.energies_eV.mean(axis=1) - self.driving_eV) < 0.05 * self.kT_eV)
 
     def reduced(self, rows: FrameRows) -> Array:
         """(c, K + 1) h = (V − V_ref)/kT of the K members and, last, of their mean.

@@ -171,6 +171,7 @@ def free_energies(
     run = ensemble(member_energies_eV, kT_eV, reference, weights)
     if run.n_members < 2:
         raise QuorumError("member_energies_eV: got 1 member; one potential has no model error")
+    order = 2 if run._is_linear else order  # the same values; their second cumulant is no doubt
     no_observable, overlaps = np.zeros((run.n_frames, 1)), overlap(run)
     moments = condense(no_observable, run, direct=method == "direct")
     total, n_frames = moments.total, moments.n_frames

@@ -175,10 +175,13 @@ def run_import(args: argparse.Namespace) -> None:
         expect(len(paths) == 1, "--member", args.models, "one file")
         member = single_member(paths[0], args.member)
         metadata = member.metadata()
-        metadata.extra = as_metadata(MetatomicPotential(paths[0])._data_range, 0.0)
+        committee = MetatomicPotential(paths[0])
+        metadata.extra = as_metadata(committee._data_range, 0.0)
         save(member, out)
         column = f"c_members[{args.member + 1}]"
         print(f"{out}: member {args.member} of {paths[0]}, counted from 0; {column} in LAMMPS")
+        if committee._has_remainders:
+            print("It has only the member's head, and so other energies: docs/theory/members.md")
         return
     if len(paths) < 2 and args.head is None and paths[0].suffix == ".pt":
         raise QuorumError(f"{paths[0]} is a metatomic file already; expected at least two to join")

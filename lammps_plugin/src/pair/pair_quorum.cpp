@@ -7,12 +7,14 @@
 #include "error.h"
 #include "force.h"
 #include "group.h"
+#include "input.h"
 #include "memory.h"
 #include "modify.h"
 #include "neighbor.h"
 #include "output.h"
 #include "common/styles.h"
 #include "update.h"
+#include "variable.h"
 
 using namespace LAMMPS_NS;
 
@@ -311,7 +313,7 @@ void PairQuorum::compute(int eflag, int vflag)
 // energy at many other steps. A minimisation does not know its last step in advance.
 bool PairQuorum::are_members_due() const
 {
-  if (!eflag_global) return false;
+  if (!eflag_global || input->variable->find("quorum_no_members") >= 0) return false;
   const auto step = update->ntimestep;
   const bool is_certain = update->whichflag != 1 || update->setupflag || step == update->laststep ||
       step == output->next;

@@ -15,6 +15,7 @@ from ...structures._weights import without_placeholders
 from ...structures.labels import digest_of, groups_of
 from .._built_in import SEEN_KEY
 from .._data_range import RANGE_KEY
+from ..compiled import compiled
 from ..metatomic import ALPHA_ERROR_KEY, ALPHA_KEY, MetatomicPotential, quiet_metatomic
 from . import DensityNet, DensityPotential
 from ._charge_fit import Charges, given_charges
@@ -26,6 +27,7 @@ from .fit import FIT_KEY, REPORT_KEY, SEEN_MAX, FitOptions, _one_thread, _steps
 from .properties import potential_of
 from .training import Trainee
 
+_POOR_FIT_MEV = 20.0  # per atom; it stands for the error of a fit that held nothing out
 _SAMPLE_BATCHES = 20  # whose structures standardise the features
 
 
@@ -41,14 +43,33 @@ def training_and_held_out(
     if not seen or n_fitted >= SEEN_MAX:  # the file does not list them all
         seen |= {*map(digest_of, data)} - {*map(digest_of, held_out)}
     training = [atoms for atoms in data if digest_of(atoms) in seen]
-    if len(training) < 0.95 * n_fitted:
+    if len(training) < n_fitted:
         fact = f"--data: has {len(training)} of the {n_fitted} training structures of {model.name}"
         if len(training) < n_fitted / 2:
             raise QuorumError(f"{fact}; give the files of its fit")
         warn(f"{fact}, so that model errors may be too large; give all files of its fit")
+    _check_energies(model, training)
     if not (others := [atoms for atoms in held_out if digest_of(atoms) not in seen]):
         raise QuorumError(f"{model.name}: was fitted to all held-out structures; give others")
     return training, others
+
+
+def _check_energies(model: MetatomicPotential, training: Sequence[Atoms]) -> None:
+    """Refuse energies that a model misses by far more than those that its fit held out."""
+    report = json.loads(model.metadata.extra.get(REPORT_KEY, "[]"))
+    usual_meV = report[0]["energy_rmse_meV"] if report else _POOR_FIT_MEV
+    known = [x for x in map(without_placeholders, training) if "energy" in x.calc.results]
+    known = known[:: 1 + len(known) // 200]
+    own = compiled(model).evaluate(known, forces=False, member_energies=False)
+    errors = [
+        abs(x.energy_eV - a.calc.results["energy"]) / len(a)
+        for x, a in zip(own, known, strict=True)
+    ]
+    if errors and (error_meV := 1e3 * np.median(errors)) > 3 * usual_meV + 1:
+        raise QuorumError(
+            f"--data: {model.name} misses their energies by {error_meV:.3g} meV/atom, expected "
+            f"{usual_meV:.2g} or less; give the energies that it was fitted to"
+        )
 
 
 @_one_thread()
@@ -76,7 +97,7 @@ def with_new_members(file: MetatomicPotential, frames: Sequence[Atoms]) -> Atomi
     heads, n = torch.as_tensor(drawn.heads.T.copy()), len(model.head)
     mean = types, fitted.reference_eV, fitted.cutoff_A, fitted.mean_weight, fitted.mean_shift
     members = heads[:n], heads[n:], fitted.reach, drawn.remainder_weights()
-    old, outdated = file.metadata, (ALPHA_KEY, ALPHA_ERROR_KEY, REPORT_KEY)
+    old, outdated = file.metadata, (ALPHA_KEY, ALPHA_ERROR_KEY)
     extra = {key: text for key, text in old.extra.items() if key not in outdated}
     extra[RANGE_KEY] = data_range(model, drawn.heads, data, types, fitted.cutoff_A).text()
     metadata = ModelMetadata(authors=old.authors, references=old.references, extra=extra)

@@ -11,6 +11,10 @@ from .box import Box
 _VOIGT = np.array([[0, 3, 4], [3, 1, 5], [4, 5, 2]])  # LAMMPS has xx yy zz xy xz yz
 
 
+# each evaluation is the last step of a run, at which members from all weights would be computed
+_NO_MEMBERS = "variable quorum_no_members string yes"
+
+
 class Evaluator(Box):
     """Evaluates one configuration after the other. Every rank of the job gets the same numbers."""
 
@@ -25,6 +29,7 @@ class Evaluator(Box):
         if is_new:
             if self._cell_A is None:
                 self.do("echo none")
+                self.do(_NO_MEMBERS)
             self.set_cell(cell_A)
             self._cell_A, self._inverse = cell_A.copy(), np.linalg.inv(cell_A)
             self._places = self._local("id").ravel() - 1
@@ -37,6 +42,18 @@ class Evaluator(Box):
         forces, self._places = np.zeros((self.n_atoms, 3)), self._local("id").ravel() - 1
         forces[self._places] = self._local("f") * self.units.energy_eV
         return self.energy_eV(), self.comm.allreduce(forces) if self.comm.size > 1 else forces
+
+    def gaps_eV(self) -> Array:
+        """Those of the last evaluation, which is repeated if it has left them out."""
+        if np.isnan(gaps_eV := super().gaps_eV()).any():
+            for command in (
+                "variable quorum_no_members delete",
+                "run 1 pre no post no",
+                _NO_MEMBERS,
+            ):
+                self.do(command)
+            gaps_eV, self._places = super().gaps_eV(), self._local("id").ravel() - 1
+        return gaps_eV
 
     def virial_eV(self) -> Array:
         """(3, 3) pressure of the last evaluation, times the volume."""
