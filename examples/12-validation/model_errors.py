@@ -153,7 +153,7 @@ def fit(work: Path) -> None:
     """Fit a committee to new frames of the truth."""
     if not (work / "model.pt").exists():
         call(work, sys.executable, INPUTS / "labels.py", work.name)
-        options = "--epochs", 40, "--threads", 1, "--seed", work.name
+        options = "--epochs", 40, "--threads", 1, "--seed", work.name, "--last-layer"
         call(work, *QUORUM, "fit", "labels.extxyz", "-o", "model.pt", *options)
 
 

@@ -56,6 +56,12 @@ def test_another_column_shows_the_run_too_short_and_the_advice_cures_it(tmp_path
     assert 800 <= n <= 4000 and not kinds(log(tmp_path / "log", n, v_size=noise(n, 0.95, 1)))
 
 
+@pytest.mark.parametrize(("n_rows", "expected"), [(60, []), (180, ["short_run"])])
+def test_a_run_that_changes_its_state_half_way_is_too_short(tmp_path, n_rows, expected):
+    path = log(tmp_path / "log", PotEng=0.3 * noise(400) - 2.0 * (np.arange(400) < n_rows))
+    assert kinds(path) == expected and not kinds(load_runs(path, discard=n_rows))
+
+
 def test_seeds_do_not_add_up_to_a_long_run(tmp_path):
     logs = [log(tmp_path / f"log.{k}", seed=k, v_size=noise(400, 0.97, 9 + k)) for k in range(6)]
     (reason,) = average(load_runs(logs[0], pool=logs[1:]), "pe").reasons

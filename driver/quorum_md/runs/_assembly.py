@@ -52,7 +52,8 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
     if run.exchange or len(run.steps) < 2:  # the errors of an exchange follow its replicas
         return run
     spans = run.stride * len(run.steps), int(run.steps[0] - steps[0])
-    return replace(run, _relaxation=_relaxation_of(run, Relaxation(len(run.steps), *spans)))
+    relaxation = Relaxation(len(run.steps), *spans, has_transient=discard == "auto")
+    return replace(run, _relaxation=_relaxation_of(run, relaxation))
 
 
 def _volume_per_atom_A3(run: Run) -> float:

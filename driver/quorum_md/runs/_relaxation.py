@@ -23,6 +23,7 @@ from ..averages.verdict import INDEPENDENT_DOUBTFUL
 from ..elements import atomic_number
 
 _OF_SOLID = 15.0  # independent frames in the slowest column of a solid, which mostly oscillates
+_TRANSIENT = 0.5  # longest one, over the rest of the run
 _UNSEEN = 50.0  # those of an observable, if the run does not show how its atoms move
 _SWAPS, _SWAPS_FOR_CELL = 1.0, 0.2  # accepted for each atom; the cell depends less on the order
 # mean square displacements, in squared atomic spacings
@@ -84,6 +85,7 @@ class Relaxation:
     swaps: float = math.inf  # accepted for each atom; NaN if the run does not count them
     tried_swaps: float = math.inf  # for each atom
     n_runs: int = 1
+    has_transient: bool = False  # the discarded steps were found to differ from the rest
 
     @property
     def is_solid(self) -> bool:
@@ -123,6 +125,10 @@ class Relaxation:
                 f"frames (limit {limit:.0f})"
             )
             yield Reason(Kind.SHORT_RUN, fact, shortfall=limit / self.independent)
+        # it may also have left the right state, for one that it does not leave in time
+        if self.has_transient and (ratio := self.n_discarded_steps / self.n_steps) > _TRANSIENT:
+            fact = f"the first {100 * ratio / (1 + ratio):.0f} % of the run differ from the rest"
+            yield Reason(Kind.SHORT_RUN, fact, shortfall=ratio / _TRANSIENT)
         for name, state, moved in self.motions:
             if state == "creeps":
                 fact = f"atoms diffuse, but only by {moved**0.5:.2f} of their spacing ({name})"
