@@ -14,6 +14,7 @@ from test_phases_lammps import diagram_of as diagram_of_lammps
 from quorum_md._material.stability import LEAVES_SITES, MELTS
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.lammps.plugin import build
 from quorum_md.phases import _additions, analyse
 from quorum_md.phases._defects.vacancy import COUPLINGS
 from quorum_md.phases._output.report import shortfalls, status
@@ -177,7 +178,8 @@ def test_walls_keep_the_vacancy_of_a_hot_crystal_on_its_site(monkeypatch, tmp_pa
 
 
 @pytest.mark.slow
-def test_members_from_all_weights_are_centred_on_the_value(tmp_path):
+def test_members_from_all_weights_are_centred_on_the_value(tmp_path, monkeypatch):
+    monkeypatch.setenv("LAMMPS_PLUGIN_PATH", str(build()))
     (path := tmp_path / "phases.toml").write_text(
         '[potential]\nmodel = "nbmotaw3"\n[state]\ntemperatures_K = 1500\n[phases]\n'
         'bcc = { structure = "bcc", formula = "Mo", vacancy = true, atoms = 54 }\n'

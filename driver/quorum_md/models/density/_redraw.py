@@ -27,7 +27,7 @@ from .fit import FIT_KEY, REPORT_KEY, SEEN_MAX, FitOptions, _one_thread, _steps
 from .properties import potential_of
 from .training import Trainee
 
-_POOR_FIT_MEV = 20.0  # per atom; it stands for the error of a fit that held nothing out
+_POOR_FIT_MEV = 20.0  # per atom; smaller errors pass, as few held-out structures may not show them
 _SAMPLE_BATCHES = 20  # whose structures standardise the features
 
 
@@ -57,7 +57,7 @@ def training_and_held_out(
 def _check_energies(model: MetatomicPotential, training: Sequence[Atoms]) -> None:
     """Refuse energies that a model misses by far more than those that its fit held out."""
     report = json.loads(model.metadata.extra.get(REPORT_KEY, "[]"))
-    usual_meV = report[0]["energy_rmse_meV"] if report else _POOR_FIT_MEV
+    limit_meV = max(3 * report[0]["energy_rmse_meV"] if report else 0, _POOR_FIT_MEV)
     known = [x for x in map(without_placeholders, training) if "energy" in x.calc.results]
     known = known[:: 1 + len(known) // 200]
     own = compiled(model).evaluate(known, forces=False, member_energies=False)
@@ -65,10 +65,10 @@ def _check_energies(model: MetatomicPotential, training: Sequence[Atoms]) -> Non
         abs(x.energy_eV - a.calc.results["energy"]) / len(a)
         for x, a in zip(own, known, strict=True)
     ]
-    if errors and (error_meV := 1e3 * np.median(errors)) > 3 * usual_meV + 1:
+    if errors and (error_meV := 1e3 * np.median(errors)) > limit_meV:
         raise QuorumError(
             f"--data: {model.name} misses their energies by {error_meV:.3g} meV/atom, expected "
-            f"{usual_meV:.2g} or less; give the energies that it was fitted to"
+            f"{limit_meV:.3g} or less; give the energies that it was fitted to"
         )
 
 
