@@ -53,7 +53,8 @@ def test_the_next_commands_give_numbers(kind, tmp_path, monkeypatch, capsys):
 
 @pytest.mark.slow
 def test_fluctuations_against_strained_runs_and_runs_of_members(tmp_path):
-    run = quorum_md.load_runs(log_of(ELASTIC, tmp_path, steps=80000))
+    script = ELASTIC.replace("nbmotaw3", "nbmotaw2")  # whose heads are its members, and can be run
+    run = quorum_md.load_runs(log_of(script, tmp_path, steps=80000))
     constants = quorum_md.average(run, "elastic_constants:cubic")
     scores = {}
 
@@ -64,7 +65,7 @@ def test_fluctuations_against_strained_runs_and_runs_of_members(tmp_path):
 
     # derivatives of the volume
     def volume(name, **state):
-        return quorum_md.average(log_of(ELASTIC, tmp_path / name, steps=8000, **state), "vol")
+        return quorum_md.average(log_of(script, tmp_path / name, steps=8000, **state), "vol")
 
     low, high = volume("low", pressure=-10000), volume("high", pressure=10000)
     compare("bulk", quorum_md.average(run, "bulk_modulus"), 2 / (low / high).apply(np.log))
@@ -82,7 +83,7 @@ def test_fluctuations_against_strained_runs_and_runs_of_members(tmp_path):
             f"change_box all {box} yz final {edge_A * strain} remap units box\nfix move all nve\n#"
         )
         log = log_of(
-            ELASTIC.replace("fix             npt", fixed), tmp_path / f"{strain}", steps=8000
+            script.replace("fix             npt", fixed), tmp_path / f"{strain}", steps=8000
         )
         stresses.append([quorum_md.average(log, name) for name in ("pxx", "pyy", "pyz")])
     for name, less, more in zip(("C11", "C12", "C44"), *stresses, strict=True):
@@ -91,8 +92,8 @@ def test_fluctuations_against_strained_runs_and_runs_of_members(tmp_path):
     # a soft and a stiff member, each in a run of its own
     for k in (24, 16):
         model = tmp_path / f"member-{k}.pt"
-        assert main(["import", "nbmotaw3", "--member", str(k), "-o", str(model)]) == 0
-        text = ELASTIC.replace("quorum nbmotaw3", f"quorum {model}").replace(" c_members[*]", "")
+        assert main(["import", "nbmotaw2", "--member", str(k), "-o", str(model)]) == 0
+        text = script.replace("quorum nbmotaw2", f"quorum {model}").replace(" c_members[*]", "")
         text = text.replace("compute         members", "#")
         own = quorum_md.average(
             log_of(text, tmp_path / f"{k}", steps=15000), "elastic_constants:cubic"
