@@ -97,7 +97,8 @@ def test_other_data_than_those_of_the_fit_are_refused(folder):
     with pytest.warns(QuorumWarning, match="model errors may be too large"):
         training_and_held_out(MetatomicPotential(folder / "last.pt"), frames[3:], frames)
     for atoms in frames:
-        atoms.calc.results["energy"] += 0.1 * len(atoms)
+        for name in ("energy", "free_energy"):
+            atoms.calc.results[name] += 0.1 * len(atoms)
     ase.io.write(shifted := folder / "shifted.extxyz", frames)
     with pytest.raises(QuorumError, match="misses their energies"):
         calibrate(folder / "last.pt", data, folder / "never.pt", data=[shifted])
