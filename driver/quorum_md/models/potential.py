@@ -196,7 +196,7 @@ class Potential(ABC):
         """Energies of all columns for all structures, in one call of the model."""
 
     def _remainders(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:
-        """What the members' total energies have beyond the columns of `forward`; their mean is 0.
+        """The members' total energies less the columns of `forward`; their mean is 0.
 
         They cost about as much as forces, so that dynamics and swaps leave them out.
         """

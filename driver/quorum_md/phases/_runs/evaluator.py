@@ -44,7 +44,7 @@ class Evaluator(Box):
         return self.energy_eV(), self.comm.allreduce(forces) if self.comm.size > 1 else forces
 
     def gaps_eV(self) -> Array:
-        """Those of the last evaluation, which is repeated if it has left them out."""
+        """The gaps of the last evaluation, which is repeated if it has left them out."""
         if np.isnan(gaps_eV := super().gaps_eV()).any():
             for command in (
                 "variable quorum_no_members delete",
