@@ -15,7 +15,7 @@ from .._remedies import Remedy
 from ..elements import atomic_number, element_of_mass, spelled, symbol
 from ..errors import QuorumError, warn
 from ..text import PathLike, open_text, plain_file
-from ._convergence import CONVERGED_KEY, converged_steps
+from ._dft_outputs import DFT_FORMATS, read_dft_output, read_without_ase
 from ._dpdata import dpdata_format, read_with_dpdata
 from ._training_sets import IS_ML_AB, IS_MTP, read_ml_ab, read_mtp
 
@@ -53,6 +53,8 @@ def _read_unchecked(
     head = ""
     with suppress(QuorumError), open_text(path, "") as text:  # a binary file, or a folder
         head = text.read(_HEAD_CHARACTERS)
+    if frames := read_without_ase(path, head):
+        return frames
     if kind := dpdata_format(path, head):
         return read_with_dpdata(path, kind, elements)
     if IS_MTP.search(head):
@@ -102,12 +104,11 @@ def _read(
             return _read_database(plain)
         if kind == "runnerdata":
             return _read_n2p2(plain, path, units)
+        if kind in DFT_FORMATS:
+            return read_dft_output(plain, kind, path)
         frames: list[Atoms] = read(
             plain, ":", kind, parallel=False, do_not_split_by_at_sign=True, **options
         )
-        for atoms, has_converged in zip(frames, converged_steps(plain, kind), strict=False):
-            if not has_converged:
-                atoms.info[CONVERGED_KEY] = False
         return frames
 
 
