@@ -171,6 +171,29 @@ def test_branches_that_the_data_do_not_decide():
         _branches.on_one_branch(frames, 3 * features[..., 0], np.zeros((20, 3)), features, "M")
 
 
+def domains(signs, quanta, spread):
+    """Frames, Berry phases, exact dipoles and features of domains whose dipole is some quanta."""
+    rng = np.random.default_rng(0)
+    features = rng.normal(0, spread, (60, 3, 1))
+    features[:, 2, 0] += np.resize(signs, 60)
+    exact = 4 * quanta * features[..., 0] + rng.normal(0, 0.02, (60, 3))
+    return [Atoms("H", cell=[4, 4, 4], pbc=True)] * 60, (exact + 2) % 4 - 2, exact, features
+
+
+@pytest.mark.parametrize("signs", [[1], [1, -1]])
+@pytest.mark.parametrize("quanta", [1.2, 2.5, 7.9])
+def test_domains_that_are_many_quanta_from_their_labels(signs, quanta):
+    frames, labels, exact, features = domains(signs, quanta, 0.02)
+    local, _ = _branches.on_one_branch(frames, labels, 0 * labels, features, "M")
+    np.testing.assert_allclose(local, exact, atol=1e-12)
+
+
+def test_a_domain_that_does_not_tell_its_branch():
+    frames, labels, _, features = domains([1], 1.2, 0.002)
+    with pytest.raises(QuorumError, match="about as well if all labels move"):
+        _branches.on_one_branch(frames, labels, 0 * labels, features, "M")
+
+
 def test_six_numbers_are_in_the_order_of_voigt(liquid):
     frames = [atoms.copy() for atoms in liquid[:30]]
     for atoms in frames:

@@ -2,10 +2,13 @@
 
 The dipole of a periodic cell is known only up to e times a lattice vector. Less the dipole of the
 formal charges, it is a sum over the neighbourhoods of atoms on exactly one branch. That branch is
-found by fitting such a sum, and moving each label to the branch that is nearest to the fit.
+found by fitting such a sum, and moving each label to the branch that is nearest to the fit. The
+labels of one domain fit almost as well if all are off by the same quanta, so groups of similar
+structures are also moved together.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 import numpy as np
 from ase import Atoms
@@ -15,11 +18,13 @@ from ...errors import QuorumError
 from ...neighbours import complete_cells
 
 _ROUNDS = 30
+_MOST_GROUPS = 9  # the domains of a rhombohedral ferroelectric, and its cubic phase
 _RIDGE = 1e-6  # relative to the sum of the squares of the features
 # errors of labels that are left out of the fit, in quanta; labels by chance have 0.29 and 0.5
 _MOST_RMS, _MOST_ERROR = 0.08, 0.3
 _EXACT = 1e-4  # error in quanta below which all fits are alike
 _CLEARLY = 2.0  # ratio of errors from which one choice of branches is better than another
+_CLEARLY_FOR_ALL = 1.5  # the same for a shift of all labels, which all of them test
 
 
 def on_one_branch(
@@ -34,42 +39,118 @@ def on_one_branch(
     Raises:
         QuorumError: no choice of branches fits, or two do.
     """
-    periodic = np.array([atoms.pbc for atoms in frames])
-    if not periodic.any():
+    if not any(atoms.pbc.any() for atoms in frames):
         return dipoles - of_charges, 0
-    cells = complete_cells(np.array([atoms.cell.array for atoms in frames]) * periodic[..., None])
-    inverse = np.linalg.inv(cells)
-    x = features.reshape(-1, features.shape[2])
-    solver = _solver(x)
-    leverage = np.einsum("np,pn->n", x, solver).reshape(-1, 3)
+    fit = _Fit(frames, dipoles - of_charges, features)
+    # Start from the smallest local parts; from fits to those of the least polar structures; from
+    # the smallest dipoles; from the labels as they are; and from labels that are alike in groups.
+    smallest = np.rint(fit.in_quanta(fit.labels))
+    starts, by_size = [smallest], np.argsort((features**2).sum(axis=(1, 2)))
+    for calm in (by_size[: 1 + len(frames) // part] for part in (2, 4, 8, 16)):
+        weights = _solver(np.concatenate(features[calm])) @ fit.local(smallest)[calm].ravel()
+        starts.append(np.rint(fit.in_quanta(fit.labels - features @ weights)))
+    starts += [np.rint(fit.in_quanta(dipoles)), 0 * dipoles]
+    groupings = [_Groups(fit, groups) for groups in _groupings(features)]
+    starts += [groups.start() for groups in groupings]
+    choices = [fit.settled(start) for start in starts]
+    best = min(choices, key=lambda choice: choice.rms)
+    for _ in range(_ROUNDS):
+        choices += [fit.settled(x) for groups in groupings for x in groups.shifted(best.branches)]
+        before, best = best, min(choices, key=lambda choice: choice.rms)
+        if best.rms > before.rms - _EXACT:
+            break
+    _check(best, choices, name)
+    return fit.local(best.branches), int(best.branches.any(axis=1).sum())
 
-    def in_quanta(vectors: Array) -> Array:
-        return np.asarray(np.einsum("na,nab->nb", vectors, inverse) * periodic)
 
-    def local(branches: Array) -> Array:
-        return np.asarray(dipoles - of_charges - np.einsum("na,nab->nb", branches, cells))
+class _Choice(NamedTuple):
+    """Branches (n, 3) of all labels, and the errors of the labels on them, in quanta."""
 
-    def settled(branches: Array) -> tuple[float, Array, Array]:
+    rms: float
+    errors: Array
+    branches: Array
+
+
+class _Fit:
+    """A linear fit to labels (n, 3) in e Å that may be moved by lattice vectors."""
+
+    def __init__(self, frames: Sequence[Atoms], labels: Array, features: Array) -> None:
+        self.labels, self.periodic = labels, np.array([atoms.pbc for atoms in frames])
+        cells = np.array([atoms.cell.array for atoms in frames])
+        self._cells = complete_cells(cells * self.periodic[..., None])
+        self._inverse = np.linalg.inv(self._cells)
+        self._x = features.reshape(-1, features.shape[2])
+        self._solver = _solver(self._x)
+        self._leverage = np.einsum("np,pn->n", self._x, self._solver).reshape(-1, 3)
+
+    def in_quanta(self, vectors: Array) -> Array:
+        return np.asarray(np.einsum("na,nab->nb", vectors, self._inverse) * self.periodic)
+
+    def local(self, branches: Array) -> Array:
+        return np.asarray(self.labels - np.einsum("na,nab->nb", branches, self._cells))
+
+    def errors(self, branches: Array) -> Array:
+        """Errors (n, 3) in quanta of labels that are left out in turn."""
+        y = self.local(branches)
+        fitted = (self._x @ (self._solver @ y.ravel())).reshape(-1, 3)
+        return self.in_quanta((y - fitted) / (1 - self._leverage))
+
+    def settled(self, branches: Array) -> _Choice:
+        """Move each label to the branch that is nearest to the fit, until none moves."""
         for _ in range(_ROUNDS):
-            y = local(branches)
-            errors = in_quanta((y - (x @ (solver @ y.ravel())).reshape(-1, 3)) / (1 - leverage))
+            errors = self.errors(branches)
             if not np.rint(errors).any():
                 break
             branches = branches + np.rint(errors)
-        return float(np.sqrt((errors[periodic] ** 2).mean())), errors, branches
+        return _Choice(float(np.sqrt((errors[self.periodic] ** 2).mean())), errors, branches)
 
-    # Start from the smallest local parts; from fits to those of the least polar structures; from
-    # the smallest dipoles; and from the labels as they are.
-    smallest = np.rint(in_quanta(dipoles - of_charges))
-    starts, by_size = [smallest], np.argsort((features**2).sum(axis=(1, 2)))
-    for calm in (by_size[: 1 + len(frames) // part] for part in (2, 4, 8, 16)):
-        weights = _solver(np.concatenate(features[calm])) @ local(smallest)[calm].ravel()
-        starts.append(np.rint(in_quanta(dipoles - of_charges - features @ weights)))
-    starts += [np.rint(in_quanta(dipoles)), 0 * dipoles]
-    choices = [settled(start) for start in starts]
-    least = min(rms for rms, _, _ in choices)
-    close = [choice for choice in choices if choice[0] <= _CLEARLY * least + _EXACT]
-    rms, errors, branches = close[0]
+
+class _Groups:
+    """Groups of similar structures, such as domains, whose labels change their branch together.
+
+    The errors are linear in the shifts of the groups. Least squares therefore find the best shifts,
+    however many quanta away they are.
+    """
+
+    def __init__(self, fit: _Fit, groups: Integers) -> None:
+        self._fit, self._is_in = fit, groups == np.unique(groups)[:, None]
+        steps = np.einsum("gn,ab->ganb", self._is_in, np.eye(3)) * fit.periodic
+        self._steps = steps.reshape(-1, len(groups), 3)  # one group by one quantum
+        unmoved = fit.errors(0 * fit.labels)
+        self._effects = np.array([(unmoved - fit.errors(step)).ravel() for step in self._steps])
+        gram = self._effects @ self._effects.T
+        self._covariance = np.linalg.inv(gram + _EXACT**2 * len(groups) * np.eye(len(gram)))
+
+    def _best_shifts(self, errors: Array) -> Array:
+        return np.asarray(self._covariance @ (self._effects @ errors.ravel()))
+
+    def start(self) -> Array:
+        """Branches on which the labels of each group are alike, at the best shifts."""
+        phases = self._fit.in_quanta(self._fit.labels)
+        means = np.angle(self._is_in @ np.exp(2j * np.pi * phases)) / (2 * np.pi)
+        return self.shifted(np.rint(phases - self._is_in.T @ means))[0]
+
+    def shifted(self, branches: Array) -> list[Array]:
+        """Branches at the best shifts; then with each group a quantum up or down, which the other
+        groups follow as far as that fits."""
+        best = self._best_shifts(self._fit.errors(branches))
+        following = self._covariance / np.diag(self._covariance)[:, None]
+        shifts = np.rint([best, *following, *-following])
+        return list(branches + np.tensordot(shifts, self._steps, 1))
+
+
+def _groupings(features: Array) -> Iterator[Integers]:
+    """The group (n,) of each structure, for 1, 2, … groups about structures that are far apart."""
+    points, distances, centre = features.reshape(len(features), -1), [], 0
+    for _ in range(_MOST_GROUPS):
+        distances.append(np.linalg.norm(points - points[centre], axis=1))
+        yield np.argmin(distances, axis=0)
+        centre = int(np.min(distances, axis=0).argmax())
+
+
+def _check(best: _Choice, choices: Sequence[_Choice], name: str) -> None:
+    """Raise `QuorumError` unless the best choice fits, and clearly better than all others."""
+    rms, errors, branches = best
     if rms > _MOST_RMS:
         raise QuorumError(
             f"{name}: on no branch do the dipoles follow the structures (off by {rms:.2f} of the "
@@ -80,13 +161,23 @@ def on_one_branch(
             f"structure {_worst(errors)}: its {name} lies between two branches "
             f"({np.abs(errors).max():.2f} of the quantum from the nearest); check it, or remove it"
         )
-    for _, _, other in close[1:]:
-        if (difference := (other - branches) - (other - branches)[0]).any():
+    for other in choices:
+        difference = other.branches - branches
+        relative = difference - difference[0]
+        worse = (_CLEARLY if relative.any() else _CLEARLY_FOR_ALL) * rms + _EXACT
+        share = difference.any(axis=1).mean()  # only these labels can tell the two apart
+        if not share or other.rms**2 - rms**2 > share * (worse**2 - rms**2):
+            continue
+        if relative.any():
             raise QuorumError(
-                f"structure {_worst(difference)}: its {name} fits on two branches; add structures "
+                f"structure {_worst(relative)}: its {name} fits on two branches; add structures "
                 "that lie between it and structure 0"
             )
-    return local(branches), int(branches.any(axis=1).sum())
+        raise QuorumError(
+            f"{name}: fits about as well if all labels move to another branch (off by "
+            f"{other.rms:.2g} of the quantum, against {rms:.2g}); add less polar structures, down "
+            "to one with a centre of inversion"
+        )
 
 
 def _solver(x: Array) -> Array:
