@@ -1,7 +1,9 @@
-"""Symbols of units, such as "Å³", and their products and powers."""
+"""Symbols of units, such as "Å³": their products and powers, and their conversion."""
 
 import re
 from fractions import Fraction
+
+from .units import _TYPED_UNITS, HARTREE_EV, KCAL_MOL_EV, KJ_MOL_EV
 
 # units whose name in a file is not their symbol
 _SYMBOLS = {
@@ -20,6 +22,10 @@ _SYMBOLS = {
     "atmosphere": "atm",
     "1": "",
 }
+_KINDS = (  # sizes of the units that can be converted to each other
+    _TYPED_UNITS["eV"] | {"Ha": HARTREE_EV, "kJ/mol": KJ_MOL_EV, "kcal/mol": KCAL_MOL_EV},
+    *(_TYPED_UNITS[unit] for unit in ("A", "GPa", "fs")),
+)
 _DIGITS, _RAISED = "-0123456789", "⁻⁰¹²³⁴⁵⁶⁷⁸⁹"
 _FACTOR = re.compile(rf"(.+?)(?:([{_RAISED}]+)|\^(-?[\d.]+))?")
 
@@ -37,8 +43,8 @@ def split_per(unit: str) -> tuple[str, str]:
     return (above, below) if below in ("atom", "molecule") and above else (unit, "")
 
 
-def unit_product(*factors: tuple[str, float]) -> str:
-    """The symbol of a product of units, each with its exponent: eV and Å³ give "eV/Å³"."""
+def _exponents(*factors: tuple[str, float]) -> dict[str, Fraction]:
+    """The exponent of each name in a product of units."""
     exponents: dict[str, float] = {}
     for unit, power in factors:
         for number, side in enumerate(unit.split("/")):
@@ -46,8 +52,13 @@ def unit_product(*factors: tuple[str, float]) -> str:
                 name, exponent = _split(word)
                 exponent *= -power if number else power
                 exponents[name] = exponents.get(name, 0.0) + exponent
-    exact = {name: Fraction(x).limit_denominator(100) for name, x in exponents.items()}
-    exact.pop("1", None)
+    exponents.pop("1", None)
+    return {name: Fraction(x).limit_denominator(100) for name, x in exponents.items()}
+
+
+def unit_product(*factors: tuple[str, float]) -> str:
+    """The symbol of a product of units, each with its exponent: eV and Å³ give "eV/Å³"."""
+    exact = _exponents(*factors)
     above = [_power(name, x) for name, x in exact.items() if x > 0]
     below = [_power(name, -x) for name, x in exact.items() if x < 0]
     if not below:
@@ -59,6 +70,34 @@ def unit_product(*factors: tuple[str, float]) -> str:
 def same_unit(first: str, second: str) -> bool:
     """True if two symbols differ at most by the order of their factors."""
     return not unit_product((first, 1), (second, -1))
+
+
+def _of_kind(unit: str, sizes: dict[str, float]) -> dict[str, float]:
+    """Exponents of the factors of a unit that are among `sizes`; that of kJ counts for kJ/mol."""
+    exponents = _exponents((unit, 1))
+    return {name: float(x) for name in sizes if (x := exponents.get(name.partition("/")[0]))}
+
+
+def converted_like(unit: str, other: str) -> tuple[float, str]:
+    """The factor and the symbol of a unit in the energies, lengths, pressures and times of another.
+
+    "Ha/Å" like "eV" gives 27.2 and "eV/Å".
+    """
+    factor = 1.0
+    for sizes in _KINDS:
+        for target in [*_of_kind(other, sizes)][:1]:
+            for name, power in _of_kind(unit, sizes).items():
+                if name != target:
+                    factor *= (sizes[name] / sizes[target]) ** power
+                    unit = unit_product((unit, 1), (name, -power), (target, power))
+    return factor, unit
+
+
+def is_mixed(unit: str) -> bool:
+    """True if factors of a unit may cancel after a conversion, as in Ha/eV or bar Å³/eV."""
+    counts = [len(_of_kind(unit, sizes)) for sizes in _KINDS]
+    energies, _, pressures, _ = counts
+    return max(counts) > 1 or bool(energies and pressures) or ("a.u." in unit and any(counts))
 
 
 def _split(word: str) -> tuple[str, float]:

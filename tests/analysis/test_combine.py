@@ -91,6 +91,60 @@ def test_json_may_be_packed_or_from_powershell(here, capsys):
     )
 
 
+@pytest.fixture
+def in_units(here, capsys):
+    """The energy of one run as e.json in eV, h.json in Ha, k.json in kJ/mol, p.json per atom."""
+    report = json.loads(quorum(capsys, "reweight", "log.bulk", "--observable", "pe", "--json"))
+    (entry,) = report["observables"]
+    for name, (unit, size) in {
+        "e": ("electronvolt", 1),
+        "h": ("atomic_unit", 27.211386),
+        "k": ("kj/mol", 0.01036427),
+        "p": ("eV/atom", 1),
+    }.items():
+        keys = "mean", "members", "sampling_error", "model_error", "model_error_noise"
+        own = {key: np.divide(entry[key], size).tolist() for key in keys} | {"unit": unit}
+        Path(f"{name}.json").write_text(json.dumps(report | {"observables": [entry | own]}))
+    return entry["mean"]
+
+
+def test_units_are_converted_or_refused(in_units, capsys):
+    energy, kT = in_units, 0.025852
+    for formula, files, exact, unit in (
+        ("h + 1.5 * h.kT_eV", "h", (energy + 1.5 * kT) / 27.211386, "Ha"),
+        ("-k.kT_eV + k", "k", (energy - kT) / 0.01036427, "kJ/mol"),
+        ("e + h", "eh", 2 * energy, "eV"),
+        ("k / k.kT_eV", "k", energy / kT, ""),
+        ("log(abs(h) / h.kT_eV)", "h", np.log(abs(energy) / kT), ""),
+        ("h^2 / (h.kT_eV * h.temperature_K)", "h", energy**2 / kT / 300 / 27.211386, "Ha/K"),
+        ("p + p.kT_eV", "p", energy + kT, "eV/atom"),
+        ("e + 8.61733e-5 * e.temperature_K", "e", energy + kT, "eV"),
+        ("k + 96.4853 * bare(k.kT_eV)", "k", (energy + kT) / 0.01036427, "kJ/mol"),
+    ):
+        entry = value(capsys, f"Young's = {formula}", *(f"{x}.json" for x in files))
+        assert (entry["mean"], entry["unit"]) == (pytest.approx(exact, rel=1e-5), unit), formula
+        assert entry["name"] == "Young's"
+    for formula, said in (
+        ("h + h.kT_eV / 27.2114", "is in Ha, but a term in eV"),
+        ("h + h.temperature_K", "but h.temperature_K in K"),
+        ("exp(h / h.kT_eV / 1000)", "in Ha/eV is used as a pure number"),
+        ("2^(h / h.kT_eV / 1000)", "in Ha/eV is used as a pure number"),
+        ("1 + 32 * h / h.kT_eV", "in Ha/eV is used as a pure number"),
+    ):
+        assert said in quorum(capsys, "combine", formula, "h.json", code=2)
+    assert value(capsys, "h", "h.json", "--unit", "meV")["mean"] == pytest.approx(1e3 * energy)
+    entry = value(capsys, "e / 32", "e.json", "--unit", "meV")
+    assert entry["mean"] == pytest.approx(energy / 32) and "factor 1000" in entry["notes"][0]
+
+
+def test_a_temperature_as_text_is_refused(in_units, capsys):
+    content = json.loads(Path("e.json").read_text())
+    content["inputs"]["temperature_K"] = "300"
+    Path("e.json").write_text(json.dumps(content))
+    said = quorum(capsys, "combine", "e + e.kT_eV", "e.json", code=2)
+    assert "\"temperature_K\" is '300', expected a number" in said
+
+
 @pytest.mark.parametrize(
     ("key", "edited", "said"), [("name", None, 'has no "name"'), ("mean", "1.5", "is the text")]
 )

@@ -14,11 +14,21 @@ from ..errors import QuorumError
 from ..tables import PathLike
 from ..units import thermal_energy_eV
 from ._formula import Formula, Reference
+from ._formula_units import Quantity, in_unit
 from ._per import Per
-from ._reports import as_json, is_report, joined, read_report, report_of, result_in, sections_in
+from ._reports import (
+    SOURCE,
+    as_json,
+    is_report,
+    joined,
+    read_report,
+    report_of,
+    result_in,
+    sections_in,
+)
 from ._sections import averages_of, name_among
 
-_FACTS = ("n_atoms", "n_molecules", "temperature_K", "kT_eV")  # plain numbers of a run
+_FACTS = {"n_atoms": "", "n_molecules": "", "temperature_K": "K", "kT_eV": "eV"}  # with units
 _Section = dict[str, Any]  # "inputs" and "observables", as in JSON
 
 
@@ -49,12 +59,12 @@ def combine(
             ``["Mo-Ta, shell 1"]`` picks one of several numbers. It may begin with "TITLE =".
         terms: for each name a result, the JSON of a command, or a run as `average` takes it.
         observable: the observable of a file that the formula names alone.
-        unit: the unit of the value, if factors in the formula have converted it.
+        unit: the unit of the value. It is converted, unless factors in the formula may have.
         per_atom, per_molecule: as in `averages_of`; each file is divided by its own number.
 
     Raises:
         QuorumError: a formula that cannot be read, results of different committees, a sum of
-            different units, or files with several temperatures.
+            units that cannot be converted, or files with several temperatures.
     """
     first, *more = combinations(
         formula,
@@ -112,10 +122,11 @@ def combinations(
             return value
 
         result = formula.compute(value_of)
-        result = renamed(result, formula.title or "result", result.unit if unit is None else unit)
+        result, remarks = (result, []) if unit is None else in_unit(result, unit, formula.converts)
+        result = renamed(result, formula.title or "result", result.unit)
         kelvins = {name: x["inputs"].get("temperature_K") for name, x in chosen.items()}
         common = {*kelvins.values()} if place is None else {place.get("temperature_K")}
-        notes = [*notes_of(result), *_notes(chosen, kelvins, results)]
+        notes = [*remarks, *notes_of(result), *_notes(chosen, kelvins, results)]
         kelvin = common.pop() if len(common) == 1 else None
         found.append(Combination(result, kelvin, (place or {}).get("potential"), notes))
     return found
@@ -149,7 +160,11 @@ def _read(name: str, file: PathLike, observables: Sequence[str | None]) -> list[
     if not isinstance(file, str | os.PathLike):
         raise QuorumError(f"{name}: got {type(file).__name__}, expected a result or a file")
     if is_report(file):
-        return sections_in(read_report(file), file)
+        sections = sections_in(read_report(file), file)
+        for key, value in (pair for section in sections for pair in section["inputs"].items()):
+            if key in _FACTS and not isinstance(value, int | float | None):
+                raise QuorumError(f'{file}: "{key}" is {value!r:.40}, expected a number; {SOURCE}')
+        return sections
     if None in observables:
         raise QuorumError(f"{name}: which average of {file}? Write {name}.pe, or give --observable")
     return sections_in(report_of(averages_of(file, [x for x in observables if x])), file)
@@ -189,14 +204,14 @@ def _value(reference: Reference, term: _Section | Result, observable: str | None
     name, keys = reference
     if isinstance(term, Result):
         result = renamed(term, name, term.unit)
-    elif len(keys) == 1 and keys[0] in _FACTS:
+    elif len(keys) == 1 and isinstance(keys[0], str) and keys[0] in _FACTS:
         facts = dict(term["inputs"])
         if kelvin := facts.get("temperature_K"):
             facts.setdefault("kT_eV", thermal_energy_eV(kelvin))
         if facts.get(keys[0]) is None:
             other = ", or give --per-molecule" if keys[0] == "n_molecules" else ""
             raise QuorumError(f"{name}: does not say its {keys[0]}; write the number itself{other}")
-        return np.float64(facts[keys[0]])
+        return Quantity(np.float64(facts[keys[0]]), _FACTS[keys[0]], f"{name}.{keys[0]}")
     else:
         entries = {entry["name"]: entry for entry in term["observables"]}
         asked, label = observable, name

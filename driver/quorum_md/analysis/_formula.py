@@ -3,14 +3,15 @@
 import ast
 import operator
 from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
 
-from .._unit_symbols import unit_product
 from ..averages import Result
 from ..checks import nearest
 from ..errors import QuorumError
+from ._formula_units import Quantity, applied, may_convert, operated
 
 _LONGEST = 10_000  # characters
 _TYPED = str.maketrans({"^": "**", "−": "-", "–": "-", "×": "*", "·": "*", "\n": " "})
@@ -21,7 +22,7 @@ _OPERATORS: dict[type, Callable[..., Any]] = {
     ast.Div: operator.truediv,
     ast.Pow: operator.pow,
     ast.USub: operator.neg,
-    ast.UAdd: lambda value: value,
+    ast.UAdd: operator.pos,
 }
 # functions, each with the power of its argument's unit that its value has
 _FUNCTIONS: dict[str, tuple[Callable[[Any], Any], float]] = {
@@ -49,9 +50,10 @@ class Formula:
 
     def __init__(self, text: str) -> None:
         title, equals, rest = text.partition("=")
-        has_title = equals and not {"'", '"'} & {*title}  # a key may hold "="
+        has_title = equals and title.count("[") <= title.count("]")  # a key may hold "="
         self.title, self.text = (title.strip(), rest.strip()) if has_title else ("", text.strip())
         self.references: list[Reference] = []
+        self.converts = True  # False if one of its own numbers may convert a unit
         if len(text) > _LONGEST:
             raise QuorumError(f"formula: has {len(text)} characters, expected at most {_LONGEST}")
         try:
@@ -66,7 +68,7 @@ class Formula:
         if not self.references:
             raise QuorumError(f"formula: {self.text!r} has no name; expected that of a result")
 
-    def compute(self, value_of: Callable[[Reference], Result | float]) -> Result:
+    def compute(self, value_of: Callable[[Reference], Result | Quantity | float]) -> Result:
         """Compute the formula with the value of each reference."""
         with np.errstate(all="ignore"):  # a result refuses what is not finite
             result = self._compute(value_of)
@@ -81,14 +83,16 @@ class Formula:
 
     def _compiled(self, node: ast.expr) -> Callable[[Any], Any]:
         """The value of a node, as a function of what `compute` is given."""
+        function: Callable[..., Any]
         match node:
             case ast.Constant(value=int() | float() as value) if not isinstance(value, bool):
                 number = np.float64(value)
+                self.converts &= not may_convert(number)
                 return lambda _: number
             case ast.BinOp(left, op, right) if type(op) in _OPERATORS:
-                function, arguments = _OPERATORS[type(op)], [left, right]
+                function, arguments = partial(self._operated, _OPERATORS[type(op)]), [left, right]
             case ast.UnaryOp(op, operand) if type(op) in _OPERATORS:
-                function, arguments = _OPERATORS[type(op)], [operand]
+                function, arguments = partial(applied, _OPERATORS[type(op)], 1), [operand]
             case ast.Call(ast.Name(name), [argument], []):
                 function, arguments = _function(name), [argument]
             case _:
@@ -98,19 +102,15 @@ class Formula:
         parts = [self._compiled(argument) for argument in arguments]
         return lambda value_of: function(*(part(value_of) for part in parts))
 
+    def _operated(self, operation: Callable[[Any, Any], Any], first: Any, second: Any) -> Any:
+        return operated(operation, first, second, self.converts)
+
 
 def _function(name: str) -> Callable[[Any], Any]:
     """A function of `_FUNCTIONS`, for results and plain numbers."""
     if name not in _FUNCTIONS:
         raise QuorumError(f"formula: there is no function {name}; {nearest(name, _FUNCTIONS)}")
-    function, power = _FUNCTIONS[name]
-
-    def apply(value: Any) -> Any:
-        if isinstance(value, Result):
-            return value.apply(function, unit_product((value.unit, power)))
-        return function(value)
-
-    return apply
+    return partial(applied, *_FUNCTIONS[name])
 
 
 def _reference(node: ast.expr) -> Reference:

@@ -1,0 +1,140 @@
+"""Units in a formula: each operation converts them, or refuses.
+
+A number that the user has typed may be a conversion factor. A formula with such a number is never
+converted, since that could apply the factor twice.
+"""
+
+import operator
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from .._unit_symbols import converted_like, is_mixed, same_unit, split_per, symbol, unit_product
+from ..averages import Result
+from ..errors import QuorumError
+
+_BOLTZMANN = 0.01  # a smaller factor of a temperature is k_B: it is 0.0083 in kJ/(mol K)
+_ADVICE = (
+    "units are converted only if all numbers are small ones as 2 or 1.5: if your factors convert "
+    "it, drop the unit by bare(…)"
+)
+
+
+class Quantity(NamedTuple):
+    """A number without errors that has a unit, such as kT."""
+
+    value: Any
+    unit: str
+    name: str = "a term"
+
+
+def may_convert(number: float) -> bool:
+    """Return whether a typed number may convert a unit: all but multiples of 1/4 below 10 may."""
+    return not (number < 10 and 4 * number % 1 == 0)
+
+
+def applied(function: Callable[[Any], Any], power: float, term: Any) -> Any:
+    """A function of a term, whose unit is raised to a power."""
+    unit = _unit(term)
+    if function in (np.exp, np.log):
+        _check_unmixed(term)
+    unit = unit if power == 1 else unit_product((unit, power))
+    if isinstance(term, Result):
+        return term.apply(function, unit)
+    return _with_unit(function(_value(term)), unit)
+
+
+def operated(operation: Callable[[Any, Any], Any], first: Any, second: Any, converts: bool) -> Any:
+    """A sum, product or power of results, quantities and numbers, with its unit.
+
+    Args:
+        converts: True to convert the second term to the units of the first, or a quantity to
+            those of a result.
+    """
+    if operation is operator.pow:
+        _check_unmixed(second)
+        power = 0 if isinstance(second, Result) else float(_value(second))
+        unit = unit_product((_unit(first), power)) if np.isfinite(power) else ""
+        return _with_unit(_value(first) ** _value(second), unit)
+    if converts and isinstance(second, Result) and not isinstance(first, Result):
+        first = _like(first, second.unit)
+    elif converts:
+        second = _like(second, _unit(first))
+    if operation in (operator.add, operator.sub):
+        unit = _unit_of_sum(first, second)
+    elif operation is operator.mul and (_is_kT(first, second) or _is_kT(second, first)):
+        unit = ""
+    else:
+        power = 1 if operation is operator.mul else -1
+        unit = unit_product((_unit(first), 1), (_unit(second), power))
+    return _with_unit(operation(_value(first), _value(second)), unit)
+
+
+def in_unit(result: Result, unit: str, converts: bool) -> tuple[Result, list[str]]:
+    """The result of a formula in the unit that the user has asked for, and notes on that."""
+    wanted = symbol(unit, paired=False)
+    factor, own = converted_like(result.unit, wanted)
+    if factor == 1 or not same_unit(split_per(own)[0], split_per(wanted)[0]):
+        return _with_unit(result, unit), []
+    if converts:
+        return _with_unit(result * factor, unit), []
+    note = (
+        f"{result.unit} is only renamed to {unit}: your numbers must hold the factor {factor:.6g}"
+    )
+    return _with_unit(result, unit), [note]
+
+
+def _unit(term: Any) -> str:
+    return term.unit if isinstance(term, Result | Quantity) else ""
+
+
+def _value(term: Any) -> Any:
+    return term.value if isinstance(term, Quantity) else term
+
+
+def _name(term: Any) -> str:
+    return (term.origin.name if isinstance(term, Result) else term.name) or "a term"
+
+
+def _with_unit(value: Any, unit: str) -> Any:
+    if isinstance(value, Result):
+        return value if value.unit == unit else value.with_unit(unit)
+    return Quantity(value, unit) if unit else value
+
+
+def _like(term: Any, other: str) -> Any:
+    """A term in the energies, lengths, pressures and times of another unit."""
+    factor, unit = converted_like(_unit(term), other)
+    return term if unit == _unit(term) else _with_unit(_value(term) * factor, unit)
+
+
+def _is_kT(factor: Any, temperature: Any) -> bool:
+    """Return whether a temperature is multiplied with a Boltzmann constant that the user typed."""
+    is_plain = not isinstance(factor, Result) and not _unit(factor)
+    is_kelvin = isinstance(temperature, Quantity) and temperature.unit == "K"
+    return is_plain and is_kelvin and abs(_value(factor)) < _BOLTZMANN
+
+
+def _unit_of_sum(first: Any, second: Any) -> str:
+    """The common unit of two terms. kT also goes with an energy per atom or per molecule."""
+    terms = sorted((x for x in (first, second) if _unit(x)), key=lambda x: isinstance(x, Quantity))
+    if len(terms) == 2 and not same_unit(terms[0].unit, terms[1].unit):
+        whole = split_per(terms[0].unit)[0] if isinstance(terms[1], Quantity) else terms[0].unit
+        if not same_unit(whole, terms[1].unit):
+            raise QuorumError(
+                f"{_name(first)} is in {first.unit}, but {_name(second)} in {second.unit}; "
+                f"expected one unit in a sum; {_ADVICE}"
+            )
+    if len(terms) == 1:
+        _check_unmixed(terms[0])
+    return terms[0].unit if terms else ""
+
+
+def _check_unmixed(term: Any) -> None:
+    """Raise `QuorumError` if the units of a term that is used as a number have not cancelled."""
+    if is_mixed(_unit(term)):
+        raise QuorumError(
+            f"formula: a term in {term.unit} is used as a pure number, expected its units to "
+            f"cancel; {_ADVICE}"
+        )
