@@ -112,6 +112,17 @@ def test_units_and_jumps(run_of):
     assert "jumps by 12." in run_of(M=dipoles).reweight(NAME).reasons[0]
 
 
+def test_three_columns_with_a_stated_unit(run_of):
+    dipoles = np.random.default_rng(4).normal(0, 0.2, (1000, 3))
+    exact = run_of(M=dipoles).reweight(NAME).mean
+    columns = dict(zip(("v_x", "v_y", "v_z"), 4.803205 * dipoles.T, strict=True))
+    name = "dielectric_constant:v_x,v_y,v_z"
+    assert run_of(**columns).reweight(f"{name},unit=debye").mean == pytest.approx(exact)
+    assert run_of(**columns, unit="debye").reweight(name).mean == pytest.approx(exact)
+    with pytest.raises(QuorumError, match="is in atomic_unit, but got unit=debye"):
+        run_of(**columns, unit="atomic_unit").reweight(f"{name},unit=debye")
+
+
 @pytest.mark.parametrize(
     "name, message",
     [

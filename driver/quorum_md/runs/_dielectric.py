@@ -32,11 +32,14 @@ _USUAL_CHANGES, _OF_QUANTUM = 10.0, 0.3
 
 
 def sources_in(name: str) -> dict[str, str]:
-    """Sources by quantity, of a name such as "dielectric_constant:c_M,polarisability=a.pt"."""
+    """Sources by quantity, of a name such as "dielectric_constant:c_M,polarisability=a.pt".
+
+    A source keeps its own ",unit=debye".
+    """
     word, _, text = name.partition(":")
     sources: dict[str, str] = {}
-    for part in re.split(r",(?=\s*\w+\s*=)", text):
-        key, source = part.split("=", 1) if "=" in part else (DIPOLE, part)
+    for part in re.split(r",(?!\s*unit\s*=)(?=\s*\w+\s*=)", text):
+        key, source = part.split("=", 1) if re.match(r"\s*\w+\s*=", part) else (DIPOLE, part)
         quantity = meant(key.strip().replace("polariz", "polaris"), UNITS)
         if quantity is None or quantity in sources:
             raise QuorumError(f"{word}: got {part!r}, expected one dipole, and polarisability=…")
@@ -50,17 +53,36 @@ def sources_in(name: str) -> dict[str, str]:
 
 
 def column_of(table: Table, source: str) -> Column | None:
-    """The column of a source, which may be written as source[1], source[2], …; None without."""
+    """The column of a source; None without one.
+
+    The table may have it as source[1], source[2], …, and a source may list columns: "v_x,v_y,v_z".
+    """
     for ending in ("_ensemble", "_members", ""):
         if column := table.get(source + ending):
             return column
     parts = {
         x.name: x for x in table.columns if re.fullmatch(rf"{re.escape(source)}\[\d\]", x.name)
     }
-    if not parts:
+    names = sorted(parts) or [name.strip() for name in source.split(",")]
+    columns = [column for name in names if (column := table.get(name))]
+    if len(columns) < len(names):
         return None
-    values = np.column_stack([parts[name].values for name in sorted(parts)])
-    return replace(parts[min(parts)], name=source, values=values)
+    if len(units := {column.unit for column in columns}) > 1:
+        raise QuorumError(
+            f"{table.path}: {source} has several units, expected one; print them alike"
+        )
+    return Column(source, units.pop(), np.column_stack([column.values for column in columns]))
+
+
+def _with_unit(table: Table, source: str, quantity: str) -> Column | None:
+    """`column_of` a source that may state its unit, as "v_M,unit=debye" does."""
+    name, *units = re.split(r"\s*,\s*unit\s*=\s*", source, maxsplit=1)
+    if (column := column_of(table, source)) or not (column := column_of(table, name)):
+        return column
+    where = f"{table.path}: {name}"
+    if len({unit_size(quantity, unit, where) for unit in (column.unit, *units) if unit}) > 1:
+        raise QuorumError(f"{where} is in {column.unit}, but got unit={units[0]}; leave that out")
+    return replace(column, unit=units[0])
 
 
 class _Values(NamedTuple):
@@ -91,7 +113,7 @@ class Dielectric:
         self._mean = self._of_driving(self._dipoles.paired.mean(axis=1))
 
     def _values(self, table: Table, source: str, quantity: str) -> _Values:
-        column, shape = column_of(table, source), SHAPES[quantity]
+        column, shape = _with_unit(table, source, quantity), SHAPES[quantity]
         if column is None:
             known = ", ".join(dict.fromkeys(column.name for column in table.columns))
             raise QuorumError(
