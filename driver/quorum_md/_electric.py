@@ -1,10 +1,11 @@
 """Units of dipoles and polarisabilities, and the names of the models that predict them."""
 
 import re
+import unicodedata
 from pathlib import Path
 
 from .errors import QuorumError
-from .units import BOHR_A
+from .units import BOHR_A, COULOMB_EV_A, EV_A3_GPA
 
 DIPOLE, POLARISABILITY = "dipole", "polarisability"
 UNITS = {DIPOLE: "e Å", POLARISABILITY: "Å³"}  # a polarisability is a volume: α/4πε₀
@@ -13,26 +14,52 @@ VOIGT = (0, 1, 2, 1, 0, 0), (0, 1, 2, 2, 2, 1)  # rows and columns of xx yy zz y
 CHARGES = "charges"  # the dipole of the charges in a trajectory
 SHIPPED = Path(__file__).parent / "data" / "properties"
 
-_DEBYE_E_A = 0.2081943327  # 10⁻²¹ C m²/s over the speed of light
-_SIZES = {  # by names without blanks and signs; "eang" and "ase" are i-PI's
+DEBYE_E_A = 0.2081943327  # 10⁻²¹ C m²/s over the speed of light
+E_A2_C_M2 = EV_A3_GPA / 10  # C/m² in a polarisation of 1 e/Å²
+_SIZES = {  # by names in the form of `_plain`; "ase" is i-PI's
     DIPOLE: {
-        **dict.fromkeys(("eå", "ea", "eang", "eangstrom", "ase"), 1.0),
-        **dict.fromkeys(("debye", "d"), _DEBYE_E_A),
+        **dict.fromkeys(("ea", "ase"), 1.0),
+        **dict.fromkeys(("debye", "d"), DEBYE_E_A),
         **dict.fromkeys(("ebohr", "atomic", "atomicunit", "au"), BOHR_A),
     },
     POLARISABILITY: {
-        **dict.fromkeys(("å³", "å3", "a3", "angstrom3"), 1.0),
-        **dict.fromkeys(("bohr³", "bohr3", "atomic", "atomicunit", "au"), BOHR_A**3),
+        "a3": 1.0,
+        **dict.fromkeys(("bohr3", "atomic", "atomicunit", "au"), BOHR_A**3),
+        "ea2/v": COULOMB_EV_A,
     },
 }
-_EXPECTED = {DIPOLE: "e*angstrom, debye or atomic", POLARISABILITY: "angstrom^3 or atomic"}
+_PER_VOLUME = {
+    "e/a2": 1.0,
+    "e/bohr2": BOHR_A**-2,
+    "c/m2": 1 / E_A2_C_M2,
+    "uc/cm2": 0.01 / E_A2_C_M2,
+}
+_EXPECTED = {
+    DIPOLE: "e*angstrom, debye or atomic",
+    POLARISABILITY: "angstrom^3, atomic or e*angstrom^2/V",
+}
 
 
-def unit_size(quantity: str, unit: str, where: str) -> float:
-    """Size of a unit in that of `UNITS`; 1 for "". Raises `QuorumError` for an unknown one."""
-    size = _SIZES[quantity].get(re.sub(r"[\s*·^_.]", "", unit.lower())) if unit else 1.0
+def _plain(unit: str) -> str:
+    """The name of a unit in small ASCII letters and without signs: "ea2/v" for "e Å²/V"."""
+    name = unicodedata.normalize("NFKC", unit).lower().replace("μ", "u")
+    return re.sub("angstrom|ang|å", "a", re.sub(r"[\s*·^_.]", "", name))
+
+
+def unit_size(quantity: str, unit: str, where: str, volume_A3: float | None = None) -> float:
+    """Size of a unit in that of `UNITS`; 1 for "". Raises `QuorumError` for an unknown one.
+
+    With the volume of a cell, a dipole may also be given as a polarisation, such as in C/m².
+    """
+    sizes, expected = _SIZES[quantity], _EXPECTED[quantity]
+    if quantity == DIPOLE and volume_A3:
+        sizes = sizes | {name: size * volume_A3 for name, size in _PER_VOLUME.items()}
+        expected += ", or C/m^2, uC/cm^2, e/angstrom^2 or e/bohr^2"
+    elif quantity == DIPOLE and _plain(unit) in _PER_VOLUME:
+        expected += ": a unit per volume is only for labels of whole periodic cells"
+    size = sizes.get(_plain(unit)) if unit else 1.0
     if size is None:
-        raise QuorumError(f"{where}: got a {quantity} in {unit}, expected {_EXPECTED[quantity]}")
+        raise QuorumError(f"{where}: got a {quantity} in {unit}, expected {expected}")
     return size
 
 

@@ -30,6 +30,7 @@ from ..models.calculators import elemental_crystal
 from ..models.calibrate import calibrate
 from ..models.committee import assemble, converted, save
 from ..models.compiled import open_file
+from ..models.density._property_data import read_labelled
 from ..models.density.fit import FitOptions, fit_potential
 from ..models.density.properties import fit_property, single_member
 from ..models.density.tensors import fit_tensor
@@ -139,8 +140,8 @@ def _fit_property(args: argparse.Namespace, out: Path) -> None:
             if args.kind is not None:
                 raise QuorumError(problem)
             warn(problem)  # released versions took it
-    stated = unsaid(args)
-    frames = [atoms for path in (*args.data, *args.add) for atoms in read_frames(path, **stated)]
+    stated, paths = unsaid(args), (*args.data, *args.add)
+    frames = [x for path in paths for x in read_labelled(path, args.property, args.kind, **stated)]
     options = {"n_members": args.n_members, "seed": args.seed}
     if args.kind is None:
         fit = fit_property(args.features, frames, args.property, axis=args.axis, **options)
@@ -151,6 +152,7 @@ def _fit_property(args: argparse.Namespace, out: Path) -> None:
             options["formal_charges"] = {name: float(charge) for name, charge in pairs}
         fit = fit_tensor(frames, args.property, args.kind, **options)
     save(fit.model, out)
+    print(fit._labels)
     fraction = float(np.sqrt((fit.errors**2).mean() / max((fit.size**2).mean(), 1e-300)))
     percent = f"{100 * fraction:.2g}" if fraction < 0.1 else f"{100 * fraction:.0f}"
     print(

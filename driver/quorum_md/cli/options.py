@@ -286,7 +286,10 @@ def add_fit(parser: Parser, add: Add) -> None:
     kinds = "vector", "tensor", "dipole", "polarisability"
     turns = f"it turns with the structure, and needs no --features: {', '.join(kinds)}"
     add("--as", dest="kind", type=_british, choices=kinds, metavar="KIND", help=turns)
-    unit = "its unit; for a dipole e*angstrom (default), debye or atomic"
+    unit = (
+        "its unit: e*angstrom (default), debye, atomic or C/m^2 for a dipole; angstrom^3 "
+        "(default), atomic or e*angstrom^2/V for a polarisability"
+    )
     add("--property-unit", default="", metavar="U", help=unit)
     formal = "whole charges of the elements, for the dipole of a periodic cell: O=-2,H=1"
     add("--formal-charges", type=CHARGES, metavar="X=Q,…", help=formal)

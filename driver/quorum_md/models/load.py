@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from ase import Atoms
 
-from .._electric import names_model
+from .._electric import DIPOLE, POLARISABILITY, names_model, shipped_names
 from ..arrays import Array
 from ..errors import QuorumError, warn
 from ..files import sha256_of
@@ -58,6 +58,7 @@ def load_quietly(
     if isinstance(source, (str, Path)):
         source = several(source)
         if len(source) == 1:
+            _refuse_property(source[0])
             return _load_file(find_model(source[0]), device, dtype, extensions)
     if isinstance(source, (list, tuple)):
         parts = [load_quietly(item, device, dtype, extensions) for item in source]
@@ -74,6 +75,17 @@ def load_quietly(
         return load_quietly(members, device) if len(members) > 1 else AsePotential(calculator)
     kind = type(source).__name__
     raise QuorumError(f"a model of type {kind}; expected a file, a name or an ASE calculator")
+
+
+def _refuse_property(name: str) -> None:
+    """Raise `QuorumError` for the name of a shipped model that is no potential."""
+    if name in shipped_names() and not Path(name).is_file():
+        quantity, use = (DIPOLE, "infrared") if name.endswith(DIPOLE) else (POLARISABILITY, "raman")
+        raise QuorumError(
+            f"{name}: is a shipped model of the {quantity}, expected a potential; use it as in "
+            f"`quorum reweight --observable {use}:{name}`, and see docs/how-to/spectra.md for its "
+            "errors"
+        )
 
 
 def _load_file(

@@ -8,6 +8,7 @@ displacements u from its sites. So each frame stands alone, and no atom is follo
 import numpy as np
 from ase import Atoms
 
+from .._electric import E_A2_C_M2
 from ..arrays import Array
 from ..errors import QuorumError
 from ..structures._molecules import whole_molecules
@@ -17,7 +18,6 @@ from ._dipoles import WithCharges, check_neutral, depends_on_images
 from .frames import Axis, PerFrame
 
 UNIT = "C/m²"
-_E_PER_A2 = 16.02176634  # in C/m²
 _SAME_SITE = 1e-3  # distance in units of the spacing of sites; a file has few digits
 _BY_SIZE = "components are sorted by size in each frame, so fluctuations keep them above zero"
 
@@ -57,7 +57,7 @@ def polarisation(dipole: PerFrame, first: Frames, name: str | None, by_size: boo
         return np.stack(dipoles)
 
     def evaluate(frames: Frames) -> Array:
-        values = (dipoles_of(frames).T * (_E_PER_A2 / frames.volumes_A3)).T
+        values = (dipoles_of(frames).T * (E_A2_C_M2 / frames.volumes_A3)).T
         return np.sort(np.abs(values))[..., ::-1] if by_size else values
 
     axis = Axis("component", "", ("largest", "middle", "smallest") if by_size else ("x", "y", "z"))

@@ -13,6 +13,7 @@ from .._remedies import Remedy
 from ..elements import symbol
 from ..errors import QuorumError, warn
 from ..text import PathLike, lines_of, plain_file, read_text
+from ._deepmd_tensors import TENSORS, add_tensors, files_of
 
 if TYPE_CHECKING:  # some commands do not need ASE
     from ase import Atoms
@@ -64,15 +65,13 @@ def read_with_dpdata(path: PathLike, kind: str, elements: Sequence[str] | None) 
         with redirect_stdout(io.StringIO()):  # its remarks would spoil `--json -`
             if kind == "deepmd":
                 folders = _deepmd_systems(place)
-                systems = [x for folder in folders for x in _deepmd(dpdata, folder, elements)]
-            elif kind == "cp2k/output":
+                return [x for folder in folders for x in _deepmd(dpdata, folder, elements)]
+            if kind == "cp2k/output":
                 with plain_file(path) as plain:
                     systems = [dpdata.LabeledSystem(plain, fmt=kind)]
             else:
                 systems = [dpdata.LabeledSystem(str(place), fmt=kind)]
-            for system in systems:  # kinds of atoms may have names such as Fe1
-                system.data["atom_names"] = [symbol(str(x)) for x in system.data["atom_names"]]
-            frames = [x for system in systems if len(system) for x in system.to("ase/structure")]
+            frames = _structures(systems)
     except QuorumError:
         raise
     # readers of dpdata raise almost anything on a malformed file
@@ -87,21 +86,33 @@ def read_with_dpdata(path: PathLike, kind: str, elements: Sequence[str] | None) 
     return frames
 
 
+def _structures(systems: Sequence[Any]) -> list[Atoms]:
+    """The frames of systems of dpdata."""
+    for system in systems:  # kinds of atoms may have names such as Fe1
+        system.data["atom_names"] = [symbol(str(x)) for x in system.data["atom_names"]]
+    return [atoms for system in systems if len(system) for atoms in system.to("ase/structure")]
+
+
 def _deepmd_systems(folder: Path) -> list[Path]:
     """Folders with a system of DeePMD-kit, at or below a folder."""
     return sorted(file.parent for depth in _DEPTHS for file in folder.glob(f"{depth}type.raw"))
 
 
-def _deepmd(dpdata: Any, folder: Path, elements: Sequence[str] | None) -> list[Any]:
-    """Systems of dpdata in one folder. The mixed format has several."""
+def _deepmd(dpdata: Any, folder: Path, elements: Sequence[str] | None) -> list[Atoms]:
+    """Structures of one folder of DeePMD-kit."""
     is_named = (folder / "type_map.raw").is_file()
     if not is_named and elements is None:
         raise QuorumError(f"{folder}: has no type_map.raw; {Remedy.ELEMENTS}")
     if any(folder.glob("set.*/real_atom_types.npy")):
-        return list(dpdata.MultiSystems().load_systems_from_file(str(folder), "deepmd/npy/mixed"))
+        mixed = dpdata.MultiSystems().load_systems_from_file(str(folder), "deepmd/npy/mixed")
+        return _structures(list(mixed))
     kind = "deepmd/npy" if any(folder.glob("set.*")) else "deepmd/raw"
     names = None if is_named else [symbol(name) for name in elements or ()]
-    return [dpdata.LabeledSystem(str(folder), fmt=kind, type_map=names)]
+    is_labelled = files_of(folder, "energy") or not any(files_of(folder, x) for x in TENSORS)
+    system = dpdata.LabeledSystem if is_labelled else dpdata.System
+    frames = _structures([system(str(folder), fmt=kind, type_map=names)])
+    add_tensors(frames, folder)
+    return frames
 
 
 def _check_cp2k(log: Path, is_single: bool) -> None:

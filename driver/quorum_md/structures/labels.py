@@ -57,9 +57,7 @@ def take_results(
     """
     given = {key: name for key, name in ((energy_key, "energy"), (forces_key, "forces")) if key}
     units: dict[str, str] = {}
-    indices = _remove_unusable(frames, path, needs_energy)
-    for atoms in frames:
-        convert_lengths(atoms, str(path))
+    indices = _keep_usable(frames, path, needs_energy)
     try:
         numbers = [_numbers(atoms, given, units) for atoms in frames]
     except QuorumError as error:
@@ -118,6 +116,14 @@ def take_results(
 def _is_of_cp2k(frames: Sequence[Atoms], path: str | Path) -> bool:
     """Return whether a file has the name or the comments of CP2K's file of positions."""
     return Path(path).match("*-pos-*.xyz*") or any({"i", "E"} <= {*a.info} for a in frames)
+
+
+def _keep_usable(frames: Sequence[Atoms], path: str | Path, needs_energy: bool) -> list[int]:
+    """Prepare the structures of a file for any fit: `_remove_unusable`, and lengths in Å."""
+    indices = _remove_unusable(frames, path, needs_energy)
+    for atoms in frames:
+        convert_lengths(atoms, str(path))
+    return indices
 
 
 def _remove_unusable(frames: Sequence[Atoms], path: str | Path, needs_energy: bool) -> list[int]:

@@ -52,6 +52,7 @@ from ..metatomic import MetatomicPotential
 from ..systems import SystemBatch
 from . import REPULSION_OUTER, DensityNet, DensityPotential
 from ._charged import export_with_charges
+from ._property_data import common_unit, declarable, named
 
 # in the metadata: the numbers that a property runs over, and how many members it has
 AXIS_KEY, MEMBERS_KEY = "quorum:axis", "quorum:members"
@@ -242,6 +243,7 @@ class PropertyFit:
     model: AtomisticModel
     errors: Array  # (n, M) errors of structures (per atom) or atoms, each left out in turn
     size: Array  # (M,) standard deviation of the data
+    _labels: str = ""  # a sentence on the unit of the labels, and on their size
 
 
 def fit_property(
@@ -277,12 +279,16 @@ def fit_property(
     if unknown:
         raise QuorumError(f"{potential}: does not know {', '.join(unknown)}")
     of_pairs, n_first = f"{name}_pairs" in frames[0].info, module.net.n_features
+    counted, unit = [symbols[z] for z in known], common_unit(frames, name)
     if of_pairs:
         kind, n_first = "atom_pair", _RADIAL * _COMBINED
         reach = max(_longest(atoms, name) for atoms in frames)
-        make = partial(PairModel, reach, *_combinations(module, frames, name), module)
+        centre, projection, kinds = _combinations(module, frames, name)
+        make = partial(PairModel, reach, centre, projection, kinds, module)
+        pairs = np.argwhere(np.triu(kinds.numpy() >= 0))
+        counted = [f"{counted[a]}–{counted[b]}" for a, b in pairs] * _RADIAL
     else:
-        per_atom = np.shape(_named(frames[0], name))[:1] == (len(frames[0]),)
+        per_atom = np.shape(named(frames[0], name))[:1] == (len(frames[0]),)
         kind = "atom" if per_atom and name not in frames[0].info else "system"
         make = partial(PropertyModel, module)
     nothing = torch.zeros(1, 1, dtype=torch.float64)
@@ -306,10 +312,11 @@ def fit_property(
         n_atoms = np.array([[len(atoms)] for atoms in frames])
         x, y = x / n_atoms, y / n_atoms
     rng = np.random.default_rng(seed)
-    *heads, errors = _solve(x[:, :n_first], x[:, n_first:], y, n_members, rng)
+    *heads, errors = _solve(x[:, :n_first], x[:, n_first:], counted, y, n_members, rng)
     names = f"mtt::{name}", f"mtt::aux::{name}_ensemble"
+    declared = declarable(name, unit)
     capabilities = ModelCapabilities(
-        outputs={output: ModelOutput(sample_kind=kind) for output in names},
+        outputs={output: ModelOutput(unit=declared, sample_kind=kind) for output in names},
         atomic_types=types,
         interaction_range=module.cutoff_A + (reach if of_pairs else 0.0),
         length_unit="angstrom",
@@ -321,20 +328,16 @@ def fit_property(
         extra[AXIS_KEY] = str(axes[0].tolist())
     fitted = make(*map(torch.as_tensor, heads)).eval()
     model = AtomisticModel(fitted, ModelMetadata(name=name, extra=extra), capabilities)
-    return PropertyFit(model, errors, y.std(axis=0))
-
-
-def _named(atoms: Atoms, name: str) -> Any:
-    """A number or array of the file; ASE keeps some, such as charges, as results."""
-    results = atoms.calc.results if atoms.calc is not None else {}
-    return {**results, **atoms.arrays, **atoms.info}.get(name)
+    spread = f"{math.sqrt(y.var(axis=0).mean()):.3g} {unit or 'in the unit of the file'}"
+    each = ", per atom" if kind == "system" else ""
+    return PropertyFit(model, errors, y.std(axis=0), f"{name}: varies by {spread} (rms{each})")
 
 
 def _of_frame(atoms: Atoms, name: str, index: int, kind: str) -> Array:
     """The property in a frame: (1, M) for a structure, (N, M) for atoms, or (P, M) for pairs."""
     try:
         rows = {"atom": len(atoms), "system": 1}.get(kind) or len(atoms.info[f"{name}_pairs"])
-        value = np.array(_named(atoms, name), dtype=float).reshape(rows, -1)
+        value = np.array(named(atoms, name), dtype=float).reshape(rows, -1)
     except (TypeError, ValueError, KeyError):
         value = np.array(np.nan)
     if not np.isfinite(value).all():
@@ -415,6 +418,7 @@ def _of_pairs(
 def _solve(
     p: Array,
     counts: Array,
+    counted: Sequence[str],
     y: Array,
     n_members: int,
     rng: np.random.Generator,
@@ -423,6 +427,7 @@ def _solve(
     """Fit values y to features (n, P) and elements (n, S). Returns weights (P + S, M), deviations
     of the members (P + S, K · R), their combinations (R, M), and leave-one-out errors (n, M).
 
+    `counted` has the names of the elements.
     Unless the features are standardised, the ridge holds back the small ones most."""
     # the ridge λ acts on the weights of the invariants, not on those of the elements
     by_element = np.linalg.lstsq(counts, p, rcond=None)[0]
@@ -448,7 +453,10 @@ def _solve(
             if best is None or size < best[0]:
                 best = size, inverse, weight, leverage, errors
     if best is None:
-        raise QuorumError("property: some element is in one structure only; give more with it")
+        alone = counted[np.abs(np.linalg.pinv(counts)[:, leverage.argmax()]).argmax()]
+        raise QuorumError(
+            f"property: only one label tells the share of {alone}; give more structures with it"
+        )
     _, inverse, weight, leverage, errors = best
     # compare the members' spread for a row left out with its error; outliers count little
     narrow = leverage / (1 - leverage)

@@ -26,9 +26,11 @@ from ..metatomic import _CHARGES_KEY
 from ..potential import check_cell
 from ..systems import SystemBatch
 from . import L_MAX
+from . import _property_data as data
 from ._branches import on_one_branch
+from ._property_data import named
 from ._tensor_model import N_RADIAL, Density, Part, TensorModel
-from .properties import MEMBERS_KEY, PropertyFit, _named, _solve
+from .properties import MEMBERS_KEY, PropertyFit, _solve
 
 _RANKS = {"vector": 1, "tensor": 2, _electric.DIPOLE: 1, _electric.POLARISABILITY: 2}
 _UNITS = {_electric.DIPOLE: "e*angstrom", _electric.POLARISABILITY: "angstrom^3"}  # for metatomic
@@ -56,20 +58,21 @@ def fit_tensor(
             structure, or in ``arrays[name]`` for each atom. A tensor has 9 numbers, row by row, or
             6 in the order xx yy zz yz xz xy.
         kind: "vector", "tensor", "dipole" or "polarisability".
-        unit: unit of the labels. Dipoles are converted to e Å and polarisabilities to Å³, which are
-            also the defaults.
+        unit: unit of the labels, which ``info[f"{name}_unit"]`` may state too. Dipoles are
+            converted to e Å and polarisabilities to Å³, which are also the defaults.
         formal_charges: whole charges in e by element, whose dipole Σ q r the model adds. The dipole
-            of a periodic structure needs them; its labels may then be on any branch.
+            of a periodic structure needs them, unless it is a molecule in a box; its labels may
+            then be on any branch.
         centres: the elements whose atoms carry the property, such as ["O"] for the dipoles of water
-            molecules; by default all. Labels of other atoms are ignored.
+            molecules; by default all whose labels are not 0. Labels of other atoms are ignored.
 
     Returns:
         The model, and the errors (n, 3 or 9) of labels that are left out in turn. Errors and sizes
         of structures are divided by the root of their number of atoms.
 
     Raises:
-        QuorumError: labels that are missing or of another shape, too few of them, or dipoles whose
-            branches cannot be told.
+        QuorumError: labels that are missing or of another shape, too few of them, units in
+            conflict, or dipoles whose branches cannot be told.
     """
     one_of("--as", kind, _RANKS)
     at_least("members", n_members, 2)
@@ -79,9 +82,12 @@ def fit_tensor(
     for index, atoms in enumerate(frames):
         check_cell(atoms, f"structure {index}")
     rank, types = _RANKS[kind], sorted({int(z) for atoms in frames for z in atoms.numbers})
+    per_atom = name not in frames[0].info and np.ndim(named(frames[0], name)) == 2
+    per_atom = per_atom and len(named(frames[0], name)) == len(frames[0])
+    if per_atom and not centres:
+        centres = _labelled_elements(frames, name)
     species = _centres(centres, types)
-    per_atom = name not in frames[0].info and np.ndim(_named(frames[0], name)) == 2
-    per_atom = per_atom and len(_named(frames[0], name)) == len(frames[0])
+    carriers = [_symbols[types[s]] for s in species]
     chosen = [np.isin(atoms.numbers, np.take(types, species)) for atoms in frames]
     labels = [
         _labels(atoms, name, index, rank, rows if per_atom else None)
@@ -95,7 +101,10 @@ def fit_tensor(
             f"give more{fewer}"
         )
     if kind in _UNITS:
-        y, unit = y * _electric.unit_size(kind, unit, "--property-unit"), _UNITS[kind]
+        factors, unit = data.electric_factors(frames, name, kind, unit, per_atom)
+        y = y * np.repeat(factors, [len(rows) for rows in labels])[:, None]
+    else:
+        unit = data.common_unit(frames, name, unit)
     charges_e = _charges(formal_charges, frames, types, kind, per_atom)
 
     density = _mixed_density(frames, types, cutoff_A, len(species))
@@ -106,20 +115,23 @@ def fit_tensor(
     divisor = np.sqrt([[1 if per_atom else len(atoms)] for atoms in frames])
     divisor = np.repeat(divisor, [len(rows) for rows in labels], axis=0)
     size = _variation(y / divisor, parts, features, divisor)
-    if kind == _electric.DIPOLE and not per_atom:
-        y = _local_dipoles(frames, y, charges_e, parts[0], features[0], name)
+    if kind == _electric.DIPOLE and not per_atom and formal_charges is not None:
+        y, typical = _local_dipoles(frames, y, charges_e, parts[0], features[0], name)
+    else:
+        typical = _typical(frames, y, kind, carriers if per_atom else ())
     if not y.any():
         raise QuorumError(f"{name}: is zero in all structures; there is nothing to fit")
     rng = np.random.default_rng(seed)
     errors = sum(
-        _fit_part(part, x / divisor[..., None, None], y / divisor, n_members, rng)
+        _fit_part(part, x / divisor[..., None, None], y / divisor, carriers, n_members, rng)
         for part, x in zip(parts, features, strict=True)
     )
 
     outputs = f"mtt::{name}", f"mtt::aux::{name}_ensemble"
     sample_kind = "atom" if per_atom else "system"
+    declared = _UNITS.get(kind) or data.declarable(name, unit)
     capabilities = ModelCapabilities(
-        outputs={output: ModelOutput(unit=unit, sample_kind=sample_kind) for output in outputs},
+        outputs={output: ModelOutput(unit=declared, sample_kind=sample_kind) for output in outputs},
         atomic_types=types,
         interaction_range=cutoff_A,
         length_unit="angstrom",
@@ -131,7 +143,8 @@ def fit_tensor(
         extra[_CHARGES_KEY] = json.dumps({_symbols[z]: charges_e[z] for z in types})
     module = TensorModel(density, parts, species, charges_e[types].tolist()).eval()
     model = AtomisticModel(module, ModelMetadata(name=name, extra=extra), capabilities)
-    return PropertyFit(model, np.asarray(errors), size)
+    text = f"{name}: in {unit or 'the unit of the file'}; {typical}"
+    return PropertyFit(model, np.asarray(errors), size, text)
 
 
 # --- Labels ---------------------------------------------------------------------------------------
@@ -145,11 +158,34 @@ def _centres(centres: Sequence[str] | None, types: list[int]) -> list[int]:
     return [k for k, symbol in enumerate(symbols) if not centres or symbol in centres]
 
 
+def _labelled_elements(frames: Sequence[Atoms], name: str) -> list[str]:
+    """Elements with a label that is not 0. DeePMD-kit and NEP write 0 for atoms that have none."""
+    numbers: set[int] = set()
+    for atoms in frames:
+        if np.ndim(values := named(atoms, name)) == 2 and len(values) == len(atoms):
+            numbers.update(atoms.numbers[np.not_equal(values, 0).any(axis=1)].tolist())
+    return [_symbols[z] for z in numbers]
+
+
+def _typical(frames: Sequence[Atoms], y: Array, kind: str, carriers: Sequence[str]) -> str:
+    """A text on the size of labels y, which are of atoms if these `carriers` have them."""
+    if kind not in _UNITS:
+        return f"a label has the size {data.rms(y):.3g} (rms)"
+    atom = f"an atom of {', '.join(carriers)}"
+    if kind == _electric.DIPOLE:
+        if not carriers:
+            return data.dipole_size(frames, y, has_ions=False)
+        return f"the dipole at {atom} is {data.rms(y) / _electric.DEBYE_E_A:.3g} debye (rms)"
+    if not carriers:
+        return data.polarisability_size(frames, y)
+    return f"the mean polarisability at {atom} is {y[:, ::4].mean():.3g} Å³"
+
+
 def _labels(
     atoms: Atoms, name: str, index: int, rank: int, rows: NDArray[np.bool_] | None
 ) -> Array:
     """Labels (1, 3 or 9) of a structure, or those of the atoms that the mask `rows` chooses."""
-    if (given := _named(atoms, name)) is None:
+    if (given := named(atoms, name)) is None:
         known = {**getattr(atoms.calc, "results", {}), **atoms.arrays, **atoms.info}
         others = ", ".join(key for key in known if key not in ("numbers", "positions"))
         raise QuorumError(f"structure {index}: has no {name}, but {others or 'nothing else'}")
@@ -195,9 +231,14 @@ def _charges(
     charges_e, symbols = np.zeros(len(_symbols)), [_symbols[z] for z in types]
     if stated is None:
         if kind == _electric.DIPOLE and not per_atom and any(atoms.pbc.any() for atoms in frames):
-            raise QuorumError(
-                "--formal-charges: the dipole of a periodic structure needs them; give one for "
-                f"each of {', '.join(symbols)}, such as O=-2,H=1 for water"
+            if not all(map(data.is_molecule, frames)):
+                raise QuorumError(
+                    "--formal-charges: the dipole of a periodic structure needs them; give one for "
+                    f"each of {', '.join(symbols)}, such as O=-2,H=1 for water, or 0 for each if "
+                    "the labels are sums of local dipoles"
+                )
+            warn(
+                "the cells have vacuum on all sides: their dipoles are taken as those of molecules"
             )
         return charges_e
     expect(kind == _electric.DIPOLE, "--as", kind, "dipole, or no --formal-charges")
@@ -216,19 +257,20 @@ def _charges(
 
 def _local_dipoles(
     frames: Sequence[Atoms], dipoles: Array, charges_e: Array, part: Part, x: Array, name: str
-) -> Array:
-    """Dipoles (n, 3) less those of the formal charges, all on one branch."""
-    of_charges = []
+) -> tuple[Array, str]:
+    """Dipoles (n, 3) less those of the formal charges, all on one branch; a text on their size."""
+    of_charges, has_ions = [], False
     for atoms in frames:
         positions = whole_molecules(atoms, charges := charges_e[atoms.numbers])
         of_charges.append(charges @ (atoms.positions if positions is None else positions))
+        has_ions |= positions is None
     few = np.einsum(
         "ma,nmp->nap", part.basis.numpy(), x[..., : part.n_linear].reshape(len(x), 3, -1)
     )
     local, n_moved = on_one_branch(frames, dipoles, np.array(of_charges), few, name)
     if n_moved:
         warn(f"{name}: {n_moved} of {len(frames)} dipoles were on another branch, and were moved")
-    return local
+    return local, data.dipole_size(frames, local if has_ions else local + of_charges, has_ions)
 
 
 # --- Features -------------------------------------------------------------------------------------
@@ -308,7 +350,9 @@ def _variation(y: Array, parts: list[Part], features: list[Array], divisor: Arra
     return np.asarray(np.sqrt((y**2).mean(axis=0)))
 
 
-def _fit_part(part: Part, x: Array, y: Array, n_members: int, rng: np.random.Generator) -> Array:
+def _fit_part(
+    part: Part, x: Array, y: Array, centres: list[str], n_members: int, rng: np.random.Generator
+) -> Array:
     """Set the weights of a part. Returns its share (n, 3 or 9) of the leave-one-out errors."""
     basis, (n_centres, size) = part.basis.numpy(), x.shape[2:]
     x, targets = x.reshape(-1, n_centres, size), (y @ basis.T).reshape(-1, 1)
@@ -317,7 +361,9 @@ def _fit_part(part: Part, x: Array, y: Array, n_members: int, rng: np.random.Gen
     weights = np.zeros((n_centres * size, 1 + n_members))
     errors = targets
     if np.abs(targets).max() > 1e-12 * np.abs(y).max():
-        mean, deviation, spread, errors = _solve(products, counts, targets, n_members, rng, False)
+        mean, deviation, spread, errors = _solve(
+            products, counts, centres, targets, n_members, rng, False
+        )
         weights[:, :1] = mean
         if spread.size:
             weights[:, 1:] = deviation * spread
