@@ -189,7 +189,7 @@ def test_domains_that_are_many_quanta_from_their_labels(signs, quanta):
 
 
 def test_a_domain_that_does_not_tell_its_branch():
-    frames, labels, _, features = domains([1], 1.2, 0.002)
+    frames, labels, _, features = domains([1], 1.2, 0.004)
     with pytest.raises(QuorumError, match="about as well if all labels move"):
         _branches.on_one_branch(frames, labels, 0 * labels, features, "M")
 
