@@ -75,6 +75,12 @@ def test_lengths_in_another_unit_are_noticed():
         read_labelled("bohr.extxyz", "mu", None)
 
 
+def test_a_file_without_weight_is_refused():
+    ase.io.write("none.extxyz", molecules(config_weight=0))
+    with pytest.raises(QuorumError, match="weight 0 in all"):
+        read_labelled("none.extxyz", "mu", None)
+
+
 def test_units_in_names_and_of_other_labels():
     named = fit_tensor(molecules("mu_debye", DEBYE), "mu_debye", "dipole", **OPTIONS)
     other = fit_tensor(molecules(dipole=1.0, dipole_unit="debye"), "mu", "dipole", **OPTIONS)

@@ -44,6 +44,8 @@ def read_labelled(path: str, name: str, kind: str | None, **stated: Any) -> list
     pattern = f"(config_)?({re.escape(name)}_|{kind}_)?weight"
     weights = [[*_matching(atoms, pattern).values()] for atoms in frames]
     absent = [k for k, own in zip(indices, weights, strict=True) if "0" in own or "0.0" in own]
+    if len(absent) == len(frames):
+        raise QuorumError(f"{path}: {name} has the weight 0 in all structures; give others")
     if absent:
         which = f"{len(absent)} structures ({few(map(str, absent))})"
         warn(f"{path}: {name} has the weight 0 in {which}, which are left out")
