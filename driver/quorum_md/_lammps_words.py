@@ -52,3 +52,12 @@ def commands_of(script: str) -> Iterator[tuple[int, str]]:
         command, joined = without_comment(joined + line), ""
         if command:
             yield start, command
+
+
+def _covers(word: str, kind: int) -> bool:
+    """True if a type, or a range such as "2*4" or "*", includes a type."""
+    match = re.fullmatch(r"(\d{0,9})(\*?)(\d{0,9})", word)
+    if not match:
+        return False
+    low, star, high = match.groups()
+    return int(low or 1) <= kind <= int(high or kind) if star else low == str(kind)

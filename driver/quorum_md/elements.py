@@ -1,9 +1,11 @@
 """Symbols, formulas and masses of chemical elements, in any common spelling."""
 
+import math
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import cache
+from typing import Any
 
 from .errors import QuorumError
 
@@ -63,7 +65,7 @@ def formula(text: str, single: bool = False) -> str:
     """
     from ase.data import atomic_numbers
 
-    if single and text.isalpha():
+    if single and text.isalpha() and symbol(text) not in ISOTOPES_DA:
         return symbol(text)
     parts = re.findall(r"([A-Z][a-z]?)(\d*)", text)
     if text == "".join(map("".join, parts)) and all(atomic_numbers.get(name) for name, _ in parts):
@@ -82,6 +84,14 @@ def formula(text: str, single: bool = False) -> str:
         return len(names), len(beyond_uranium)
 
     candidates = sorted(readings(text[:_LONGEST]), key=unlikely)
+    is_whole = text == "".join(map("".join, parts)) and all(atomic_number(x) for x, _ in parts)
+    # ND3 is ammonia, not three atoms of neodymium
+    if is_whole and (not candidates or (len(candidates[0]) == 1 and text[-1].isdecimal())):
+        light = re.sub("[DT](?![a-z])", "H", text)
+        raise QuorumError(
+            f"{text!r:.40} has an isotope, expected elements; write {light}, and give the mass as "
+            "masses_Da in [potential]"
+        )
     if not candidates or len(text) > _LONGEST:
         raise QuorumError(f"{text!r:.40} is not a chemical formula; expected one such as GaAs")
     return "".join(candidates[0])
@@ -102,6 +112,25 @@ def mass_Da(element: str) -> float:
 
     name = symbol(element)
     return ISOTOPES_DA.get(name) or float(atomic_masses[atomic_numbers[name]])
+
+
+def _natural_Da(name: str) -> float:
+    """As `mass_Da`, but NaN for a name that is not an element."""
+    with suppress(QuorumError):
+        return mass_Da(name)
+    return math.nan
+
+
+def _is_natural(masses_Da: Any, natural_Da: Any) -> Any:
+    """True for masses that differ from the natural ones no more than tables of elements do."""
+    return abs(masses_Da - natural_Da) <= 1e-3 * natural_Da
+
+
+def _set_isotopes(atoms: Any, names: Sequence[str]) -> None:
+    """Give those `ase.Atoms` whose names are D or T the masses of these isotopes."""
+    if not {*names}.isdisjoint(ISOTOPES_DA):
+        pairs = zip(names, atoms.get_masses(), strict=True)
+        atoms.set_masses([ISOTOPES_DA.get(name, mass) for name, mass in pairs])
 
 
 def element_of_mass(mass_Da: float) -> str | None:

@@ -119,6 +119,10 @@ def _read(path: str) -> tuple[str, dict[str, Any]]:
     text = read_text(path, "a TOML file")
     try:
         return text, _parsed(text)
+    except RecursionError:
+        raise QuorumError(
+            f"{path}: its lists or tables are nested too deeply; flatten them"
+        ) from None
     except ValueError as error:
         advice = "correct it there; numbers have a decimal point, and texts quotes"
         raise QuorumError(f"{path}: is not valid TOML ({error}): {advice}") from error

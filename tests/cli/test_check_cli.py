@@ -147,3 +147,7 @@ def test_forces_are_tested_on_a_structure_that_has_some(capsys):
 def test_options_may_stand_between_model_and_structure(capsys):
     ase.io.write("a.extxyz", bulk("Mo", cubic=True) * 2)
     assert check(capsys, "nbmotaw2 --dtype float64 --seconds 0.2 a.extxyz")["n_atoms"] == 16
+
+
+def test_water_is_checked_on_the_structure_of_the_package(capsys):
+    assert check(capsys, "water --seconds 5")["sanity"]["verdict"] == "sane"

@@ -7,6 +7,7 @@ import remd_tools
 from pin_tools import LJ, pin, write_run
 from quorum_md.files import read_json, write_json
 from quorum_md.lammps import plugin
+from quorum_md.structures.read import read_frames
 
 SOLID = "solid-0090.0K"
 SHORT = {"bulk_steps": 100, "bulk_equilibration_steps": 10}
@@ -61,7 +62,7 @@ def test_remd_takes_a_model_or_a_script(tmp_path, alloy_file, key):
     style = f"pair_style quorum {alloy_file}\npair_coeff * * Cu Ni\n"
     structure, moves = remd_tools.box("2 2 2"), remd_tools.THERMOSTATS["nvt"]
     structure = structure.replace("loop all", "loop all mom no")
-    tables = {"exchange": {"attempts": 4}, "checkpoint": {"every": 2}}
+    tables = {"exchange": {"attempts": 4}, "checkpoint": {"every": 2}, "output": {"trajectory": 2}}
     light = structure.replace("58.69", "9")
     former = remd_tools.write_run(tmp_path / "a", light, style + moves, **tables)
     potential = {key: str(alloy_file) if key == "model" else "in.pair", "masses_Da": [63.55, 9]}
@@ -72,6 +73,8 @@ def test_remd_takes_a_model_or_a_script(tmp_path, alloy_file, key):
     found, expected = remd_tools.rows(common), remd_tools.rows(former)
     for name in {*found.dtype.names} - {x for x in found.dtype.names if x.endswith("_s")}:
         np.testing.assert_allclose(found[name], expected[name], 1e-5, 1e-5, err_msg=name)
+    (trajectory,) = common.glob("*/trajectories/state-000.extxyz")
+    assert {*read_frames(trajectory)[-1].get_masses()} == {63.55, 9}
     remd_tools.change(common, "63.55", "65")
     assert "[potential] changed" in remd_tools.remd(common, 2, "--resume", code=2)
     (common / "in.run").write_text(f"mass 1 50\n{moves}")

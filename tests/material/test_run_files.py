@@ -161,3 +161,10 @@ def test_pin_and_learn_need_no_lattice_parameter():
     assert make_ready(read("pin", ", lattice_A = 3.6", "")).box.cell == pytest.approx(3.69, 0.012)
     plan = make_plan(read("learn", 'file = "bcc.xyz"', 'structure = "bcc", formula = "cu"'))
     assert plan.second.cell.get_volume() == pytest.approx(3.61**3 / 4)
+
+
+@pytest.mark.parametrize("depth", [300, 10_000])
+def test_deeply_nested_lists(tmp_path, depth):
+    (tmp_path / "x.toml").write_text(f"state.temperatures_K = {'[' * depth}1{']' * depth}\n")
+    with pytest.raises(QuorumError):
+        read_pin(str(tmp_path / "x.toml"))

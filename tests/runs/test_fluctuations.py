@@ -167,14 +167,17 @@ def turned(matrix, angles):
 
 
 COPPER, ZINC = stiffness_GPa(170, 122, 122, 170, 76, 76), stiffness_GPa(165, 31, 50, 62, 40, 67)
+TRIGONAL = np.zeros((6, 6))  # C14 = -C24 = C56 = 18 GPa, and C15 = -C25 = -C46 = 7 GPa
+TRIGONAL[[0, 1, 4, 0, 1, 3], [3, 3, 5, 4, 4, 5]] = 18, -18, 18, 7, -7, -7
 CRYSTALS = {
     "cubic": COPPER,
     "hexagonal": ZINC,
+    "trigonal": ZINC + TRIGONAL + TRIGONAL.T,
     "tetragonal": stiffness_GPa(270, 177, 150, 480, 124, 194),
     "orthorhombic": ZINC + np.diag([0, 40, 0, 0, 15, 0]),
     "triclinic": turned(ZINC, [0.3, 0.7, 1.1]),
 }
-QUICK = [("cubic", False), ("hexagonal", True)]
+QUICK = [("cubic", False), ("hexagonal", True), ("trigonal", False)]
 
 
 def elastic_run(rng, n, matrix, kelvin=300.0, stress=False):

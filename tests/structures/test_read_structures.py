@@ -143,7 +143,8 @@ def test_a_crystal_without_its_cell_is_asked_for_it(tmp_path, capsys):
         assert len(read_template(str(path))) == len(atoms)  # i-PI has the cell
     for atoms in (molecule("C60"), molecule("CH3CH2OH"), Icosahedron("Cu", 5), small):
         without_cell(path, atoms)
-        assert not read_frames(path)[0].pbc.any()
+        with pytest.warns(QuorumWarning, match="taken to be in vacuum"):
+            assert not read_frames(path)[0].pbc.any()
     without_cell(path, make_supercell(bulk("W", cubic=True), 3 * np.eye(3, dtype=int)), "W")
     assert main(["check", "nbmotaw", str(path), "--cell", "9.5", "9.5", "9.5"]) == 0
     assert "54" in capsys.readouterr().out

@@ -257,4 +257,5 @@ def test_something_before_a_key_of_extended_xyz(frames, tmp_path, key):
 
 def test_a_molecule_may_name_another_lattice(frames):
     comment = 'parent_lattice="3 0 0 0 3 0 0 0 3" sublattice=1'
-    assert not read_frames(write("a.xyz", f"1\n{comment}\nCu 0 0 0\n"))[0].pbc.any()
+    with pytest.warns(QuorumWarning, match="taken to be in vacuum"):
+        assert not read_frames(write("a.xyz", f"1\n{comment}\nCu 0 0 0\n"))[0].pbc.any()

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from .._lammps_words import _covers
 from ..runs.lammps.log import ThermoTable
 from ..runs.lammps.script import Words, number_of
 from ..text import plain_file
@@ -111,15 +112,6 @@ def _masses_in_data(path: Path, n_atoms: int | None) -> dict[int, float]:
     if not (n_atoms and len(atoms)) or n_atoms % len(atoms):  # it may be replicated
         return {}
     return dict(zip(atoms.arrays["type"].tolist(), atoms.get_masses().tolist(), strict=True))
-
-
-def _covers(word: str, kind: int) -> bool:
-    """True if a type, or a range such as "2*4" or "*", includes a type."""
-    match = re.fullmatch(r"(\d{0,9})(\*?)(\d{0,9})", word)
-    if not match:
-        return False
-    low, star, high = match.groups()
-    return int(low or 1) <= kind <= int(high or kind) if star else low == str(kind)
 
 
 def _elements(words: Words) -> Words:

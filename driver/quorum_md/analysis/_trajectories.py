@@ -15,7 +15,7 @@ import numpy as np
 
 from .._electric import CHARGES, names_model
 from .._reasons import Detail, Kind, Reason
-from ..errors import QuorumError
+from ..errors import QuorumError, warn
 from ..observables import (
     MOVING,
     RECIPES,
@@ -30,6 +30,7 @@ from ..observables.diffusion import DYNAMICS
 from ..runs._conditions import Trait
 from ..runs._dielectric import CONSTANT, TENSOR, column_of, sources_in
 from ..runs._fluctuations import fluctuation_named
+from ..runs._ipi_masses import masses_beside
 from ..runs.pool import pooled, pooled_order
 from ..runs.run import Observable, Run
 from ..tables import Column, PathLike
@@ -77,6 +78,7 @@ class TrajectoryObservables:
                     f"--trajectory: got {len(files)} files for a run of {run.n_beads} bead(s), "
                     "expected one for each; join those of restarts (cat a.dump b.dump > all.dump)"
                 )
+            files = [with_masses(file, run) for file in files]
             step_fs = run.timestep_fs if timestep_fs is None else timestep_fs
             sources = _computed_sources(names, run)
             requests = [_request(name, step_fs, run.temperature_K, function) for name in plain]
@@ -246,6 +248,19 @@ def opened(path: PathLike | Trajectory, reading: Mapping[str, Any] | None) -> Tr
     return path if isinstance(path, Trajectory) else Trajectory(path, **(reading or {}))
 
 
+def paths_in(files: TrajectoryFiles) -> list[PathLike]:
+    """The files that are not open yet, which are read with the same options."""
+    return [path for paths in files for path in paths if not isinstance(path, Trajectory)]
+
+
+def with_masses(trajectory: Trajectory, run: Run) -> Trajectory:
+    """A trajectory with the masses of its run, or else with those of an i-PI input beside it."""
+    masses = run._masses and run._masses()
+    if masses is None or not masses.source:
+        masses = masses_beside(trajectory.path)
+    return trajectory._with_masses(masses)
+
+
 def needs_positions(name: str) -> bool:
     """True for a name of `observables.RECIPES` and for a function, unless a column has it."""
     recipe = name.partition(":")[0]
@@ -325,12 +340,16 @@ def along_trajectories(
         and (has_positions or ":" in name or names_model(name))
         and not runs[0].table.has(name)
     ]
+    for option in ("cell", "elements") if not has_positions else ():
+        if (reading or {}).get(option) is not None:
+            warn(f"--{option}: is not used without --trajectory; leave it out")
     if not (names or trajectories):
         return None
     files = trajectories or [run.trajectories for run in runs]  # a record may name them
     if not all(files):
         name = "".join(names[:1])
         raise QuorumError(f"--observable {name}: needs positions, but there is no --trajectory")
+    reading = {**(reading or {}), "_together": paths_in(files)}
     beads = [[opened(path, reading) for path in paths] for paths in files]
     return TrajectoryObservables(runs, names, beads, timestep_fs)
 

@@ -19,10 +19,11 @@ from ..errors import QuorumError, progress
 from ..models import Potential, load_potential
 from ..models.load import load_quietly, output_named, output_of
 from ..observables import load_function
+from ..runs._ipi_masses import masses_beside
 from ..runs.extxyz import _ASSUMED, DRIVING, POTENTIALS, SCORED
 from ..structures.beside import facts_beside
 from ..structures.formats import STATE
-from ..structures.read import iter_frames
+from ..structures.read import _read_as_written, iter_frames
 from ..structures.scan import frame_format, scan
 from ..tables import PathLike
 from ..units import LAMMPS_UNITS
@@ -99,6 +100,8 @@ def score(
     mark = hashlib.sha256(" ".join(map(str, settings)).encode()).hexdigest()[:12]
 
     n_frames, n_bytes = _count_scored(out, f" scored={mark}")
+    if n_frames:
+        _check_same_start(out, next(_frames(source, reading or {})))
     frames = islice(_frames(source, reading or {}), n_frames * stride, None, stride)
     bar = progress(None, str(source), "frames", done=n_frames)
     with closing(files.GrowingFile(out, n_bytes)) as file, bar:
@@ -131,6 +134,15 @@ def score(
     if not n_frames:
         raise QuorumError(f"{source}: has no frame; give a trajectory with at least one")
     return Scored(out, n_frames, n_members, _driving_in(out))
+
+
+def _check_same_start(out: Path, first: Atoms) -> None:
+    """Refuse to continue a file whose frames were read with other elements, units or cell."""
+    (stored,) = _read_as_written(out, "0")
+    same = all(np.array_equal(getattr(stored, x), getattr(first, x)) for x in ("numbers", "pbc"))
+    old_A, new_A = (np.vstack([atoms.cell, atoms.positions]) for atoms in (stored, first))
+    if not (same and np.allclose(old_A, new_A, atol=1e-6)):
+        raise QuorumError(f"{out} holds other frames, models or options; give another -o")
 
 
 def _driving_in(out: Path) -> str:
@@ -190,11 +202,13 @@ def _frames(source: Path, reading: Mapping[str, Any]) -> Iterator[Atoms]:
     # `dump extxyz` has the energy in the units of its run
     of_lammps = first is not None and "Timestep" in first.header.pairs
     name = (reading.get("units") or facts_beside(str(source)).units) if of_lammps else None
-    units = LAMMPS_UNITS.get(name or "")
-    for index, atoms in enumerate(iter_frames(source, **reading)):
+    if has_units := name in LAMMPS_UNITS:
+        reading = {**reading, "units": name}
+    of_ipi = masses_beside(source) if first is not None and first.header.bead is not None else None
+    for index, atoms in enumerate(iter_frames(source, **reading, _masses=of_ipi)):
         atoms.info.setdefault("step", index)
-        if units and "Potential_energy" in atoms.info:
-            atoms.info[_OF_ENGINE] = atoms.info["Potential_energy"] * units.energy_eV
+        if has_units and "Potential_energy" in atoms.info:
+            atoms.info[_OF_ENGINE] = atoms.info["Potential_energy"]
         yield atoms
 
 

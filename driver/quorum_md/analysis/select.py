@@ -18,7 +18,7 @@ from ..runs.run import Run
 from ..structures.read import _read_without_options
 from ..tables import PathLike
 from ._sections import as_runs, files_by_run, observables_of
-from ._trajectories import TrajectoryFiles, along_trajectories, opened
+from ._trajectories import TrajectoryFiles, along_trajectories, opened, paths_in, with_masses
 
 
 class _Candidates(NamedTuple):
@@ -134,9 +134,9 @@ def _of_runs(
     files = [files[0] for files in trajectories or [run.trajectories for run in runs] if files]
     if len(files) != len(runs):
         raise QuorumError("the run does not say where its positions are; give --trajectory")
-    candidates = []
+    candidates, reading = [], {**(reading or {}), "_together": paths_in([files])}
     for run, path in zip(runs, files, strict=True):
-        trajectory = opened(path, reading)
+        trajectory = with_masses(opened(path, reading), run)
         stored = np.concatenate([frames.steps for frames in trajectory.chunks()])
         common = np.isin(run.steps, stored)
         if common.any():

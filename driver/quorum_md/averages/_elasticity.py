@@ -26,6 +26,7 @@ _ALL = " ".join(f"{i}{j}" for i in range(1, 7) for j in range(i, 7))
 SYMMETRIES: dict[str, tuple[str, tuple[tuple[int, int], ...]]] = {
     "cubic": ("11 12 44", ((2, 4), (0, 4))),
     "hexagonal": ("11 12 13 33 44", ((2, 6), (0, 2))),
+    "trigonal": ("11 12 13 14 15 33 44", ((2, 3),)),  # a twofold axis along x makes C15 vanish
     "tetragonal": ("11 12 13 33 44 66", ((2, 4), (0, 2))),
     "orthorhombic": ("11 12 13 22 23 33 44 55 66", ((2, 2), (0, 2))),
     "triclinic": (_ALL, ()),

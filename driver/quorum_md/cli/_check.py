@@ -3,6 +3,7 @@
 import argparse
 import math
 import sys
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -21,6 +22,7 @@ from ..models.load import load_quietly
 from ..structures.labels import _has_energy, is_free_atom, take_results
 from ..structures.read import read_frames
 from . import write_report
+from .start import _inputs
 from .structures import unsaid
 
 # above what differences of a smooth energy in double precision leave
@@ -33,6 +35,9 @@ def run_check(args: argparse.Namespace) -> int:
     kelvin = args.temperature
     expect(kelvin is None or 0 < kelvin < math.inf, "--temperature", kelvin, "kelvin above 0")
     frames = [] if args.structure is None else read_frames(args.structure, "-1", **unsaid(args))
+    for option in ("cell", "units") if args.structure is None else ():
+        if getattr(args, option) is not None:
+            warn(f"--{option}: is not used without STRUCTURE; leave it out")
     if frames and is_free_atom(frames[0]):  # the last of a set of data, with no force to test
         bound = [x for x in read_frames(args.structure, **unsaid(args)) if not is_free_atom(x)]
         frames = bound[-1:] or frames
@@ -57,8 +62,9 @@ def run_check(args: argparse.Namespace) -> int:
             report["errors"] = accuracy.numbers()
             show(f"\n{accuracy.table()}")
     elements = None if frames else args.elements
+    material = frames or ([] if elements else _shipped_structures(args.model))
     sanity = examine(
-        potential, frames, elements=elements, temperature_K=kelvin, seconds=args.seconds
+        potential, material, elements=elements, temperature_K=kelvin, seconds=args.seconds
     )
     show(f"\n{sanity.table()}\n\n{sanity.conclusion()}")
     if args.plot is not None:
@@ -68,6 +74,13 @@ def run_check(args: argparse.Namespace) -> int:
     if args.strict:
         return int(sanity.verdict != SANE)
     return int(sanity.verdict == NOT_SANE and not frames)
+
+
+def _shipped_structures(model: str) -> list[Atoms]:
+    """The structure that the package has for one of its models whose elements form no crystal."""
+    if model != "water" or Path(model).is_file():
+        return []
+    return read_frames(_inputs() / "ipi" / "water.xyz")
 
 
 def _errors(potential: Potential, args: argparse.Namespace) -> tuple[list[Atoms], Accuracy]:

@@ -61,6 +61,12 @@ def run_new(args: argparse.Namespace) -> None:
         print(f"Then:    {following}")
 
 
+def _inputs() -> Path:
+    """The folder of the templates, in an installed package or in a checkout."""
+    package = Path(__file__).resolve().parents[1]
+    return next(p for p in (package / "inputs", package.parents[1] / "inputs") if p.is_dir())
+
+
 def write_inputs(kind: str, folder: str, code: str = "") -> list[Path]:
     """Copy the files of a kind into a folder; raises QuorumError if one of them exists there.
 
@@ -68,8 +74,7 @@ def write_inputs(kind: str, folder: str, code: str = "") -> list[Path]:
     """
     if code and kind != "learn":
         raise QuorumError(f"--code: is for the kind learn, not {kind}; leave it out")
-    package = Path(__file__).resolve().parents[1]
-    inputs = next(p for p in (package / "inputs", package.parents[1] / "inputs") if p.is_dir())
+    inputs = _inputs()
     files = {Path(folder, Path(name).name): inputs / name for name in KINDS[kind][1].split()}
     if code:
         names = {"dft.py": f"runs/dft/{code}.py", "learn.toml": "runs/dft/learn.toml"}

@@ -7,6 +7,7 @@ the seed, the number of the attempt and the energies, and not on the number of r
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import shutil
@@ -23,6 +24,7 @@ from .._formats import Format
 from .._ladders import RARE, Exchange, Mixing, plan
 from ..arrays import Array
 from ..checks import duration_s
+from ..elements import _is_natural, _natural_Da
 from ..errors import QuorumError, progress
 from ..lammps.replica import TYPE, Configuration, Sample, SystemFacts, X
 from ..mpi import same_files
@@ -36,10 +38,12 @@ def frame_text(
     sample: Sample,
     elements: Sequence[str],
     words: Mapping[str, object],
+    _masses_Da: Sequence[float] = (),
 ) -> str:
     """A configuration as extended XYZ, with the energies of the members for `quorum reweight`.
 
-    `words` are further keys and values of the comment line.
+    `words` are further keys and values of the comment line. The masses of the types, if they are
+    given, become a column.
     """
     rows, box = configuration.rows, configuration.box
     x, y, z, xy, xz, yz = *(box[3:6] - box[:3]), *box[6:]
@@ -48,11 +52,23 @@ def frame_text(
     if len(sample.members_eV):
         info["energy_ensemble"] = f'"{" ".join(f"{v:.15g}" for v in sample.members_eV)}"'
     pairs = " ".join(f"{key}={value}" for key, value in info.items())
-    head = f'Lattice="{lattice}" Properties=species:S:1:pos:R:3 {pairs} pbc="T T T"'
+    columns = "species:S:1:pos:R:3" + (":masses:R:1" if _masses_Da else "")
+    head = f'Lattice="{lattice}" Properties={columns} {pairs} pbc="T T T"'
     lines = [f"{len(rows)}\n{head}\n"]
     for kind, r in zip(rows[:, TYPE].astype(int), rows[:, X] - box[:3], strict=True):
-        lines.append(f"{elements[kind - 1]:2s} {r[0]:.8f} {r[1]:.8f} {r[2]:.8f}\n")
+        mass = f" {_masses_Da[kind - 1]:.8g}" if _masses_Da else ""
+        lines.append(f"{elements[kind - 1]:2s} {r[0]:.8f} {r[1]:.8f} {r[2]:.8f}{mass}\n")
     return "".join(lines)
+
+
+def _masses_for(path: Path, elements: Sequence[str], facts: SystemFacts) -> Sequence[float]:
+    """The masses of the types for a trajectory; none if natural, or if it was begun without."""
+    comment = ""
+    with contextlib.suppress(FileNotFoundError), open(path, encoding="utf-8") as lines:
+        _, comment = lines.readline(), lines.readline()
+    pairs = zip(facts.masses, map(_natural_Da, elements), strict=False)
+    is_needed = ":masses:" in comment if comment else not all(_is_natural(*x) for x in pairs)
+    return facts.masses if is_needed else ()
 
 
 # --- Checkpoints ----------------------------------------------------------------------------------
@@ -193,6 +209,7 @@ class _Run:
         self._n_atoms: int | None = None  # known once LAMMPS has the system
         # trajectories of the states for which this is the first rank
         self.frames: dict[int, files.GrowingFile] = {}
+        self._masses: dict[int, Sequence[float]] = {}  # of the types, for those that need them
         self.attempt = self._recorded = 0  # attempts that are done, and attempts in records.h5
 
     def go(self, resume: bool, stop: files.Stop) -> int:
@@ -265,7 +282,7 @@ class _Run:
                 about = {"attempt": self.attempt, "state": s, "replica": replicas[s]}
                 configuration = replica.configuration()
                 if s in self.frames:
-                    text = frame_text(configuration, samples[s], elements, about)
+                    text = frame_text(configuration, samples[s], elements, about, self._masses[s])
                     self.frames[s].append(text)
         needed = None
         if self.settings.states.variables:
@@ -324,6 +341,9 @@ class _Run:
             # trajectories from before the checkpoint are kept, even if no more frames are wanted
             if self.settings.output.trajectory or name in sizes:
                 self.frames[s] = files.GrowingFile(self.folder / name, sizes.get(name, 0))
+                self._masses[s] = _masses_for(
+                    self.folder / name, self.settings.lammps.elements, facts
+                )
         if self.root:
             header = records.JournalHeader(
                 states.temperatures_K,

@@ -24,7 +24,7 @@ from ..models._alarm import EVERY, History, Look, Places, alarm_of
 from ..models.potential import check_cell
 from ..neighbours import NeighborList, periodic_box
 from ..order_parameters import BACKENDS, open_variables
-from ..structures.read import _read_without_options
+from ..structures.read import _read_as_written
 from ..units import BOHR_A, HARTREE_EV
 from ..values import FilePath
 
@@ -127,7 +127,7 @@ def read_template(path: str) -> Atoms:
     It keeps everything that a potential may need: masses, charges and moments of the atoms, and the
     charge and spin of the system.
     """
-    atoms = _read_without_options(path, "0", cell=())[0]  # the cell comes from i-PI
+    atoms = _read_as_written(path, "0")[0]  # the cell comes from i-PI
     if not len(atoms):
         raise QuorumError(f"{path}: holds no atoms; give a structure file with i-PI's atoms")
     atoms.calc = None

@@ -14,7 +14,8 @@ from ase.geometry import minkowski_reduce
 from .. import _limits
 from .._formats import Format
 from .._material.cells import named_cell, nearest_distance, on_grid, read_cell, with_loose_bonds
-from .._material.potential import ForceField, with_elements
+from .._material.isotopes import with_isotopes
+from .._material.potential import ForceField
 from .._material.symmetry import FREEDOMS, freedom_of, has_one_kind_of_site, is_disordered
 from .._remedies import Remedy, worded
 from ..arrays import Array
@@ -54,6 +55,7 @@ class Phase:
     counts: Mapping[str, int]  # atoms of each element in the formula
     axis: tuple[str, ...] = ()  # the two elements of a T–x diagram; x is the fraction of the second
     molecule: Molecule | None = None  # of a molecular phase
+    of_file: Atoms | None = None  # the structure that a file gave, which may have masses
 
     @property
     def is_melt(self) -> bool:
@@ -203,7 +205,8 @@ def system_of(file: PhasesFile) -> System:
     phases = sorted([*crystals, *melts], key=lambda phase: [*tables].index(phase.name))
     _check_molecules(file, phases)
     elements = list(dict.fromkeys(element for phase in phases for element in phase.counts))
-    potential = with_elements(file, file.settings.potential, elements)
+    structures = [phase.of_file for phase in phases if phase.of_file]
+    potential = with_isotopes(file, file.settings.potential, elements, structures)
     file = replace(file, settings=replace(file.settings, potential=potential))
     axis = _axis(file, phases, elements)
     return System(file, tuple(replace(phase, axis=axis) for phase in phases))
@@ -244,7 +247,8 @@ def _crystal(file: PhasesFile, name: str, table: PhaseTable) -> Phase:
     if table.structure in ICES:
         return _disordered_ice(file, name, table)
     try:
-        unit = _unit_of_file(file, table) if table.file else _named_unit(table)
+        of_file = _cell_of_file(file, table) if table.file else None
+        unit = _unit_of_file(of_file, table) if of_file else _named_unit(table)
         if table.vacancy:
             _check_vacancy(unit)
         molecule, unit = sorted_into_molecules(unit) if table.molecular else (None, unit)
@@ -254,7 +258,9 @@ def _crystal(file: PhasesFile, name: str, table: PhaseTable) -> Phase:
     freedom = "volume" if table.hold_shape else freedom_of(unit)
     counts = _counts_of(table.formula or unit.get_chemical_formula())
     atoms = repeated(unit, table.atoms or file.settings.run.atoms)
-    return _at_its_volume(file, Phase(name, table, atoms, unit, freedom, counts, (), molecule))
+    return _at_its_volume(
+        file, Phase(name, table, atoms, unit, freedom, counts, (), molecule, of_file)
+    )
 
 
 def _at_its_volume(file: PhasesFile, phase: Phase) -> Phase:
@@ -296,11 +302,15 @@ def _named_unit(table: PhaseTable) -> Atoms:
     )
 
 
-def _unit_of_file(file: PhasesFile, table: PhaseTable) -> Atoms:
+def _cell_of_file(file: PhasesFile, table: PhaseTable) -> Atoms:
     with worded(
         {Remedy.MIXED_SITES: "give an ordered cell, or formula and fractions of a solution"}
     ):
-        atoms, where = read_cell(file, table.file, bool(table.fractions)), f"file: {table.file}"
+        return read_cell(file, table.file, bool(table.fractions))
+
+
+def _unit_of_file(atoms: Atoms, table: PhaseTable) -> Atoms:
+    where = f"file: {table.file}"
     _limits.at_most(where, len(atoms), _limits.CELL_ATOMS, "atoms", "give one cell")
     # the box of a skew cell would be a thin slab, and its edges no measure of its shape
     cell, _ = minkowski_reduce(atoms.cell.array)
@@ -337,7 +347,7 @@ def _melt(file: PhasesFile, name: str, table: PhaseTable, crystals: list[Phase])
 
 def _molecular_melt(file: PhasesFile, melt: Phase, n_atoms: int) -> Phase:
     """A melt that begins as molecules on a lattice."""
-    from ..structures.read import _read_without_options
+    from ..structures.read import _read_as_written
 
     path = melt.table.molecule
     try:
@@ -346,11 +356,7 @@ def _molecular_melt(file: PhasesFile, melt: Phase, n_atoms: int) -> Phase:
             raise QuorumError(f"melt: {text}; for larger ones take `quorum pin`")
         if n_atoms < (least := _LEAST_MOLECULES * sum(melt.counts.values())):
             raise QuorumError(f"atoms: got {n_atoms}, expected at least {least}; 600 is usual")
-        one = (
-            _read_without_options(file.place(path), "-1")[0]
-            if path
-            else known_molecule(melt.counts)
-        )
+        one = _read_as_written(file.place(path), "-1")[0] if path else known_molecule(melt.counts)
         if _counts_of(found := one.get_chemical_formula()) != melt.counts:
             raise QuorumError(f"molecule: {path}: got {found}, expected one {melt.table.melt}")
         molecule = sorted_into_molecules(one)[0]
@@ -359,7 +365,7 @@ def _molecular_melt(file: PhasesFile, melt: Phase, n_atoms: int) -> Phase:
     sites = _random_alloy({"H": 1}, -(-n_atoms // molecule.size))
     sites.set_cell(sites.cell * _MELT_EDGES, scale_atoms=True)
     atoms = molecules_on(molecule, sites, nearest_distance(sites))
-    return _at_its_volume(file, replace(melt, atoms=atoms, molecule=molecule))
+    return _at_its_volume(file, replace(melt, atoms=atoms, molecule=molecule, of_file=one))
 
 
 def _random_alloy(counts: Mapping[str, int], n_atoms: int) -> Atoms:

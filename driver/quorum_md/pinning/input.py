@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
 from typing import Annotated, Literal
 
@@ -13,12 +14,14 @@ from .. import _limits
 from .._limits import at_most
 from .._material import cells
 from .._material import potential as shared
+from .._material.isotopes import with_isotopes
 from .._reasons import problem_in
 from .._remedies import Remedy, worded
 from .._spellings import Layout, Spellings, Tables
 from ..checks import at_least, duration_s, expect, one_of
-from ..elements import formula
-from ..errors import QuorumError
+from ..elements import ISOTOPES_DA, formula
+from ..errors import QuorumError, warn
+from ..files import read_json
 from ..models.potential import find_model
 from ..order_parameters import BACKENDS
 from ..toml_input import InputFile, read_file
@@ -337,22 +340,42 @@ def read_pin(path: str) -> PinFile:
     file = read_file(path, PinInput)
     table, crystal = file.settings.potential, file.settings.crystal
     present = table.elements or crystal.composition or dict.fromkeys(_unit_of(file).symbols)
-    elements = shared.with_elements(file, table._shared(), [*present]).elements
-    return replace(
-        file, settings=replace(file.settings, potential=replace(table, elements=elements))
-    )
+    names = ["H" if x in ISOTOPES_DA and "H" not in present else x for x in present]
+    known = with_isotopes(file, table._shared(), names, ())
+    if crystal.file and not _is_begun_without_masses(file):
+        cell = _cell_of_file(file)
+        try:
+            known = with_isotopes(file, table._shared(), names, [cell])
+        except QuorumError as error:  # masses change no melting point of classical nuclei
+            warn(f"{error} (the masses of {crystal.file} are not used)")
+    table = replace(table, elements=known.elements, masses_Da=known.masses_Da)
+    return replace(file, settings=replace(file.settings, potential=table))
+
+
+def _is_begun_without_masses(file: PinFile) -> bool:
+    """True if the jobs in the folder have no masses of their own, as 0.2.0 took none from files."""
+    for path in file.folder.rglob("job.json"):
+        with suppress(QuorumError):  # its job reports the damage
+            return not read_json(path, "").get("masses_Da")
+    return False
 
 
 def _unit_of(file: PinFile) -> Atoms:
     """The cell of the crystal's file, or the primitive one of its lattice; raises `QuorumError`."""
     crystal = file.settings.crystal
+    if crystal.file:
+        return cells.sites_of(_cell_of_file(file))
     try:
-        if not crystal.file:
-            return cells.named_cell(
-                crystal.structure, crystal.formula, crystal.lattice_A, crystal.c_A
-            )
+        return cells.named_cell(crystal.structure, crystal.formula, crystal.lattice_A, crystal.c_A)
+    except QuorumError as error:
+        raise file.error("crystal", problem_in(error)) from error
+
+
+def _cell_of_file(file: PinFile) -> Atoms:
+    crystal = file.settings.crystal
+    try:
         with worded({Remedy.MIXED_SITES: "give the random alloy as `composition`"}):
-            return cells.sites_of(cells.read_cell(file, crystal.file, bool(crystal.composition)))
+            return cells.read_cell(file, crystal.file, bool(crystal.composition))
     except QuorumError as error:
         raise file.error("crystal", problem_in(error)) from error
 

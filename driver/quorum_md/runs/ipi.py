@@ -9,6 +9,7 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from zipfile import BadZipFile, ZipFile
 
@@ -22,6 +23,7 @@ from ..tables import Column, PathLike, Table
 from ..units import HARTREE_EV, ipi_unit
 from . import _departures, ipi_files
 from ._assembly import assemble
+from ._ipi_masses import masses_of_input
 from .ipi_files import Force, IpiInput, IpiSystem
 from .pool import interleaved
 from .run import ALLOWED_KT, REPLICA, Bias, ColumnRoles, Run, positive_temperature, rms
@@ -135,7 +137,9 @@ def load_run(
     if len(run.steps) < n_rows:
         notes.append(f"{len(run.steps)} of {n_rows} rows are at {run.temperature_K:g} K and used")
     run = replace(run, notes=tuple(notes), biases=_biases(run, state), exchange=str(record or ""))
-    run = replace(run, n_atoms=inputs.n_atoms(own) if inputs.path else None)
+    if inputs.path:
+        masses = partial(masses_of_input, os.path.abspath(inputs.path), own.prefix)
+        run = replace(run, n_atoms=inputs.n_atoms(own), _masses=masses)
     return assemble(run, discard)
 
 

@@ -27,6 +27,7 @@ from ..averages.ensemble import reference_energies
 from ..errors import QuorumError
 from ..files import add_seal, check_seal, write_atomically
 from ..outputs import RECORD_FORMAT, RecordFile
+from ..structures._masses import Masses
 from ..tables import Column, PathLike, Table
 from ._assembly import assemble
 from ._conditions import Trait
@@ -133,6 +134,8 @@ def _write(group: h5py.Group, run: Run) -> None:
     if Trait.SHARED_KICKS in run._traits:
         group.attrs["shares_kicks"] = True
     group.attrs["n_atoms"] = run.n_atoms or 0
+    if masses := run._masses and run._masses():
+        group.attrs["masses"] = masses.as_json()
     group.attrs["driven_by"] = run.reference_name
     group.attrs["notes"] = [str(note) for note in run.notes]  # h5py takes no subclass of str
     group.attrs["trajectories"] = [os.path.abspath(file) for file in run.trajectories]
@@ -220,6 +223,7 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
         doubts=tuple(restored(x, level, kind).but(advice=cure) for kind, x, cure, level in doubts),
         biases=tuple(Bias(**fields) for fields in json.loads(attributes.get("biases", "[]"))),
         trajectories=trajectories,
+        _masses=partial(Masses.from_json, str(attributes.get("masses", "{}"))),
         first_step=int(attributes["first_step"]) if "first_step" in attributes else None,
         departures=tuple(Departure(**x) for x in json.loads(attributes.get("departures", "[]"))),
     )

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, Any
@@ -34,6 +34,7 @@ from ._relaxation import Relaxation
 
 if TYPE_CHECKING:
     from ..observables import Axis
+    from ..structures._masses import Masses
 
 
 REPLICA = "replica"  # column with the replica that each frame of a replica exchange is from
@@ -146,6 +147,8 @@ class Run:
     _traits: frozenset[Trait] = frozenset()
     _swap_trials: float = np.inf  # in each step, if the input states them
     _relaxation: Relaxation | None = None  # of all its rows; None for a replica exchange
+    # finds the masses of its atoms, which takes further files and is seldom needed
+    _masses: Callable[[], Masses] | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
         if not self._has_one_temperature:

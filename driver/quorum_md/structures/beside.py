@@ -1,10 +1,11 @@
-"""Units and elements of a LAMMPS dump, from the log or script that belongs to it.
+"""Units, elements and masses of a LAMMPS dump, from the log or script that belongs to it.
 
 Most dumps have numbers of atom types in place of elements, and no units. The log has both, and is
 usually in the same folder.
 """
 
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 from fnmatch import fnmatch
 from functools import lru_cache
@@ -12,15 +13,19 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from .._lammps_words import commands_of, words_of
+from .._lammps_words import _covers, commands_of, words_of
+from .._limits import ATOM_TYPES
 from ..elements import atomic_number, element_of_mass
 from ..errors import QuorumError
 from ..text import open_text
-from .foreign import types_of_data
+from ._masses import Masses
+from .foreign import _types_and_masses, types_of_data
 
 _NAMES = re.compile(r"(log|in|input)\b.*|.*\.(log|in|inp|lmp|lammps|lmps)(\.gz|\.xz|\.bz2)?")
 _HEAD_CHARACTERS = 1 << 20  # part of a log that is read: its commands are at the start
 _MOST_FILES = 50
+_SETS_MASSES = re.compile(r"(m?eam|adp|eim|bop)\b")  # pair styles, from their files
+_Commands = Sequence[Sequence[str]]
 
 
 class DumpFacts(NamedTuple):
@@ -38,12 +43,17 @@ def facts_beside(dump: str) -> DumpFacts:
     Only files with a command that writes the dump count. Facts that they do not have, or that
     differ between them, are left open.
     """
-    return _facts_beside(dump, Path(dump).parent.stat().st_mtime_ns)
+    return _beside(dump, Path(dump).parent.stat().st_mtime_ns)[0]
+
+
+def _masses_beside(dump: str) -> Masses:
+    """The masses on which the files of `facts_beside` agree."""
+    return _beside(dump, Path(dump).parent.stat().st_mtime_ns)[1]
 
 
 @lru_cache(maxsize=64)  # valid until the folder changes
-def _facts_beside(dump: str, _: int) -> DumpFacts:
-    path, facts = Path(dump), []
+def _beside(dump: str, _: int) -> tuple[DumpFacts, Masses]:
+    path, facts, masses = Path(dump), [], list[Masses]()
     files = sorted(file for file in path.parent.iterdir() if _NAMES.fullmatch(file.name))
     for file in files[:_MOST_FILES]:
         if file.is_file() and file != path:
@@ -58,14 +68,22 @@ def _facts_beside(dump: str, _: int) -> DumpFacts:
                 units = dict(words[:2] for words in commands if len(words) > 1).get("units")
                 elements = _elements(commands, path.parent)
                 facts.append(DumpFacts(units, elements, str(file), groups != {"all"}))
+                start = commands.index(dumps[-1])
+                runs = (k for k, words in enumerate(commands) if k > start and words[0] == "run")
+                end = next(runs, len(commands)) if dumps[-1][0] == "dump" else start
+                masses.append(_masses_of(commands[:end], file))
     stated = {each.units for each in facts if each.units}
     known = {each.elements for each in facts if each.elements}
-    return DumpFacts(
+    agreed = DumpFacts(
         stated.pop() if len(stated) == 1 else None,
         known.pop() if len(known) == 1 else (),
         facts[0].source if facts else "",
         any(each.group for each in facts),
     )
+    # a script lacks the masses that are variables
+    most = max(masses, key=lambda each: len(each.of_types), default=Masses())
+    agree = all(each.of_types.items() <= most.of_types.items() for each in masses)
+    return agreed, most if agree else Masses()
 
 
 def _writes(words: list[str], name: str) -> bool:
@@ -77,12 +95,12 @@ def _writes(words: list[str], name: str) -> bool:
     return bool(file) and (fnmatch(name, pattern) or fnmatch(plain, pattern))
 
 
-def _elements(commands: list[list[str]], folder: Path) -> tuple[str, ...]:
+def _elements(commands: _Commands, folder: Path) -> tuple[str, ...]:
     """Elements of the atom types, from the end of `pair_coeff * *`, or else from the masses."""
     names: dict[int, str | None] = {}
     masses: dict[int, str | None] = {}
     for words in commands:
-        if words[:3] == ["pair_coeff", "*", "*"]:
+        if [*words[:3]] == ["pair_coeff", "*", "*"]:
             last = takewhile(
                 lambda word: word == "NULL" or atomic_number(word), reversed(words[3:])
             )
@@ -97,3 +115,44 @@ def _elements(commands: list[list[str]], folder: Path) -> tuple[str, ...]:
     if not types or None in types.values() or sorted(types) != list(range(1, len(types) + 1)):
         return ()
     return tuple(str(types[k]) for k in sorted(types))
+
+
+def _masses_of(commands: _Commands, file: Path) -> Masses:
+    """The masses after the commands of a log or script, with the names that its dumps have."""
+    names: Sequence[str] = _elements(commands, file.parent)
+    for words in commands:
+        if words[0] == "dump_modify" and "element" in words:
+            names = [*takewhile(atomic_number, words[words.index("element") + 1 :])] or names
+    return Masses.by_type(str(file), _masses_of_types(commands, file.parent), names)
+
+
+def _masses_of_types(commands: _Commands, folder: Path) -> dict[int, float]:
+    """Mass in Da of each atom type that some commands, or their data files, give one."""
+    masses: dict[int, float] = {}
+    labels: dict[str, str] = {}
+    n_types, style = 0, ""
+    for words in commands:
+        match words:
+            case ["create_box", number, *_] if number.isdecimal():
+                masses, n_types = {}, min(int(number), ATOM_TYPES)
+            case ["read_data", name, *options]:
+                masses = masses if "add" in options else {}
+                with suppress(QuorumError, ValueError):  # another kind of file, or none
+                    types, own = _types_and_masses(folder / name)
+                    masses, n_types = masses | own, max(n_types, len(types))
+            case ["labelmap", "atom", *pairs]:
+                labels |= dict(zip(pairs[1::2], pairs[::2], strict=False))
+            case ["mass", word, value]:
+                word = labels.get(word, word)
+                n_types = max(n_types, int(word) if word.isdecimal() else 1)
+                for kind in (k for k in range(1, min(n_types, ATOM_TYPES) + 1) if _covers(word, k)):
+                    masses.pop(kind, None)
+                    with suppress(ValueError):  # a variable
+                        masses[kind] = float(value)
+            case ["pair_style", name, *_]:
+                style = name
+            case ["pair_coeff", word, _, first, *rest]:
+                if _SETS_MASSES.match(first if style.startswith("hybrid") else style):
+                    kept = {k for k, name in enumerate(rest[-n_types:], 1) if name == "NULL"}
+                    masses = {k: x for k, x in masses.items() if k in kept or not _covers(word, k)}
+    return masses

@@ -6,24 +6,30 @@ import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 import numpy as np
 
 from .._limits import ATOM_TYPES, at_most
 from .._remedies import Remedy
-from ..elements import atomic_number, element_of_mass, spelled, symbol
+from ..elements import _set_isotopes, atomic_number, element_of_mass, spelled, symbol
 from ..errors import QuorumError, warn
 from ..text import PathLike, open_text, plain_file
+from ..units import LAMMPS_UNITS
+from ._cif import read_cif
 from ._dft_outputs import DFT_FORMATS, read_dft_output, read_without_ase
 from ._dpdata import dpdata_format, read_with_dpdata
+from ._pdb import read_pdb
 from ._training_sets import IS_ML_AB, IS_MTP, read_ml_ab, read_mtp
+from .formats import Unusable
 
 if TYPE_CHECKING:  # some commands do not need ASE
     from ase import Atoms
 
 _HEAD_CHARACTERS = 1 << 14
 _DATA = re.compile(r"^\s*(\S+\s+\S+\s+xlo\s+xhi|(\S+\s+){3}avec)\b", re.M)  # the box of a data file
+_N2P2 = re.compile(r"^\s*begin\b(?s:.*)^\s*atom\s", re.M)
 
 
 def read_with_ase(
@@ -46,13 +52,26 @@ def read_with_ase(
     return frames
 
 
+def _head_of(path: PathLike) -> str:
+    """The start of a text file; "" for a binary file or a folder."""
+    with suppress(QuorumError), open_text(path, "") as text:
+        return text.read(_HEAD_CHARACTERS)
+    return ""
+
+
+def _options_of(path: PathLike) -> tuple[str, ...]:
+    """The options of `read_with_ase` that it uses for a file."""
+    head, types = _head_of(path), Path(path).rglob("type.raw") if os.path.isdir(path) else ()
+    if IS_MTP.search(head) or any(not x.with_name("type_map.raw").exists() for x in types):
+        return ("elements",)
+    return ("elements", "units") if _DATA.search(head) else ("units",) if _N2P2.search(head) else ()
+
+
 def _read_unchecked(
     path: PathLike, elements: Sequence[str] | None, units: str | None
 ) -> list[Atoms]:
     """As `read_with_ase`, whatever the occupancies of the sites are."""
-    head = ""
-    with suppress(QuorumError), open_text(path, "") as text:  # a binary file, or a folder
-        head = text.read(_HEAD_CHARACTERS)
+    head = _head_of(path)
     if frames := read_without_ase(path, head):
         return frames
     if kind := dpdata_format(path, head):
@@ -69,6 +88,8 @@ def _read_unchecked(
             frames = _read(path, is_data, elements, units, recode=True)
     except QuorumError:
         raise
+    except Unusable as error:
+        raise QuorumError(f"{path}: {error}") from error
     # readers of ASE raise almost anything on a malformed file
     except Exception as error:
         if type(error).__name__ == "UnknownFileTypeError":
@@ -91,24 +112,22 @@ def _read(
     from ase.io import read  # slow to import, and not always needed
     from ase.io.formats import filetype
 
-    options: dict[str, Any] = {}
-    if is_data:
-        types = types_of_data(path)
-        if elements is not None:
-            types = dict(enumerate(map(symbol, elements), 1))
-        options = {"Z_of_type": _numbers(path, types), "units": "metal"}
     with plain_file(path, recode) as plain:
         plain = os.path.abspath(plain)  # ASE takes a name such as mysql.cif for a server's
-        kind = "lammps-data" if is_data else filetype(plain)
+        if is_data:
+            return [_read_data(plain, path, elements, units)]
+        kind = filetype(plain)
+        if kind == "cif":
+            return read_cif(plain, path)
+        if kind == "proteindatabank":
+            return read_pdb(path)
         if kind in ("db", "json", "aselmdb") and plain.endswith(f".{kind}"):
             return _read_database(plain)
         if kind == "runnerdata":
             return _read_n2p2(plain, path, units)
         if kind in DFT_FORMATS:
             return read_dft_output(plain, kind, path)
-        frames: list[Atoms] = read(
-            plain, ":", kind, parallel=False, do_not_split_by_at_sign=True, **options
-        )
+        frames: list[Atoms] = read(plain, ":", kind, parallel=False, do_not_split_by_at_sign=True)
         return frames
 
 
@@ -173,14 +192,36 @@ def _check_sites(atoms: Atoms, path: PathLike, may_mix: bool = False) -> None:
 # --- LAMMPS data files (https://docs.lammps.org/read_data.html) -----------------------------------
 
 
+def _read_data(
+    plain: str, path: PathLike, elements: Sequence[str] | None, units: str | None
+) -> Atoms:
+    """Read `plain`, the uncompressed form of the data file `path`."""
+    from ase.io.lammpsdata import read_lammps_data
+
+    if units not in (None, *LAMMPS_UNITS):
+        raise QuorumError(f"{path}: units: got {units}, expected metal or real")
+    types = types_of_data(path)
+    if elements is not None:
+        types = dict(enumerate(map(symbol, elements), 1))
+    atoms: Atoms = read_lammps_data(plain, Z_of_type=_numbers(path, types), units=units or "metal")
+    if not _types_and_masses(path)[1]:
+        _set_isotopes(atoms, [str(types[kind]) for kind in atoms.arrays["type"]])
+    return atoms
+
+
 def types_of_data(path: PathLike) -> dict[int, str | None]:
     """Element of each atom type in a LAMMPS data file; None if it is not known.
 
     It follows from the label of the type, from a comment behind its mass ("1 92.9 # Nb"), or from
     the mass.
     """
+    return _types_and_masses(path)[0]
+
+
+def _types_and_masses(path: PathLike) -> tuple[dict[int, str | None], dict[int, float]]:
+    """`types_of_data`, and the masses in Da that the file has for its types."""
     labels: dict[int, str] = {}
-    masses: dict[int, str | None] = {}
+    masses: dict[int, float] = {}
     section, n_types, n_atoms = "", 0, 0
     with open_text(path, "a LAMMPS data file") as text:
         for line in text:
@@ -199,15 +240,16 @@ def types_of_data(path: PathLike) -> dict[int, str | None]:
             elif section == "Atom Type Labels" and len(words) == 2:
                 labels[int(words[0])] = words[1]
             elif section == "Masses" and len(words) == 2:
-                kind = labels.get(int(words[0])) or words[0]
-                masses[int(words[0])] = element_of_mass(float(words[1]))
-                labels.setdefault(int(words[0]), comment or kind)
+                kind = next((k for k in labels if labels[k] == words[0]), 0) or int(words[0])
+                masses[kind] = float(words[1])
+                labels.setdefault(kind, comment)
     # labels need not be symbols of elements
     names = {k: spelled(label) for k, label in labels.items() if label.isalpha()}
-    return {
-        k: names[k] if atomic_number(names.get(k, "")) else masses.get(k)
+    types = {
+        k: names[k] if atomic_number(names.get(k, "")) else element_of_mass(masses.get(k, 0.0))
         for k in range(1, n_types + 1)
     }
+    return types, masses
 
 
 def _check_length(path: PathLike, lines: Iterable[str], n_atoms: int) -> None:

@@ -13,8 +13,9 @@ import numpy as np
 
 from .._remedies import Remedy
 from ..arrays import Array
+from ..errors import QuorumError
 from ..tables import number
-from ..units import IPI_UNITS, LAMMPS_UNITS, ipi_unit
+from ..units import BOHR_A, IPI_UNITS, LAMMPS_UNITS, ipi_unit
 from ._former_bytes import as_text, header_of_bytes, lines_of_bytes
 
 Triple = tuple[float, float, float]
@@ -70,6 +71,13 @@ class FrameHeader:
     bead: int | None = None
     pairs: dict[str, str] = field(default_factory=dict)  # keys and values of extended XYZ
     lost_cell: str = ""  # program that wrote this frame without its cell
+    _lacks_unit: bool = False  # neither the frame nor its format says the unit of the positions
+    _is_dump: bool = False  # the frame has LAMMPS's own format
+
+    @property
+    def _is_of_lammps(self) -> bool:
+        """True for a dump in any style, whose numbers are in the units of its run."""
+        return self._is_dump or self.lost_cell == "LAMMPS" or "Timestep" in self.pairs
 
     @property
     def state(self) -> dict[str, float]:
@@ -108,16 +116,20 @@ def _found(pattern: re.Pattern[str], text: str) -> int | None:
 # i-PI 3.3 (`ipi/utils/io/backends/io_xyz.py`) writes ``# CELL(abcABC): a b c α β γ  Step: 10 Bead:
 # 0 positions{angstrom}  cell{angstrom}``. Numbers without a unit are in atomic units, and positions
 # are not wrapped. Its `ase` format is extxyz in Å, with this title as ``ipi_comment``.
+# Its reader takes these parts anywhere in a comment, and also CELL(H), a matrix whose columns are
+# the cell vectors, and CELL(GENH), whose rows are.
 #
 # Extended XYZ (https://github.com/libAtoms/extxyz) has ``Lattice="…" Properties=species:S:1:pos:R:3
 # step=10``, in Å. Programs write the keys in any letter case (GPUMD: lattice, properties).
 #
 # LAMMPS (`dump xyz`) and CP2K (pos-1.xyz) write xyz without the cell of their run.
 
-_ABC = re.compile(r"CELL[(\[{]abcABC[)\]}]:\s*((?:[-+0-9.eE]+\s+){5}[-+0-9.eE]+)")
+_CELL = re.compile(r"CELL[(\[{](abcABC|H|GENH)[)\]}]:?((?:\s+[-+.\d][-+.\deE]*){0,9})")
+_OF_IPI = re.compile(r"CELL[(\[{]|\b(?:positions|x_centroid)\{")
 _STEP = re.compile(r"\b(?:S|Times)tep:\s*(\d{1,18})\b")
 _BEAD = re.compile(r"\bBead:\s*(\d{1,18})")
 _QUANTITY = re.compile(r"(\w+)\{([^}]*)\}")
+_TRAJ = re.compile(r"\bTraj:\s*(\w+)(?=\s|$)")  # a quantity without its unit
 _CP2K = re.compile(r"\s*i\s*=\s*(\d{1,18})\s*,.*\bE\s*=")
 # key=value, key="…" (with \"), key={…}, key=[…]; keys may be quoted
 _PAIR = re.compile(
@@ -162,7 +174,14 @@ def value_of(text: str) -> Any:
 
 
 class XyzFormat:
-    """Format of i-PI's xyz, of extended XYZ, and of plain xyz."""
+    """Format of i-PI's xyz, of extended XYZ, and of plain xyz.
+
+    Args:
+        units: "atomic", "metal" or "real", for positions whose unit a file does not say.
+    """
+
+    def __init__(self, units: str | None = None) -> None:
+        self._units = units
 
     def starts_frame(self, line: str | bytes) -> bool:
         """Return whether a line holds only a number: the number of atoms."""
@@ -179,7 +198,7 @@ class XyzFormat:
         n_atoms, comment = int(lines[0].strip()[:18]), lines[1]
         if "\x1b" in comment:
             comment = _COLOUR.sub("", comment)
-        if "CELL" in comment and comment.lstrip().startswith("#"):
+        if _OF_IPI.search(comment) and not any(x.search(comment) for x in _HIDDEN.values()):
             return self._ipi(n_atoms, comment)
         no_cell, aperiodic = (0.0,) * 9, (False,) * 3
         if comment.lstrip().startswith("Atoms. Timestep:"):
@@ -187,7 +206,11 @@ class XyzFormat:
             return FrameHeader(n_atoms, step, no_cell, aperiodic, _LAMMPS, lost_cell="LAMMPS")
         if match := _CP2K.match(comment):
             return FrameHeader(n_atoms, int(match[1]), no_cell, aperiodic, _PLAIN, lost_cell="CP2K")
-        pairs = pairs_of(comment)
+        if not (pairs := pairs_of(comment)) and "=" not in comment:
+            length_A = BOHR_A if self._units == "atomic" else 1.0
+            return FrameHeader(
+                n_atoms, None, no_cell, aperiodic, _PLAIN, length_A, _lacks_unit=True
+            )
         known = {key.lower(): value for key, value in pairs.items()}
         for key, pattern in _HIDDEN.items():
             if key not in known and (match := pattern.search(comment)):
@@ -212,16 +235,20 @@ class XyzFormat:
         return FrameHeader(n_atoms, step, cell, pbc, columns, bead=bead, pairs=pairs)
 
     def _ipi(self, n_atoms: int, comment: str) -> FrameHeader:
-        match = _ABC.search(comment)
-        if match is None:
-            raise BadHeader(f"no CELL(abcABC) in {shown(comment, 80)}")
-        # the end of the comment has quantity and units, and is the same in all frames
-        quantity = _QUANTITY.search(comment, match.end())
-        length_A, cell_A = _ipi_units(comment[quantity.start() :] if quantity else "")
-        columns = _CENTROID if quantity and quantity[1] == "x_centroid" else _IPI
-        cell = _cell_of(match[1], cell_A)
-        step, bead = _found(_STEP, comment), _found(_BEAD, comment)
-        return FrameHeader(n_atoms, step, cell, (True,) * 3, columns, length_A, bead=bead)
+        quantities = _ipi_quantities(comment)
+        lacks_unit = not any(unit for name, unit in quantities if name != "cell")
+        default = "angstrom" if lacks_unit and self._units in LAMMPS_UNITS else "atomic_unit"
+        length_A, cell_A = _ipi_units(quantities, default)
+        cell: tuple[float, ...] = (0.0,) * 9
+        if match := _CELL.search(comment):
+            cell = _cell_of(match[1], match[2], cell_A)
+        elif "CELL" in comment:
+            raise BadHeader(f"no CELL(abcABC), CELL(H) or CELL(GENH) in {shown(comment, 80)}")
+        columns = _CENTROID if "x_centroid" in dict(quantities) else _IPI
+        step, bead, pbc = _found(_STEP, comment), _found(_BEAD, comment), (any(cell),) * 3
+        return FrameHeader(
+            n_atoms, step, cell, pbc, columns, length_A, bead=bead, _lacks_unit=lacks_unit
+        )
 
 
 def _lattice(text: str) -> tuple[float, ...]:
@@ -233,9 +260,12 @@ def _lattice(text: str) -> tuple[float, ...]:
 
 
 @lru_cache(maxsize=16)
-def _cell_of(text: str, length_A: float) -> tuple[float, ...]:
-    """Cell vectors in Å from a b c α β γ, with a along x and b in the xy plane."""
-    a, b, c, *angles = _numbers(text, 6, "CELL(abcABC)")
+def _cell_of(form: str, text: str, length_A: float) -> tuple[float, ...]:
+    """Cell vectors in Å from i-PI's CELL(form). Of abcABC, a is along x and b in the xy plane."""
+    if form != "abcABC":
+        matrix = length_A * np.reshape(_numbers(text, 9, f"CELL({form})"), (3, 3))
+        return tuple((matrix.T if form == "H" else matrix).ravel().tolist())
+    a, b, c, *angles = _numbers(" ".join(text.split()[:6]), 6, "CELL(abcABC)")
     # with floating-point numbers, the cosine of 90° would not be exactly 0
     x, y, z = (0.0 if angle == 90 else math.cos(math.radians(angle)) for angle in angles)
     height, sine = 1 - x * x - y * y - z * z + 2 * x * y * z, math.sqrt(1 - z * z)
@@ -245,17 +275,23 @@ def _cell_of(text: str, length_A: float) -> tuple[float, ...]:
     return tuple(length_A * v for v in (a, 0.0, 0.0, b * z, b * sine, 0.0, *last))
 
 
+def _ipi_quantities(comment: str) -> tuple[tuple[str, str], ...]:
+    """Name and unit of each quantity in a comment of i-PI; "" for a unit that it leaves out."""
+    with_units = [pair for pair in _QUANTITY.findall(comment) if pair[0] != "CELL"]
+    return *with_units, *((name, "") for name in _TRAJ.findall(comment))
+
+
 @lru_cache(maxsize=16)
-def _ipi_units(comment: str) -> tuple[float, float]:
+def _ipi_units(quantities: tuple[tuple[str, str], ...], default: str) -> tuple[float, float]:
     """Units of the positions and of the cell, in Å."""
-    units = dict(_QUANTITY.findall(comment))
-    cell = units.pop("cell", "atomic_unit")
-    name, unit = next(iter(units.items()), ("no quantity", ""))
+    units = {name: unit or default for name, unit in quantities}
+    cell = units.pop("cell", default)
+    name, unit = next(iter(units.items()), ("positions", default))
     _check_positions(name)
     length_A, cell_A = ipi_unit("length", unit), ipi_unit("length", cell)
     if length_A is None or cell_A is None:
         expected = ", ".join(IPI_UNITS["length"])
-        raise Unusable(f"lengths are in {unit!r}, expected one of {expected}")
+        raise Unusable(f"lengths are in {cell if length_A else unit!r}, expected one of {expected}")
     return length_A, cell_A
 
 
@@ -315,14 +351,25 @@ def lost_cell(header: FrameHeader, positions_A: Array, stated: Sequence[float] |
     Raises:
         Unusable: no cell was given, and the frame seems to be from a periodic run.
     """
-    if stated:
-        from ase.cell import Cell
-
-        return np.array(Cell.new(np.reshape(stated, (3, 3)) if len(stated) == 9 else stated))
     if stated is None and (header.lost_cell or _fills_a_box(positions_A)):
         reason = f"from {header.lost_cell}" if header.lost_cell else "a crystal or a liquid"
         raise Unusable(f"has no cell, but is {reason}; {Remedy.CELL}")
-    return np.zeros((3, 3))
+    return _stated_cell(() if stated is None else stated)
+
+
+def _stated_cell(stated: Sequence[float]) -> Array:
+    """Cell (3, 3) in Å from the numbers of `lost_cell`; raises `QuorumError` if they make none."""
+    from ase.cell import Cell
+
+    if not len(stated):
+        return np.zeros((3, 3))
+    numbers = np.array(stated, dtype=float).ravel()
+    with suppress(AssertionError, ValueError), np.errstate(all="ignore"):  # impossible angles
+        cell = Cell.new(numbers.reshape(3, 3) if len(numbers) == 9 else numbers)
+        if 1e-6 < cell.volume < math.inf and (len(numbers) == 9 or numbers.min() > 0):
+            return np.array(cell)
+    got = " ".join(f"{x:g}" for x in numbers)
+    raise QuorumError(f"cell: got {got}, expected lengths in Å and angles that enclose a volume")
 
 
 def _fills_a_box(positions_A: Array) -> bool:
@@ -392,7 +439,9 @@ class LammpsFormat:
             )
         cell, origin, pbc = _box(items[3], items[4].splitlines())
         columns = _dump_columns(items[5])
-        return FrameHeader(int(items[2]), int(items[1]), cell, pbc, columns, origin=origin)
+        return FrameHeader(
+            int(items[2]), int(items[1]), cell, pbc, columns, origin=origin, _is_dump=True
+        )
 
 
 @lru_cache(maxsize=16)

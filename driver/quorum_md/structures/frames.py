@@ -94,8 +94,10 @@ def join(pieces: Sequence[Frames]) -> Frames:
     """Join pieces of one trajectory."""
     parts: Any = {name: np.concatenate([vars(p)[name] for p in pieces]) for name in _BY_FRAME}
     per_atom = {}
-    for key, first in pieces[0].per_atom.items():
-        values = [piece.per_atom[key] for piece in pieces]
+    for key in dict.fromkeys(key for piece in pieces for key in piece.per_atom):
+        # only masses can be missing: a piece leaves them out if they are the natural ones
+        values = [x.per_atom[key] if key in x.per_atom else x.masses_Da for x in pieces]
+        first = values[0]
         if any(x.ndim > 1 or (x != first).any() for x in values):
             shapes = [piece.species.shape for piece in pieces]
             values = [np.broadcast_to(x, shape) for x, shape in zip(values, shapes, strict=True)]
@@ -104,10 +106,11 @@ def join(pieces: Sequence[Frames]) -> Frames:
     return replace(pieces[0], **parts, per_atom=per_atom)
 
 
-def frames_of(images: Sequence[Any], steps: Integers) -> Frames:
+def frames_of(images: Sequence[Any], steps: Integers, _order: Sequence[str] = ()) -> Frames:
     """Make `Frames` from structures of ASE with the same number of atoms."""
     first = images[0]
     elements = tuple(dict.fromkeys(name for atoms in images for name in atoms.symbols))
+    elements = tuple(dict.fromkeys(_order)) if {*elements} <= {*_order} else elements
     code = {name: k for k, name in enumerate(elements)}
     species = [[code[name] for name in atoms.symbols] for atoms in images]
     numbers = "masses", "initial_charges"

@@ -16,7 +16,9 @@ from ..arrays import VOIGT
 from ..elements import symbols
 from ..errors import QuorumError, warn
 from ..text import PathLike
-from .foreign import _check_sites, _read_unchecked, read_with_ase
+from ..units import LAMMPS_UNITS
+from ._masses import Masses
+from .foreign import _check_sites, _read_unchecked
 from .formats import Unusable, value_of
 from .scan import RawFrame, frame_format
 from .trajectory import FrameReader, Trajectory
@@ -35,11 +37,14 @@ def read_frames(path: PathLike, index: str = ":", **stated: Any) -> list[Atoms]:
     Raises:
         QuorumError: as `iter_frames`; also if there are no such structures.
     """
-    trajectory = Trajectory(path, **stated)
+    return _structures(Trajectory(path, **stated), index)
+
+
+def _structures(trajectory: Trajectory, index: str) -> list[Atoms]:
     raw = _frames(trajectory)
     if index == "0":
         raw = islice(raw, 1)
-    frames = _chosen(list(deque(raw, maxlen=1 if index == "-1" else None)), index, path)
+    frames = _chosen(list(deque(raw, maxlen=1 if index == "-1" else None)), index, trajectory.path)
     structures = [_atoms_of(trajectory, frame) for frame in frames]
     for note in trajectory.notes:
         warn(note)
@@ -52,10 +57,18 @@ def _read_without_options(path: PathLike, index: str = ":", **stated: Any) -> li
         return read_frames(path, index, **stated)
 
 
+def _read_as_written(path: PathLike, index: str) -> list[Atoms]:
+    """Like `_read_without_options`, for a caller that knows what a missing cell means."""
+    trajectory = Trajectory(path)
+    trajectory._asks_for_cell = False
+    with worded(IN_THE_FILE):
+        return _structures(trajectory, index)
+
+
 def _read_sites(path: PathLike, index: str, may_mix: bool) -> list[Atoms]:
-    """Like `_read_without_options`. With `may_mix`, a site that elements share gets one of them."""
+    """Like `_read_as_written`. With `may_mix`, a site that elements share gets one of them."""
     if not may_mix or not Path(path).is_file() or frame_format(path):
-        frames = _read_without_options(path, index)
+        frames = _read_as_written(path, index)
     else:
         with worded(IN_THE_FILE):
             frames = _chosen(_read_unchecked(path, None, None), index, path)
@@ -79,6 +92,7 @@ def iter_frames(
     elements: Sequence[str] | None = None,
     units: str | None = None,
     cell: Sequence[float] | None = None,
+    _masses: Masses | None = None,
 ) -> Iterator[Atoms]:
     """Read the structures of a file one by one, with their step in ``info`` if it is known.
 
@@ -87,14 +101,17 @@ def iter_frames(
             that ASE reads; or training data of DeePMD-kit, MTP, VASP, CP2K or ABACUS. A file may be
             compressed.
         elements: element of each LAMMPS type, if neither the file nor the log beside it has them.
-        units: `units` of the LAMMPS script, likewise; "metal" or "atomic" for data of n2p2.
+        units: `units` of the LAMMPS script, likewise; "metal" or "atomic" for data of n2p2 and
+            for xyz that states no unit.
         cell: cell for a file without one: three lengths in Å, lengths and angles, or nine numbers;
-            empty for atoms in vacuum.
+            empty for atoms in vacuum, also if the file has a cell.
 
     Raises:
-        QuorumError: the file cannot be read, or its elements, units or cell are not known.
+        QuorumError: the file cannot be read, or its elements, units or cell are not known,
+            or an option contradicts it.
     """
     trajectory = Trajectory(path, elements=elements, units=units, cell=cell)
+    trajectory = trajectory._with_masses(_masses or Masses())
     for frame in _frames(trajectory):
         yield _atoms_of(trajectory, frame)
     for note in trajectory.notes:
@@ -105,7 +122,7 @@ def _frames(trajectory: Trajectory) -> Iterator[RawFrame | Atoms]:
     """All frames. Those that this package reads are not parsed yet, as callers may skip some."""
     trajectory.needs_steps, n_frames = False, 0
     if not (kind := frame_format(trajectory.path)):
-        yield from read_with_ase(trajectory.path, trajectory.elements, trajectory.units)
+        yield from trajectory._images()
         return
     for frame in trajectory.scan(grows=kind == "dump"):
         n_frames += 1
@@ -135,8 +152,12 @@ def _atoms_of(trajectory: Trajectory, frame: RawFrame | Atoms) -> Atoms:
     results |= {name: info.pop(name) for name in [*info] if name in whole}
     if np.size(results.get("stress", ())) == 9:
         results["stress"] = np.ravel(results["stress"])[VOIGT]
+    if units := header._is_of_lammps and LAMMPS_UNITS.get(trajectory.units or ""):
+        for known, name in ((info, "Potential_energy"), (results, "forces")):
+            known |= {name: known[name] * units.energy_eV} if name in known else {}
     for name, values in arrays.items():
         atoms.set_array(name, values)
     if results:  # last: ASE drops results when initial moments or charges change
         atoms.calc = SinglePointCalculator(atoms, **results)
+    trajectory._stated.check_header(header, atoms)
     return atoms

@@ -61,7 +61,8 @@ def scan(
     Args:
         path: path of a file that has a `frame_format`.
         note: function that gets a sentence about each frame that is skipped.
-        units: `units` of the LAMMPS script, or a function that finds them if a dump has none.
+        units: `units` of the LAMMPS script, or a function that finds them if a dump has none;
+            for xyz see `XyzFormat`.
         grows: whether a run may still write the file. A last line without a line break may then be
             cut within a number. Files from editors may also lack this line break.
 
@@ -76,7 +77,9 @@ def scan(
         if not line.strip():
             number, line = number + 1, next(lines, "")
             continue
-        kind = kind or (LammpsFormat(units) if line.startswith("ITEM:") else XyzFormat())
+        if kind is None:
+            stated = None if callable(units) else units
+            kind = LammpsFormat(units) if line.startswith("ITEM:") else XyzFormat(stated)
         if not kind.starts_frame(line):  # after empty lines
             begin, stray = number, line
             while line and not kind.starts_frame(line):

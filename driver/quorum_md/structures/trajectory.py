@@ -6,8 +6,9 @@ Incomplete frames of killed runs are skipped with a note.
 import io
 import os
 from collections.abc import Iterator, Sequence
+from copy import copy
 from functools import cached_property
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,11 +18,16 @@ from ..arrays import Array, Integers
 from ..elements import element_of_mass, spelled
 from ..errors import QuorumError, progress
 from ..tables import PathLike, in_order
-from .beside import DumpFacts, facts_beside
+from ._masses import Masses
+from ._stated import VACUUM, Stated
+from .beside import DumpFacts, _masses_beside, facts_beside
 from .foreign import read_with_ase
 from .formats import FrameHeader, Unusable, lost_cell
 from .frames import Codes, Frames, frames_of, join
 from .scan import REPAIR, RawFrame, frame_format, scan
+
+if TYPE_CHECKING:  # some commands do not need ASE
+    from ase import Atoms
 
 CHUNK_BYTES = 1 << 24  # text read at a time; numpy needs several times this memory
 _FIRST_BYTES = 1 << 20
@@ -39,12 +45,14 @@ class Trajectory:
     Args:
         elements: element of each LAMMPS type. For other files, the order of the elements in the
             results; by default that of atomic numbers.
-        units: `units` of the LAMMPS script, if a dump does not have them.
+        units: `units` of the LAMMPS script, if a dump does not have them; "atomic" for plain xyz
+            in bohr.
         every: steps between frames, for a file without steps.
-        cell: cell for a file without one, as for `lost_cell`.
+        cell: cell for a file without one, as for `lost_cell`; empty puts any file in vacuum.
         chunk_bytes: size of the text that is read at a time.
 
-    Units and elements that a dump lacks are taken from the log or script beside it.
+    Units, elements and masses that a dump lacks are taken from the log or script beside it. An
+    option that contradicts the file is refused.
 
     Attributes:
         notes: after reading, sentences on frames that were skipped, and on facts from other files.
@@ -59,6 +67,7 @@ class Trajectory:
         every: int | None = None,
         cell: Sequence[float] | None = None,
         chunk_bytes: int = CHUNK_BYTES,
+        _together: Sequence[PathLike] = (),
     ) -> None:
         self.path = str(path)
         self.notes: list[str] = []
@@ -67,6 +76,17 @@ class Trajectory:
         self.needs_steps = True
         self._chunk_bytes = chunk_bytes
         self._first: Frames | None = None
+        self._stated = Stated(self.path, self.elements, units, cell, _together)
+        self._masses = Masses()  # of its run
+        self._asks_for_cell = True  # False if the caller knows what a missing cell means
+
+    def _with_masses(self, masses: Masses) -> "Trajectory":
+        """This trajectory with the masses of its run, which count unless it has its own."""
+        if not masses:
+            return self
+        other = copy(self)
+        other._masses, other._first = masses, None
+        return other
 
     def first(self) -> Frames:
         """Frames at the start of the file, from about a megabyte of text."""
@@ -127,9 +147,24 @@ class Trajectory:
             self.note(f"{' and '.join(known)} are from {facts.source}")
         return facts
 
+    def _images(self) -> "list[Atoms]":
+        """Read all structures with ASE, and apply the options."""
+        images = read_with_ase(self.path, self.elements, self.units)
+        if not images:
+            raise QuorumError(f"{self.path}: no structures in it")
+        self._stated.apply(images)
+        # results without a cell were computed in vacuum
+        if any(not atoms.cell.any() and atoms.calc is None for atoms in images):
+            self._note_vacuum()
+        return images
+
+    def _note_vacuum(self) -> None:
+        if self.cell is None and self._asks_for_cell:
+            self.note(f"{VACUUM}; {Remedy.CELL}")
+
     def _foreign(self) -> Frames:
         """Read all frames with ASE."""
-        images = read_with_ase(self.path, self.elements, self.units)
+        images = self._images()
         if len({len(atoms) for atoms in images}) != 1:
             raise QuorumError(f"{self.path}: expected frames with the same number of atoms")
         steps = [atoms.info.get("step") for atoms in images]
@@ -137,7 +172,8 @@ class Trajectory:
             steps = [k * (self.every or 0) for k in range(len(images))]
         elif None in steps:
             raise QuorumError(f"{self.path}: its frames have no step; give --stride (every=…)")
-        return frames_of(images, np.array(steps, dtype=np.int64))
+        frames = frames_of(images, np.array(steps, dtype=np.int64), self.elements or ())
+        return self._masses.given_to(frames, None, self.note)
 
 
 def first_structure(path: PathLike) -> Frames:
@@ -199,11 +235,10 @@ class FrameReader:
             positions = positions @ cells + np.array([header.origin for header in headers])[:, None]
         if columns.image:
             positions += vectors(columns.image) @ cells
-        pbc = np.array(headers[0].pbc)
-        if not cells.any():
-            cells += lost_cell(headers[0], positions[0], self.trajectory.cell)
-            pbc = np.full(3, cells.any())
-        species = self._species(table, headers[0])
+        pbc = self._periodic(cells, headers[0], positions[0])
+        if not whole:  # else its caller knows the results too
+            self.trajectory._stated.check_header(headers[0])
+        species, types = self._species(table, headers[0])
         per_atom = {name: table.pop(name) for name in _OF_ATOMS if name in table}
         frames = Frames(
             self._steps(headers),
@@ -223,7 +258,27 @@ class FrameReader:
             group=not whole and self._is_group,
         )
         self.n_frames += len(headers)
-        return frames, table
+        masses = self.trajectory._masses
+        if headers[0]._is_of_lammps:
+            masses = masses.over(_masses_beside(self.path))
+        return masses.given_to(frames, types, self.trajectory.note), table
+
+    def _periodic(self, cells: Array, header: FrameHeader, positions_A: Array) -> Any:
+        """(3,) periodic directions. Cells (F, 3, 3) that the file lacks are filled in."""
+        trajectory = self.trajectory
+        if header._lacks_unit and header.length_A != 1 and trajectory.units is None:
+            trajectory.note(
+                "states no unit, and is read in bohr as by i-PI; if it is in Å, write "
+                "positions{angstrom} cell{angstrom} into its comments"
+            )
+        if cells.any():
+            return trajectory._stated.periodic(cells, np.array(header.pbc))
+        cells += lost_cell(
+            header, positions_A, trajectory.cell if trajectory._asks_for_cell else ()
+        )
+        if any(header.pbc) or "pbc" not in map(str.lower, header.pairs):
+            trajectory._note_vacuum()
+        return np.full(3, cells.any())
 
     def _table(self, raw: list[RawFrame], names: list[str]) -> dict[str, Any]:
         """Parse some columns of the atoms, as arrays (F, N) or (F, N, width) by their names."""
@@ -253,8 +308,8 @@ class FrameReader:
         truths = {name for name, kind, _ in fields if kind == "L"} & {*texts}
         return table | texts | {name: np.isin(texts[name], _TRUE) for name in truths}
 
-    def _species(self, table: dict[str, Any], header: FrameHeader) -> Codes:
-        """(F, N) indices into `elements`, from columns with names or with LAMMPS types."""
+    def _species(self, table: dict[str, Any], header: FrameHeader) -> tuple[Codes, Integers | None]:
+        """(F, N) indices into `elements`, and LAMMPS's types if the file has them."""
         numbers, types = table.pop("Z", None), table.pop("lammps_type", None)
         names = table.pop("species", numbers)
         if types is not None and not np.char.isdigit(types).all():  # labels of types
@@ -264,11 +319,12 @@ class FrameReader:
         if names is not None and types is not None and (types != types[0, 0]).any():
             if (names == b"C").all():  # without `dump_modify element`, LAMMPS writes C for all
                 names = None
+        kinds = None if types is None else types.astype(np.int64)
         if names is not None:
-            return self._species_of_names(names)
-        if types is None:
+            return self._species_of_names(names), kinds
+        if kinds is None:
             raise Unusable("does not say the elements of the atoms; dump them (column element)")
-        return self._species_of_types(types.astype(np.int64) - 1, table.get("masses"))
+        return self._species_of_types(kinds - 1, table.get("masses")), kinds
 
     def _species_of_names(self, names: NDArray[np.bytes_]) -> Codes:
         """(F, N) indices into `elements`, from names (F, N)."""
@@ -277,7 +333,9 @@ class FrameReader:
         known = {name: spelled(name.decode("latin1")) for name in set(names.ravel().tolist())}
         if not self.elements:
             by_number = sorted(known.values(), key=lambda x: (atomic_numbers.get(x, 999), x))
-            self.elements = tuple(dict.fromkeys(self.trajectory.elements or by_number))
+            self.elements = tuple(
+                dict.fromkeys(self.trajectory._stated.order(by_number) or by_number)
+            )
         if new := {*known.values()} - {*self.elements}:
             raise Unusable(
                 f"has {', '.join(sorted(new))} in a later frame, or not as stated, beside "

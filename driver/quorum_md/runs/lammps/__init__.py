@@ -3,6 +3,8 @@
 import os
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -10,6 +12,7 @@ import numpy as np
 from ...arrays import Array
 from ...averages.canonical import barostat_doubt
 from ...errors import QuorumError, few, warn
+from ...structures.beside import _masses_of
 from ...tables import Column, PathLike, Table, check_finite, match_steps
 from ...units import LAMMPS_UNITS, thermal_energy_eV
 from .._assembly import assemble
@@ -152,6 +155,7 @@ def _run_in(
             )
     check_finite(log.path, log.steps, energies_eV)
     alone = not script.member_columns and not committee
+    commands = [words for x in tables if x.number <= log.number for words in x.commands]
     run = Run(
         _table(log, tuple(dict.fromkeys(table.path for table in tables)), notes),
         log.steps,
@@ -172,6 +176,7 @@ def _run_in(
         potentials=() if committee else names_of(script, script.member_columns),
         departures=log.departures,
         first_step=int(log.steps[0]),
+        _masses=partial(_masses_of, commands, Path(contents.paths[0]).absolute()),
     )
     run = with_driving_potential(run, reference, log, rerun=bool(committee))
     held = fixes_in_energy(log) if alone or run.energies_eV is not energies_eV else []
