@@ -1,5 +1,6 @@
 """A CIF gives the crystal that it describes, or is refused."""
 
+import ase.io
 import pytest
 
 from quorum_md._material.symmetry import symmetry_of
@@ -43,6 +44,11 @@ def read(tmp_path):
 def test_origins_of_diamond(read, group, site, items):
     atoms = read(group, site, items)
     assert len(atoms) == 8 and symmetry_of(atoms).number == 227
+
+
+def test_atoms_have_the_order_of_ase(read, tmp_path):
+    atoms = read("F m -3 m", "Si 0.1 0.1 0.1")
+    assert atoms.positions == pytest.approx(ase.io.read(tmp_path / "a.cif").positions)
 
 
 def test_an_open_origin(read):

@@ -76,7 +76,7 @@ def run_score(args: argparse.Namespace) -> None:
 def unsaid(args: argparse.Namespace) -> dict[str, Any]:
     """The options of `options.add_unsaid`, as `read_frames` takes them."""
     stated = {"elements": args.elements, "units": args.units, "cell": stated_cell(args.cell)}
-    if "data" in args:  # of a fit, where an option may be for some of the files
+    if "add" in args:  # a fit, where an option may be for some of the files
         stated["_together"] = [*args.data, *args.add, *filter(None, [args.held_out])]
     return stated
 

@@ -98,13 +98,27 @@ def _groups() -> list[Any]:
 
 
 def _operations(hall: int) -> tuple[Any, Any]:
-    """Rotations (n, 3, 3) and translations (n, 3) of a setting."""
+    """Rotations (n, 3, 3) and translations (n, 3) of a setting.
+
+    They have ASE's order if it knows the setting: folders of runs store the order of the atoms.
+    """
     import spglib
+    from ase.spacegroup.spacegroup import Spacegroup, SpacegroupNotFoundError
+
+    def as_set(rotations: Any, translations: Any) -> set[tuple[float, ...]]:
+        rows = np.hstack([np.reshape(rotations, (-1, 9)), np.rint(24 * translations) % 24])
+        return {*map(tuple, rows.tolist())}
 
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DeprecationWarning)
-        operations: Any = spglib.get_symmetry_from_database(hall)
-    return operations["rotations"], operations["translations"]
+        found: Any = spglib.get_symmetry_from_database(hall)
+    for setting in (1, 2):
+        with suppress(SpacegroupNotFoundError):
+            pairs = Spacegroup(_groups()[hall - 1].number, setting).get_symop()
+            rotations, translations = map(np.array, zip(*pairs, strict=True))
+            if as_set(rotations, translations) == as_set(found["rotations"], found["translations"]):
+                return rotations, translations
+    return found["rotations"], found["translations"]
 
 
 def _names_of(group: Any) -> set[str]:
