@@ -1,5 +1,6 @@
 """Observables get the masses that a run has used, although its trajectory names only elements."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import ase.io
@@ -10,7 +11,7 @@ from ase import Atoms
 import ipi_like
 import lammps_like
 from quorum_md.analysis import load_runs
-from quorum_md.analysis._trajectories import with_masses
+from quorum_md.analysis._trajectories import along_trajectories, with_masses
 from quorum_md.analysis.score import _frames
 from quorum_md.runs.records import write_records
 from quorum_md.structures.read import read_frames
@@ -71,6 +72,19 @@ def test_masses_of_i_pi(start, expected, tmp_path):
     write_records("run.h5", [run])
     Path(name).unlink()
     assert masses_in(load_runs("run.h5")[0], "sim.pos_0.xyz") == pytest.approx(expected, abs=1e-3)
+
+
+def test_density_of_heavy_water(tmp_path):
+    rows = "O 0 0 0\nH 1 0 0\nH 0 1 0\n"
+    comments = (OF_IPI.replace("Step: 0", f"Step: {step}") for step in range(0, 200, 10))
+    Path("sim.pos_0.xyz").write_text("".join(f"3\n{comment}\n{rows}" for comment in comments))
+    ipi_input("RESTART", BEADS)
+    properties, committee = ipi_like.write_run(tmp_path, ipi_like.harmonic_run(200))
+    (run,) = load_runs(properties, input_path="RESTART", committee=[committee], discard=0)
+    others = [column for column in run.table.columns if column.name not in ("volume", "density")]
+    run = replace(run, table=replace(run.table, columns=others))
+    _, density = along_trajectories([run], ["density"], [["sim.pos_0.xyz"]]).pooled("density")
+    assert density.values == pytest.approx(sum(HEAVY) * 1.660539 / 125, rel=1e-6)
 
 
 def write_dump(columns, types=(1, 2, 2)):
