@@ -82,6 +82,8 @@ class Kind(StrEnum):
     FEW_SINGLE_POINTS = auto()
     BIASED_FRAMES = auto()
     FAR_FROM_DFT = auto()
+    FAILED_SINGLE_POINTS = auto()
+    MIXED_SETTINGS = auto()
     # others
     OTHER = auto()
 

@@ -220,13 +220,13 @@ CP2K = """ DBCSR| CPU Multiplication driver  XSMM
 
 
 def test_output_of_cp2k(frames):
-    pytest.importorskip("dpdata")
     (atoms,) = read_frames(write("cp2k.out", CP2K))
     assert str(atoms.symbols) == "Fe2" and atoms.positions[1, 2] == pytest.approx(2.1)
     assert atoms.get_potential_energy() == pytest.approx(-2 * HARTREE_EV)
     assert atoms.get_forces()[0, 2] == pytest.approx(0.01 * HARTREE_EV / BOHR_A)
+    failed = read_frames(write("cp2k.out", CP2K.replace("converged in", "NOT converged in")))
     with pytest.raises(QuorumError, match="not converged"):
-        read_frames(write("cp2k.out", CP2K.replace("converged in", "NOT converged in")))
+        take_results(failed, "cp2k.out")
     with pytest.raises(QuorumError, match="has 2 steps, expected one"):
         read_frames(write("cp2k.out", CP2K + CP2K[CP2K.index(" ENERGY|") :]))
 

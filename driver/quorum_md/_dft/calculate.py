@@ -19,6 +19,7 @@ from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 
 _SERVE = "--serve"  # in place of IN OUT: calculate in each folder that the standard input names
+_INPUTS = "--inputs"  # likewise, but only write the input files of the code
 
 
 def load(place: str) -> Any:
@@ -80,7 +81,11 @@ def main(place: str, source: str = "", target: str = "") -> None:
         _serve(place)
         return
     function = load(place)
-    if source:
+    if source == _INPUTS:
+        for folder in sys.stdin.read().split("\0"):
+            os.chdir(folder)
+            _write_inputs(function)
+    elif source:
         _calculate_file(function, source, target)
 
 
@@ -105,14 +110,42 @@ def _serve(place: str) -> None:
 
 def _calculate_file(function: Any, source: str, target: str) -> None:
     atoms = ase.io.read(source)
+    ase.io.write(target, calculate(atoms, _calculator_for(atoms, function)), format="extxyz")
+
+
+def _write_inputs(function: Any) -> None:
+    """Write the input files with which the code of a calculator computes input.extxyz."""
+    from ase.calculators import cp2k
+
+    vars(cp2k)["Cp2kShell"] = lambda *_: None  # its calculator would start the program at once
+    atoms = ase.io.read("input.extxyz")
+    calculator = _calculator_for(atoms, function)
+    _check_k_points(calculator)
+    properties = ["energy", "forces", *(["stress"] if atoms.pbc.all() else [])]
+    if hasattr(calculator, "write_inputfiles"):
+        calculator.write_inputfiles(atoms, properties)
+    elif hasattr(calculator, "write_input"):
+        calculator.write_input(atoms, properties)
+    elif isinstance(calculator, cp2k.CP2K):  # it gets its results from a shell, not from the log
+        calculator.atoms = atoms
+        root = cp2k.parse_input(calculator._generate_input())
+        root.add_keyword("GLOBAL", "RUN_TYPE ENERGY_FORCE")
+        for table in ("PRINT/FORCES", "SUBSYS/PRINT/CELL", "SUBSYS/PRINT/ATOMIC_COORDINATES"):
+            root.get_subsection(f"FORCE_EVAL/{table}").params = "ON"
+        Path("cp2k.inp").write_text("\n".join([*root.write(), ""]))
+    else:
+        raise ValueError(f"{type(calculator).__name__} has no input files")
+
+
+def _calculator_for(atoms: Atoms, function: Any) -> Any:
     try:
-        calculator = function(atoms) if callable(function) else function
+        return function(atoms) if callable(function) else function
     except KeyError as error:
         if error.args[0] in ("kpts", "k_weighted", "k_mesh"):
             cure = "only_meshes = true" if "kpts" in atoms.info else "k_points"
-            raise ValueError(f"atoms.info has no {error}; give {cure} in [dft]") from error
+            advice = f"give {cure} in [dft], or --k-points to `quorum verify`"
+            raise ValueError(f"atoms.info has no {error}; {advice}") from error
         raise
-    ase.io.write(target, calculate(atoms, calculator), format="extxyz")
 
 
 if __name__ == "__main__":

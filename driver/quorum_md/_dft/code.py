@@ -8,6 +8,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -89,11 +90,23 @@ class Code:
 
     def check_import(self) -> None:
         """Raise `QuorumError` if the Python of DFT cannot load the calculator's function."""
-        if self.calculator:
-            child = subprocess.run(self._loader(), capture_output=True, text=True, errors="replace")
-            if child.returncode:
-                reason = (child.stderr.strip().splitlines() or ["no message"])[-1]
-                raise QuorumError(
-                    f"{self._key('calculator')}: {self.calculator} cannot be loaded ({reason}); "
-                    f"mend it, or give the `{self._key('python')}` that has your DFT code"
-                )
+        if self.calculator and (reason := _failure(self._loader())):
+            raise QuorumError(
+                f"{self._key('calculator')}: {self.calculator} cannot be loaded ({reason}); "
+                f"mend it, or give the `{self._key('python')}` that has your DFT code"
+            )
+
+    def write_inputs(self, folders: Sequence[Path]) -> None:
+        """Let the calculator write the input files of its code for input.extxyz in each folder."""
+        names = "\0".join(str(folder.resolve()) for folder in folders)
+        if reason := _failure([*self._loader(), calculate._INPUTS], names):
+            raise QuorumError(
+                f"{self._key('calculator')}: {self.calculator} cannot write inputs ({reason}); "
+                "mend it, or leave out -o to run it"
+            )
+
+
+def _failure(words: Sequence[str], given: str = "") -> str:
+    """The last words of a program if it fails with this standard input; else ""."""
+    child = subprocess.run(words, input=given, capture_output=True, text=True, errors="replace")
+    return (child.stderr.strip().splitlines() or ["no message"])[-1] if child.returncode else ""

@@ -184,7 +184,6 @@ class Labeller:
                 raise QuorumError(problem)
             result = store.result_of(name)
             if reason := moments.other_state(result, store.frames):
-                self.tell(f"{store.calculations / name}: left out, as {reason}")
                 raise QuorumError(reason)
         except (QuorumError, OSError) as error:
             store.fail(name, str(error))
@@ -194,6 +193,7 @@ class Labeller:
                     f"calculations failed, this one because: {error}; mend it and start again, "
                     f"which repeats those with {FAILED}"
                 ) from error
+            self.tell(f"{store.calculations / name}: left out, as {error}")
             return
         if MOMENTS in stated(result) and moments.moments_of(result) is None:
             if not self._has_warned:
@@ -205,9 +205,7 @@ class Labeller:
         store.add([result])
 
     def _fails_too_often(self) -> bool:
-        store = self.store
-        allowed = max(_FEW_FAILURES, _MOST_FAILURES * store.n_done) if store.own else 1
-        return len(store.failures) > allowed
+        return fails_too_often(len(self.store.failures), self.store.n_done, bool(self.store.own))
 
     # --- Settings ---------------------------------------------------------------------------------
 
@@ -304,6 +302,11 @@ class Labeller:
             self.store.save_record()
             return _differences(result, kept)
         return None
+
+
+def fails_too_often(n_failed: int, n_done: int, has_results: bool) -> bool:
+    """Return whether so many of the calculations have failed that the settings must be at fault."""
+    return n_failed > (max(_FEW_FAILURES, _MOST_FAILURES * n_done) if has_results else 1)
 
 
 def _without(atoms: Atoms, name: str) -> Atoms:

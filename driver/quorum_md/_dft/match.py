@@ -30,7 +30,7 @@ def matched(asked: Atoms, result: Atoms) -> Atoms:
     if not distances_A.max() <= SAME_A or len(set(order)) < len(order):
         atom = int(np.argmax(distances_A))
         raise QuorumError(f"{_OTHER}: atom {atom} has moved by {distances_A[atom]:.3g} Å")
-    results = dict(result.calc.results)
+    results = dict(result.calc.results if result.calc else {})
     for name in {"forces", "magmoms"} & results.keys():
         results[name] = np.asarray(results[name])[order]
     if "forces" in results:

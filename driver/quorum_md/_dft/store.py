@@ -19,6 +19,7 @@ from ase import Atoms
 from .._formats import Format
 from ..errors import QuorumError
 from ..files import CONTINUE, write_atomically, write_json, writing
+from ..structures._convergence import check_newest_output
 from ..structures._write import write_frames
 from ..structures.labels import take_results
 from ..structures.read import read_frames
@@ -104,6 +105,8 @@ class Store:
     def result_of(self, name: str) -> Atoms:
         """The input of a calculation with its results; raises `QuorumError` if they are useless."""
         path, asked = self.calculations / name / OUTPUT, self.input_of(name)
+        stamp = path.with_name(STAMP)  # it is written as the calculation begins
+        check_newest_output(path.parent.rglob("*"), stamp.stat().st_mtime if stamp.exists() else 0)
         (result,) = _with_results(read_frames(path, "-1"), path)
         if "forces" not in result.calc.results:
             raise QuorumError("the output has no forces")

@@ -30,7 +30,7 @@ from ..verification import (
     verify_melting_point,
     verify_transitions,
 )
-from ..verification._inner import figure, is_code
+from ..verification._inner import check_request, figure, is_code, write_inputs
 from . import write_report
 from .learn import _signals_as_ctrl_c
 from .reweight import _reading, runs_of
@@ -52,7 +52,7 @@ def _tell(text: str) -> None:
 
 def run_verify(args: argparse.Namespace) -> int:
     """Write frames for DFT, or correct results by DFT; 1 if --error is not reached."""
-    dft = _dft(args)
+    code, files = _dft(args)
     is_run_file = len(args.files) == 1 and args.files[0].endswith(".toml")
     inputs, options = _of_run_file(args) if is_run_file else _of_run(args)
     choose, correct = _functions_for(args.files[0]) if is_run_file else _FOR_RUNS
@@ -61,12 +61,12 @@ def run_verify(args: argparse.Namespace) -> int:
     try:
         with _signals_as_ctrl_c():
             if args.output is not None:
-                _write(
-                    args, choose(*inputs, args.n, results=dft, k_points=args.k_points, **options)
-                )
+                check_request(code, args.n)
+                frames = choose(*inputs, args.n, results=files, k_points=args.k_points, **options)
+                _write(args, frames, code, files)
                 return 0
             options |= {"n": args.n, "error": args.error, "most": args.most, "tell": _tell}
-            verification = correct(*inputs, dft, **options)
+            verification = correct(*inputs, code or files, **options)
     except KeyboardInterrupt:
         _tell("interrupted; the same command goes on")
         return STOPPED
@@ -77,19 +77,22 @@ def run_verify(args: argparse.Namespace) -> int:
     return int(not verification.is_met)
 
 
-def _dft(args: argparse.Namespace) -> Dft | list[str]:
-    """The code, or the files of results, that --dft names."""
+def _dft(args: argparse.Namespace) -> tuple[Dft | None, list[str]]:
+    """The code and the files of results that --dft names."""
     if not args.dft and args.output is None:
         raise QuorumError(
             "verify: give -o to write frames for DFT, or --dft with results or a code"
         )
     if args.output is not None and (args.error is not None or args.json or args.plot):
         raise QuorumError("-o: only writes frames; leave out --error, --json and --plot, or -o")
-    if not any(map(is_code, args.dft)):
-        return list(args.dft)
-    if len(args.dft) > 1 or args.output is not None:
-        raise QuorumError("--dft: a code must stand alone, in quotes and without -o")
-    return Dft(args.dft[0], args.folder, args.at_once, args.k_points, args.python)
+    codes, files = [*filter(is_code, args.dft)], [x for x in args.dft if not is_code(x)]
+    if not codes:
+        return None, files
+    if len(codes) > 1 or (files and args.output is None):
+        raise QuorumError("--dft: a code must stand alone, in quotes")
+    if args.output is not None and "{input}" in codes[0]:
+        raise QuorumError("-o: a command writes no inputs; give dft.py:calculator, or leave out -o")
+    return Dft(codes[0], args.folder, args.at_once, args.k_points, args.python), files
 
 
 def _functions_for(path: str) -> tuple[Any, Any]:
@@ -130,16 +133,19 @@ def _of_run(args: argparse.Namespace) -> tuple[list[Any], dict[str, Any]]:
     return [runs_of(args), args.observable or ()], options
 
 
-def _write(args: argparse.Namespace, frames: list[Any]) -> None:
+def _write(args: argparse.Namespace, frames: list[Any], code: Dft | None, files: list[str]) -> None:
     if not frames:
         raise QuorumError(f"-n: got {args.n}, but --dft has as many results; give more, or no -o")
     write_frames(args.output, frames)
     sizes = " or ".join(map(str, sorted({len(atoms) for atoms in frames})))
     print(f"{args.output}: {len(frames)} frames of {sizes} atoms")
-    results = " ".join([*args.dft, "RESULTS"])
-    print(
-        f"next: compute their energies, forces and stress; then give --dft {results} in place of -o"
-    )
+    task, place = "compute their energies, forces and stress", "RESULTS"
+    if code is not None:
+        place = str(write_inputs(code, frames))
+        print(f"{place}: {len(frames)} folders with their inputs")
+        task = "run your code in each folder that has no output"
+    results = " ".join(dict.fromkeys([*files, place]))
+    print(f"next: {task}; then give --dft {results} in place of -o")
 
 
 def _table(verification: Verification) -> list[str]:

@@ -132,8 +132,10 @@ def _add_verify(parser: Parser, add: Add) -> None:
     for action in parser._actions:
         action.help = _OF_VERIFY.get(action.dest, action.help)
     frames: dict[str, Any] = {"type": _FramesToVerifyFile, "metavar": "FILE"}
-    add("-o", "--output", **frames, help="write the frames for DFT as extended XYZ")
-    dft = "files of results, dft.py:calculator, or a command"
+    add(
+        "-o", "--output", **frames, help="write the frames as XYZ, and the inputs of --dft dft.py:…"
+    )
+    dft = "files or folders of results, dft.py:calculator, or a command"
     add("--dft", type=TEXT, nargs="+", default=[], metavar="DFT", help=dft)
     add("-n", type=int, default=20, metavar="N", help="single points, of each small cell [20]")
     aim = "go on until each error is at most X, or exit with 1"

@@ -53,8 +53,8 @@ def _fill(goal: Goal, study: Study, n: int) -> list[Atoms]:
             atoms.info |= {"config_type": kind, "held_out": is_held_out}
         results = {x.info[NAME]: x for x in goal.folder.labels._compute_all(structures)}
         for (sample, _, row, _), atoms in zip(wanted, structures, strict=True):
-            if (result := results.get(name_of(atoms))) is None:  # the next frame takes its place
-                sample.choice.remove(row)
+            if (result := results.get(name_of(atoms))) is None:
+                sample.fail(row, name_of(atoms))
                 continue
             sample.add(row, result)
             if sample is study.samples[0][0]:

@@ -1,37 +1,100 @@
-"""Ionic steps in outputs of VASP whose electronic iterations have not converged.
+"""The steps in outputs of DFT codes, and whether their electronic iterations have converged.
 
-VASP 5 prints "EDIFF is reached" even then. Such a step has used all NELM iterations, and the last
-of them has changed the energy by more than EDIFF.
+This is the one judgement for `quorum fit`, `learn` and `verify`. Codes go on after a failure, and
+some even report success:
+
+- VASP 5 prints "EDIFF is reached" when it has used all NELM iterations.
+- pw.x with ``scf_must_converge = .false.`` prints "convergence has been achieved".
+
+So the last change of the energy, or its estimated accuracy, is compared with the threshold.
 """
 
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
 from xml.etree import ElementTree
 
-CONVERGED_KEY = "scf_converged"  # in ``info``; False for such a step
+from ..errors import QuorumError
+from ..text import PathLike, lines_of, open_text
+
+CONVERGED_KEY = "scf_converged"  # in ``info``; False for a step that has not converged
+_HEAD_CHARACTERS = 1 << 14
+
+
+class Step(NamedTuple):
+    """The lines of an output that belong to one structure. The first step has the header too."""
+
+    text: str
+    has_converged: bool | None  # None for lines without a result, as at the end of a killed run
+
+
+def format_of(head: str) -> str:
+    """The key of `FORMATS` for a file that begins with this text; "" for any other file."""
+    return next((kind for kind, x in FORMATS.items() if re.search(x.mark, head, re.M)), "")
+
+
+def format_of_file(path: PathLike) -> str:
+    """The key of `FORMATS` for a file; "" for any other file, and for a folder."""
+    with suppress(QuorumError), open_text(path, "") as text:
+        return format_of(text.read(_HEAD_CHARACTERS))
+    return ""
+
+
+def steps_of(path: PathLike, kind: str) -> Iterator[Step]:
+    """The steps of a file in one of `FORMATS`."""
+    lines = lines_of(path, f"an output of {FORMATS[kind].code}")
+    if kind == "vasp-xml":
+        return _of_xml(lines)
+    # a kill may have cut a number in the last line
+    return _SPLITTERS[kind](line for line in lines if line.endswith("\n"))
+
+
+def converged_steps(path: PathLike, kind: str) -> list[bool]:
+    """Convergence of each complete step of a file in one of `FORMATS`."""
+    return [x.has_converged for x in steps_of(path, kind) if x.has_converged is not None]
+
+
+def unconverged(kind: str) -> str:
+    """The message for an output in one of `FORMATS` that has not converged."""
+    return f"the electronic steps have not converged; raise {FORMATS[kind].limit}"
+
+
+def check_newest_output(files: Iterable[Path], since_s: float) -> None:
+    """Raise `QuorumError` if the newest output of DFT among some files has not converged.
+
+    Files from before the time `since_s` are those of other calculations.
+    """
+    times_s = {path: path.stat().st_mtime for path in files if path.is_file()}
+    for path in sorted(times_s, key=times_s.__getitem__, reverse=True):
+        if times_s[path] >= since_s and (kind := format_of_file(path)):
+            steps = converged_steps(path, kind)
+            if steps and steps[-1]:
+                return
+            if steps:  # a file without any may be a copy of the banner
+                raise QuorumError(f"{path.name}: {unconverged(kind)}")
+
+
+# --- VASP -----------------------------------------------------------------------------------------
 
 _SETTING = re.compile(r"^\s*(NELM|EDIFF)\s*=\s*([-+.\dEe]+)")
 _ITERATION = re.compile(r"-+ Iteration\s*\S*\(\s*(\d+)\)")
 _CHANGE = re.compile(r"total energy-change \(2\. order\)\s*:\s*(-?\d*\.\d+E[-+]\d+)")
 _XML_ENERGIES = "scstep/energy/i[@name='e_fr_energy']"
-
-
-def converged_steps(path: str, kind: str) -> list[bool]:
-    """Convergence of each step of a file in ASE's format `kind`; empty unless it is of VASP."""
-    if kind == "vasp-out":
-        with open(path, encoding="latin-1") as lines:
-            return list(_of_outcar(lines))
-    return list(_of_xml(path)) if kind == "vasp-xml" else []
+FORCE_FIELD = "ML FREE ENERGIE"  # ends a step of VASP's own force field in an OUTCAR
 
 
 def _has_converged(n_iterations: int, change_eV: float, settings: dict[str, float]) -> bool:
     return n_iterations < settings.get("NELM", 60) or abs(change_eV) < settings.get("EDIFF", 1e-4)
 
 
-def _of_outcar(lines: Iterable[str]) -> Iterator[bool]:
+def _of_outcar(lines: Iterator[str]) -> Iterator[Step]:
     settings: dict[str, float] = {}
-    n_iterations, change_eV, has_failed = 0, float("inf"), False
+    own: list[str] = []
+    n_iterations, change_eV, has_failed, n_header = 0, float("inf"), False, None
     for line in lines:
+        own.append(line)
         if match := _SETTING.match(line):
             settings[match[1]] = float(match[2])
         elif "Iteration" in line and (match := _ITERATION.search(line)):
@@ -40,23 +103,125 @@ def _of_outcar(lines: Iterable[str]) -> Iterator[bool]:
             change_eV = float(match[1])
         elif "EDIFF was not reached" in line:  # VASP 6
             has_failed = True
-        elif "FREE ENERGIE OF THE ION-ELECTRON SYSTEM" in line:  # here ASE ends a step
-            yield not has_failed and _has_converged(n_iterations, change_eV, settings)
-            n_iterations, has_failed = 0, False
+        elif FORCE_FIELD in line:  # ASE skips the first of these steps, with the header
+            n_header = len(own) if n_header is None else n_header
+            del own[n_header:]
+        elif "FREE ENERGIE OF THE ION-ELECTRON SYSTEM" in line:
+            own += [next(lines, "") for _ in range(4)]  # the energies
+            if not own[-1]:
+                break
+            is_good = not has_failed and _has_converged(n_iterations, change_eV, settings)
+            yield Step("".join(own), is_good)
+            own, n_iterations, has_failed, n_header = [], 0, False, 0
+    yield Step("".join(own), None)
 
 
-def _of_xml(path: str) -> Iterator[bool]:
+def _of_xml(lines: Iterator[str]) -> Iterator[Step]:
     settings: dict[str, float] = {}
-    try:
-        for _, element in ElementTree.iterparse(path):
-            if element.tag == "i" and element.get("name") in ("NELM", "EDIFF"):
-                # those of response functions come later, under the same names
-                settings.setdefault(element.attrib["name"], float(element.text or ""))
-            elif element.tag == "calculation":
-                texts = [energy.text or "" for energy in element.findall(_XML_ENERGIES)]
-                last_eV = [float("nan" if "*" in text else text) for text in texts[-2:]]
-                change_eV = last_eV[1] - last_eV[0] if len(last_eV) == 2 else float("inf")
-                yield _has_converged(len(element.findall("scstep")), change_eV, settings)
-                element.clear()
-    except ElementTree.ParseError:  # the run was killed, and ASE has read the steps before
-        return
+    own: list[str] = []
+    parser: ElementTree.XMLPullParser[ElementTree.Element] = ElementTree.XMLPullParser()
+    with suppress(ElementTree.ParseError):  # the steps before the damage count
+        for line in lines:
+            own.append(line)
+            parser.feed(line)
+            for *_, element in parser.read_events():
+                assert isinstance(element, ElementTree.Element)
+                if element.tag == "i" and element.get("name") in ("NELM", "EDIFF"):
+                    # those of response functions come later, under the same names
+                    settings.setdefault(element.attrib["name"], float(element.text or ""))
+                elif element.tag == "calculation":
+                    texts = [energy.text or "" for energy in element.findall(_XML_ENERGIES)]
+                    last_eV = [float("nan" if "*" in text else text) for text in texts[-2:]]
+                    change_eV = last_eV[1] - last_eV[0] if len(last_eV) == 2 else float("inf")
+                    n_iterations = len(element.findall("scstep"))
+                    yield Step("".join(own), _has_converged(n_iterations, change_eV, settings))
+                    own = []
+                    element.clear()
+    yield Step("".join(own), None)
+
+
+# --- Quantum ESPRESSO -----------------------------------------------------------------------------
+
+_THRESHOLD = re.compile(r"\s*(?:scf )?convergence threshold\s*=\s*(\S+)")
+_ACCURACY = re.compile(r"\s*estimated scf accuracy\s*<\s*([-+.\dE]+)")
+_ROUNDING = 1.05  # the threshold is printed with two digits
+
+
+def _of_espresso(lines: Iterator[str]) -> Iterator[Step]:
+    own: list[str] = []
+    threshold_Ry, n_atoms, has_converged = float("inf"), 0, None
+    table = range(0)  # the lines of the last table of forces or stress
+    for line in lines:
+        if "Program PWSCF" in line or "ATOMIC_POSITIONS" in line:
+            if has_converged is not None:
+                yield Step("".join(own), has_converged)
+                own, has_converged, table = [], None, range(0)
+        elif match := _THRESHOLD.match(line):
+            threshold_Ry = float(match[1])
+        elif "number of atoms/cell" in line:
+            n_atoms = int(line.split()[-1])
+        elif line.startswith("!") and "total energy" in line:
+            has_converged = True
+        elif has_converged is not None and (match := _ACCURACY.match(line)):
+            has_converged = float(match[1]) <= _ROUNDING * threshold_Ry
+        elif "convergence NOT achieved" in line and has_converged:  # in the loop of a hybrid
+            has_converged = False
+        elif "Forces acting on atoms" in line:
+            table = range(len(own), len(own) + 2 + n_atoms)
+        elif "total   stress" in line:
+            table = range(len(own), len(own) + 4)
+        elif "End of self-consistent calculation" in line:
+            continue  # ASE would look for bands, which a failed step lacks
+        own.append(line)
+    yield Step("".join(own[: table.start] if len(own) in table else own), has_converged)
+
+
+# --- CP2K and FHI-aims ----------------------------------------------------------------------------
+
+CP2K_START = re.compile(r" DBCSR\| (?:CPU )?Multiplication driver|.*PROGRAM STARTED AT")
+_CP2K_NEXT = re.compile(rf"SCF WAVEFUNCTION OPT|SCF run |ENERGY\| Total|^(?:{CP2K_START.pattern})")
+_CP2K_FAILURE = re.compile("SCF run NOT converged|outer SCF loop FAILED")
+AIMS_FAILURE = re.compile("SELF-CONSISTENCY CYCLE DID NOT CONVERGE|SCF cycle not converged")
+
+
+def _of_cp2k(lines: Iterator[str]) -> Iterator[Step]:
+    own: list[str] = []
+    has_energy = has_failed = False
+    for line in lines:
+        if _CP2K_NEXT.search(line) and (has_energy or CP2K_START.match(line)):
+            yield Step("".join(own), not has_failed if has_energy else None)
+            own, has_energy, has_failed = [], False, False
+        own.append(line)
+        has_energy = has_energy or "ENERGY| Total" in line
+        has_failed = has_failed or _CP2K_FAILURE.search(line) is not None
+    yield Step("".join(own), not has_failed if has_energy else None)
+
+
+def _of_aims(lines: Iterator[str]) -> Iterator[Step]:
+    """Cycles of self-consistency, without their text. A numerical stress takes several."""
+    for line in lines:
+        if AIMS_FAILURE.search(line):
+            yield Step("", False)
+        elif "Self-consistency cycle converged" in line:
+            yield Step("", True)
+
+
+class _Format(NamedTuple):
+    code: str
+    mark: str  # regular expression that the start of such a file has
+    limit: str  # the setting for the number of electronic iterations
+
+
+FORMATS = {  # by ASE's names, but for CP2K, which ASE does not read
+    "vasp-out": _Format("VASP", r"\A\s*vasp\.\d", "NELM"),
+    "vasp-xml": _Format("VASP", r"\A\s*(<\?xml.*>\s*)?<modeling>", "NELM"),
+    "espresso-out": _Format("Quantum ESPRESSO", r"^\s*Program PWSCF", "electron_maxstep"),
+    "aims-output": _Format("FHI-aims", r"^\s*Invoking FHI-aims", "sc_iter_limit"),
+    "cp2k": _Format("CP2K", r"^ (CP2K\| version string|DBCSR\| )", "MAX_SCF"),
+}
+_SPLITTERS = {
+    "vasp-out": _of_outcar,
+    "espresso-out": _of_espresso,
+    "aims-output": _of_aims,
+    "cp2k": _of_cp2k,
+}

@@ -1,29 +1,172 @@
-"""Outputs of DFT codes, as structures that say whether their electronic steps have converged."""
+"""Outputs of DFT codes, as structures that say whether their electronic steps have converged.
+
+A run that was killed gives its complete steps. If it has none, it gives the structure that it began
+with, as one that has not converged: so `quorum verify` knows which frame has failed.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import re
+import tempfile
+from collections.abc import Sequence
+from contextlib import suppress
+from importlib import import_module
+from itertools import chain
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
-from ..text import PathLike
-from ._convergence import CONVERGED_KEY, converged_steps
+import numpy as np
+
+from ..errors import QuorumError
+from ..text import PathLike, lines_of
+from ._convergence import AIMS_FAILURE, CONVERGED_KEY, FORCE_FIELD, FORMATS, format_of, steps_of
+from ._dft_settings import SETTINGS_KEY, settings_in
 
 if TYPE_CHECKING:  # some commands do not need ASE
     from ase import Atoms
 
-DFT_FORMATS = ("vasp-out", "vasp-xml")  # ASE's names
+_READERS = {  # by ASE's name of the format: its module, and the functions that are used
+    "vasp-out": ("vasp", "read_vasp_out"),
+    "vasp-xml": ("vasp", "read_vasp_xml"),
+    "espresso-out": ("espresso", "read_espresso_out", "parse_pwo_start"),
+    "aims-output": ("aims", "get_header_chunk", "get_aims_out_chunks"),
+}
+DFT_FORMATS = tuple(_READERS)
 
 
 def read_without_ase(path: PathLike, head: str) -> list[Atoms]:
     """Read a file that begins with `head`, or a folder; empty if it is of no code known here."""
+    from ._cp2k import read_cp2k, trajectories_in
+
+    kind = format_of(head)
+    if kind == "cp2k" or (Path(path).is_dir() and trajectories_in(Path(path))):
+        return _complete(read_cp2k(Path(path)))
+    if kind:  # without its reader, ASE would take the file for another format
+        _module_of_ase(kind, path)
     return []
 
 
 def read_dft_output(plain: str, kind: str, path: PathLike) -> list[Atoms]:
     """Read `plain`, the uncompressed form of `path`, in one of `DFT_FORMATS`."""
+    module = _module_of_ase(kind, path)
+    header, frames = _of_aims(module, plain) if kind == "aims-output" else _of_steps(plain, kind)
+    if not frames and FORCE_FIELD in header:
+        raise QuorumError(
+            f"{path}: has only steps of VASP's force field, expected some of DFT; give its ML_AB"
+        )
+    if not frames:
+        with suppress(Exception):  # ASE raises almost anything on a header that is cut
+            frames = [_first_structure(module, header, kind)]
+            frames[0].info[CONVERGED_KEY] = False
+    if not frames:
+        raise QuorumError(
+            f"{path}: has no complete step, expected an output of {FORMATS[kind].code}; compute it "
+            "again"
+        )
+    settings = settings_in(header, kind)
+    for atoms in frames:
+        atoms.info[SETTINGS_KEY] = settings
+    return _complete(frames)
+
+
+def has_result(atoms: Atoms) -> bool:
+    """Return whether a structure may be a label, as far as the convergence of DFT goes."""
+    return bool(atoms.info.get(CONVERGED_KEY, True))
+
+
+def failure_of(frames: Sequence[Atoms]) -> str:
+    """The reason why no structure of a file may be a label; "" if some may."""
+    if any(map(has_result, frames)):
+        return ""
+    if all(atoms.calc is None for atoms in frames):
+        return "it ends without a converged energy"
+    return "its electronic steps have not converged"
+
+
+def _module_of_ase(kind: str, path: PathLike) -> Any:
+    """The module of ASE that reads a format; raises `QuorumError` if it no longer does."""
+    name, *functions = _READERS[kind]
+    with suppress(ImportError):
+        module = import_module(f"ase.io.{name}")
+        if all(hasattr(module, function) for function in functions):
+            return module
+    raise QuorumError(
+        f"{path}: is an output of {FORMATS[kind].code}, which this release of ASE no longer reads; "
+        "run `pip install 'ase<3.31'`, or convert it to extended XYZ"
+    )
+
+
+def _complete(frames: list[Atoms]) -> list[Atoms]:
+    """The steps of a run without the last, if it ends before its forces."""
+    have_forces = [x.calc is not None and "forces" in x.calc.results for x in frames[-2:]]
+    return frames[:-1] if have_forces == [True, False] else frames
+
+
+def _of_steps(plain: str, kind: str) -> tuple[str, list[Atoms]]:
+    """The header and the structures of a file. ASE gets a copy with only its complete steps."""
     from ase.io import read
 
-    frames: list[Atoms] = read(plain, ":", kind, parallel=False, do_not_split_by_at_sign=True)
-    for atoms, has_converged in zip(frames, converged_steps(plain, kind), strict=False):
+    steps, verdicts = steps_of(plain, kind), []
+    first = next(steps)
+    with tempfile.TemporaryDirectory() as folder:
+        with open(f"{folder}/steps", "w", encoding="ascii", errors="replace") as copy:
+            for step in chain([first], steps):
+                if step.has_converged is not None:
+                    copy.write(step.text)
+                    verdicts.append(step.has_converged)
+        frames = read(copy.name, ":", kind, parallel=False) if verdicts else []
+    frames = [atoms for atoms in frames if "energy" in atoms.calc.results]
+    for atoms, has_converged in zip(frames, verdicts, strict=True):
         if not has_converged:
             atoms.info[CONVERGED_KEY] = False
-    return frames
+    return first.text, frames
+
+
+def _of_aims(aims: Any, plain: str) -> tuple[str, list[Atoms]]:
+    """The header and the structures of an output of FHI-aims, which ASE divides into steps."""
+    from ase.io import ParseError
+
+    lines = lines_of(plain, "an output of FHI-aims")
+    try:
+        header = aims.get_header_chunk(lines)
+    except ParseError:  # it ends before the first iteration
+        return "", []
+    chunks, frames = [*aims.get_aims_out_chunks(lines, header)], []
+    # the last part of a relaxation is a summary; that of killed dynamics may lack its positions
+    if chunks and (header.is_relaxation or not chunks[-1].converged):
+        chunks.pop()
+    for chunk in chunks:
+        has_failed = any(map(AIMS_FAILURE.search, chunk.lines))
+        if has_failed and not any("Total energy uncorrected" in line for line in chunk.lines):
+            continue
+        frames.append(chunk.atoms)
+        if has_failed:
+            frames[-1].info[CONVERGED_KEY] = False
+    return "\n".join(header.lines), frames
+
+
+def _first_structure(module: Any, header: str, kind: str) -> Atoms:
+    """The structure in the header of an output; raises almost anything if it has none."""
+    from io import StringIO
+
+    from ase import Atoms
+
+    atoms: Atoms
+    if kind == "vasp-xml":
+        atoms = next(module.read_vasp_xml(StringIO(header.partition("<calculation>")[0])))
+    elif kind == "espresso-out":
+        atoms = module.parse_pwo_start(header.splitlines())["atoms"]
+    elif kind == "aims-output":
+        atoms = module.get_header_chunk(StringIO(header)).initial_atoms
+    else:
+        counts = np.array(re.findall("ions per type =(.*)", header)[0].split(), int)
+        elements = re.findall(r"POTCAR: +\S+ ([A-Z][a-z]?)", header)[: len(counts)]
+        cell = header.rpartition("direct lattice vectors")[2].splitlines()[1:4]
+        rows = header.split("position of ions in cartesian")[1].splitlines()[1:]
+        atoms = Atoms(
+            np.repeat(elements, counts),
+            np.array([row.split() for row in rows[: counts.sum()]], float),
+            cell=np.array([row.replace("-", " -").split()[:3] for row in cell], float),
+            pbc=True,
+        )
+    return atoms

@@ -17,7 +17,7 @@ from ..arrays import Array, Integers
 from ..averages import Result
 from ..averages._result import from_members
 from ..averages.ensemble import reference_energies
-from ..errors import QuorumError
+from ..errors import QuorumError, few
 from ..observables import MOVING, RECIPES, Trajectory
 from ..runs._assembly import work_ratio
 from ..runs._conditions import Trait
@@ -95,7 +95,8 @@ def frames_to_verify(
 
     Args:
         runs, observables, n: as in `verify`.
-        results: files or structures with results that are there already; they count towards n.
+        results: files, folders or structures with results that are there already. They count
+            towards n, and other frames take the place of those that have failed.
         k_points: as in `Dft`.
         options: `trajectories`, `model`, `at_K`, `add_to` and the like, as in `verify`.
     """
@@ -128,9 +129,9 @@ def verify(
             be of one state.
         observables: columns and functions of the positions, as in `averages_of`; the potential
             energy; or "free_energy", which gives that of DFT less that of the model.
-        dft: results for the frames of `frames_to_verify`, as files or structures. Or the code that
-            computes them: a `Dft` or its text, an ASE calculator, or a function of the atoms that
-            returns one.
+        dft: results for the frames of `frames_to_verify`, as files, folders or structures. Or the
+            code that computes them: a `Dft` or its text, an ASE calculator, or a function of the
+            atoms that returns one. A calculation that has failed is left out, with a warning.
         n: number of single points that a code computes; for a path integral, of pairs of beads.
         error, most: a code goes on until each error is at most this, up to `most` single points.
         model: the potential that drove the run, as in `load_potential`, if the run does not name
@@ -152,12 +153,13 @@ def verify(
 def _judged(study: _Study) -> Verification:
     sample, difference = study.sample, study.sample.difference()
     notes = [*notes_on(sample, difference), *study.notes]
-    if (
-        study.barostat
-        and difference.has_forces
-        and not np.isfinite(difference.rest_virials_eV).all()
-    ):
-        notes.append("the stress is not known; with it the error of a volume would be smaller")
+    lacking = difference.rows[~np.isfinite(difference.rest_virials_eV)]
+    if study.barostat and difference.has_forces and len(lacking):
+        steps = few(map(str, sample.frames.steps[lacking]))
+        where = f" at step {steps}" if len(lacking) < len(difference.rows) else ""
+        notes.append(
+            f"the stress is not known{where}; with it the error of a volume would be smaller"
+        )
     return Verification(
         _results(study, None),
         study.temperature_K,

@@ -61,7 +61,8 @@ class BeadSample(Sample):
 
     @property
     def n_unpaired(self) -> int:
-        return len(self._singles) - 2 * len(self.points)
+        n_usable = sum(self.row_of(key) not in self.failed.values() for key in self._singles)
+        return n_usable - 2 * len(self.points)
 
     def _keys(self, row: int) -> list[int]:
         """The beads of a frame for DFT. They stay the same if the run grows."""

@@ -9,7 +9,7 @@ from ._phase_cells import SmallCells, Start
 from ._pin_cells import samples_of
 from ._results import USUAL_POINTS
 from ._sample import Sample
-from ._single_points import is_code
+from ._single_points import check_request, is_code, write_inputs
 from ._small_run import Judged, SmallRun, added
 from ._transitions import DiagramStudy
 
@@ -26,9 +26,11 @@ __all__ = [
     "UselessCells",
     "added",
     "alone",
+    "check_request",
     "figure",
     "is_code",
     "samples_of",
     "scaled_miss",
     "shift_of_melting_point",
+    "write_inputs",
 ]

@@ -14,6 +14,7 @@ from ..analysis._reports import as_json
 from ..averages._origin import Origin
 from ..averages._result import PlainResult, Result
 from ..averages.verdict import MOST_OF_ALL
+from ..errors import few
 from ..units import BOLTZMANN_EV_K
 from ._difference import Difference
 from ._sample import Sample
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 FEWEST_POINTS = 3
 USUAL_POINTS, _POINTS_INVALID = 20, 10  # fewer are doubtful, and invalid
 _FORCE_ERROR_DOUBTFUL, _FORCE_ERROR_INVALID = 0.2, 0.35
+_FAILED_DOUBTFUL, _FAILED_INVALID = 0.1, 0.3  # parts of the frames that were tried
 _FEW_FOR_A_FIT = 64  # `quorum fit` needs two structures for each of its 32 members
 _FAR = 4.0  # rest of one frame, in standard deviations of the others, that may be a fault of DFT
 
@@ -89,7 +91,7 @@ def doubts_on(
     sample: Sample, difference: Difference, shift: Shift, sampling_error: Any = 0.0
 ) -> list[Reason]:
     """Reasons against the shift of a result that has this sampling error."""
-    n, error, doubts = len(difference.rows), difference.force_error, []
+    n, error, doubts = len(difference.rows), difference.force_error, [*sample.doubts]
     if n < USUAL_POINTS:
         reason = Reason(
             Kind.FEW_SINGLE_POINTS,
@@ -98,13 +100,27 @@ def doubts_on(
             level="invalid" if n < _POINTS_INVALID else "doubtful",
         )
         doubts.append(reason)
+    n_failed, n_tried = len(sample.failed), len(sample.failed) + len(sample.points)
+    if n_failed > max(1, _FAILED_DOUBTFUL * n_tried):
+        reason = Reason(
+            Kind.FAILED_SINGLE_POINTS,
+            f"DFT has failed for {n_failed} of {n_tried} frames of {sample.name}, so that the "
+            "others may be a biased sample",
+            "let these calculations converge",
+            level="invalid" if n_failed > _FAILED_INVALID * n_tried else "doubtful",
+        )
+        doubts.append(reason)
     if error > _FORCE_ERROR_DOUBTFUL:
         is_invalid = error > _FORCE_ERROR_INVALID
         limit = _FORCE_ERROR_INVALID if is_invalid else _FORCE_ERROR_DOUBTFUL
+        fact = f"the forces of {sample.name} are off by {error:.1%}"
+        if not difference.has_forces:
+            fact = (
+                f"the energies of {sample.name} scatter as with an error of {error:.1%} in forces"
+            )
         reason = Reason(
             Kind.FAR_FROM_DFT,
-            f"the forces of {sample.name} are off by {error:.1%} (limit {limit:.0%}), too far for "
-            "a correction",
+            f"{fact} (limit {limit:.0%}), too far for a correction",
             "improve the model first",
             level="invalid" if is_invalid else "doubtful",
         )
@@ -209,7 +225,7 @@ class Verification:
         if not self.force_error > _FORCE_ERROR_DOUBTFUL:
             return self
         model = samples[0].model
-        how = f"fine-tune the model on {labels or 'these single points'}"
+        how = "let `quorum\u00a0learn` fit a model to your DFT, or fine-tune yours on these results"
         n_points = sum(len(sample.points) for sample in samples)
         if labels and model and model.name and n_points >= _POINTS_INVALID:
             how = f"quorum fit {labels} --fine-tune {model.name} -o tuned.pt"
@@ -258,11 +274,13 @@ def notes_on(sample: Sample, difference: Difference) -> list[str]:
         facts[-1] += f", after a fit by {difference.rest_eV.std(ddof=1) / sample.kT_eV:.2g} kT"
     unpaired = f"{sample.n_unpaired} of the results lack their second bead; -o writes it"
     unused = [unpaired] if sample.n_unpaired else []
+    if sample.failed:
+        unused.append(f"{sample.name}: left out, as DFT has failed: {few(sample.failed)}")
     if difference.has_forces:
         return ["; ".join([*facts, f"forces are off by {error:.0%}"]), *unused]
-    missing = (
-        "--model, the potential that drove the run" if sample.model is None else "forces of DFT"
-    )
+    missing = "--model, the potential that drove the run"
+    if sample.model is not None:
+        missing = "forces of DFT in all results"
     return [
         "; ".join([*facts, f"so forces should be off by about {error:.0%}"]),
         f"energies alone were used; with {missing}, the error would be smaller",

@@ -8,6 +8,7 @@ import numpy as np
 from ase import Atoms
 
 from .._dft.inputs import bare
+from .._reasons import Reason
 from ..arrays import Array, Integers
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError, progress
@@ -37,6 +38,9 @@ class Sample:
     points: dict[int, Point] = field(default_factory=dict)  # by row
     pressure_GPa: float = 0.0
     is_of_diagram: bool = False  # files may have results of cells that the diagram no longer needs
+    # calculations without a result, by name: the row of their frame, or None if it is not known
+    failed: dict[str, int | None] = field(default_factory=dict)
+    doubts: list[Reason] = field(default_factory=list)  # against its results as a whole
 
     @property
     def n_atoms(self) -> int:
@@ -124,6 +128,12 @@ class Sample:
                 "so that it errs less there than elsewhere; let -o write other frames"
             )
         self._take(key, result)
+
+    def fail(self, key: int, name: str) -> None:
+        """Note that the calculation `name` has no result. The next frame takes its place."""
+        if (row := self.row_of(key)) in self.choice:
+            self.choice.remove(row)
+            self.failed[name] = row
 
     def _take(self, key: int, result: Atoms) -> None:
         own = self.model.result_in(key) if self.model else None

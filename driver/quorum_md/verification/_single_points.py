@@ -2,9 +2,10 @@
 
 import math
 import os
+import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -15,17 +16,22 @@ from .. import _limits
 from .._dft.calculate import calculate
 from .._dft.code import Code
 from .._dft.inputs import K_MESH, K_POINTS, for_dft, name_of
-from .._dft.labeller import Labeller
+from .._dft.jobs import INPUT
+from .._dft.labeller import Labeller, fails_too_often
 from .._dft.store import NAME, Store
 from .._limits import at_most
 from ..checks import at_least, expect
 from ..errors import QuorumError, progress, warn
 from ..files import CONTINUE, lock, writing
-from ..structures.labels import take_results
-from ..structures.read import _read_without_options
+from ..structures._convergence import check_newest_output
+from ..structures._write import write_frames
 from ..tables import PathLike
+from ._files import files_among, take
 from ._results import FEWEST_POINTS, USUAL_POINTS, Verification
 from ._sample import Sample
+
+_Compute = Callable[[Sequence[Atoms]], list[Atoms | None]]  # None for a calculation that fails
+_TICK_S = 0.02  # the times of files come from a coarse clock
 
 
 @dataclass(frozen=True)
@@ -104,23 +110,31 @@ def check_request(
         dft._code().check(Path(dft.folder).resolve() / "dft" / "name")
         dft._code().check_import()
     elif isinstance(dft, str | os.PathLike | list | tuple):
-        for file in _files_among(dft if isinstance(dft, list | tuple) else [dft]):
+        for file in files_among(dft if isinstance(dft, list | tuple) else [dft]):
             if file.endswith(".py"):
                 raise QuorumError(f"--dft: got {file}; name its function, as in {file}:calculator")
             if not os.path.exists(file):
                 raise QuorumError(f"--dft: {file} is not there; give results of DFT, or a code")
 
 
-def _files_among(parts: Sequence[Any]) -> list[str]:
-    return [str(part) for part in parts if not isinstance(part, Atoms)]
-
-
 def frames_wanted(
     samples: Sequence[Sample], n: int, results: Any = (), k_points: Sequence[int] = ()
 ) -> list[Atoms]:
     """The structures that are missing for n single points of each sample, beside `results`."""
-    _take(samples, results)
+    take(samples, results)
     return [with_mesh(atoms, k_points) for sample in samples for _, atoms in sample.wanted(n)]
+
+
+def write_inputs(dft: Dft, frames: Sequence[Atoms]) -> Path:
+    """Write the inputs of a calculator's code, a folder for each frame; returns their place."""
+    place = Path(dft.folder) / "single-points"
+    folders = [place / name_of(atoms) for atoms in frames]
+    for folder, atoms in zip(folders, frames, strict=True):
+        with writing(folder):
+            folder.mkdir(parents=True, exist_ok=True)
+        write_frames(folder / INPUT, [atoms])
+    dft._code().write_inputs(folders)
+    return place
 
 
 def verified(
@@ -138,9 +152,9 @@ def verified(
     """
     dft = Dft(dft) if isinstance(dft, str) and is_code(dft) else dft
     if not (isinstance(dft, Dft) or callable(dft) or hasattr(dft, "get_potential_energy")):
-        files = _take(samples, dft)
-        verification = _judged(samples, judge, files, 0)._with_aim(error)
-        if n > max(verification.n_single_points, USUAL_POINTS):
+        verification = _judged(samples, judge, take(samples, dft))._with_aim(error)
+        has_failures = any(sample.failed for sample in samples)
+        if n > verification.n_single_points and (n > USUAL_POINTS or has_failures):
             warn(f"-n: --dft has fewer than {n} results; add -o to write the missing frames")
         return verification
     if not isinstance(dft, Dft):
@@ -180,15 +194,30 @@ def _check_same_mesh(store: Store, structures: Sequence[Atoms]) -> None:
                 )
 
 
-def _in_this_process(source: Any) -> Callable[[Sequence[Atoms]], list[Atoms | None]]:
+def _in_this_process(source: Any) -> _Compute:
     """Results by an ASE calculator, or by a function of the atoms that returns one."""
+    have_failed: list[bool] = []
+
+    def result_of(atoms: Atoms) -> Atoms | None:
+        calculator = source if hasattr(source, "get_potential_energy") else source(atoms)
+        begin_s = time.time() - _TICK_S
+        try:
+            result = calculate(atoms, calculator)
+            check_newest_output(Path(getattr(calculator, "directory", ".")).glob("*"), begin_s)
+        except Exception as error:  # each code has exceptions of its own
+            have_failed.append(True)
+            if fails_too_often(sum(have_failed), len(have_failed), not all(have_failed)):
+                raise
+            warn(f"{name_of(atoms)}, of step {atoms.info['step']}: is left out, as {error}")
+            return None
+        have_failed.append(False)
+        return result
 
     def compute(structures: Sequence[Atoms]) -> list[Atoms | None]:
         results: list[Atoms | None] = []
         with progress(len(structures), "DFT", "structures") as bar:
             for atoms in structures:
-                is_calculator = hasattr(source, "get_potential_energy")
-                results.append(calculate(atoms, source if is_calculator else source(atoms)))
+                results.append(result_of(atoms))
                 bar.update()
         return results
 
@@ -198,7 +227,7 @@ def _in_this_process(source: Any) -> Callable[[Sequence[Atoms]], list[Atoms | No
 def _computed(
     samples: Sequence[Sample],
     judge: Callable[[], Verification],
-    compute: Callable[[Sequence[Atoms]], list[Atoms | None]],
+    compute: _Compute,
     labels: str,
     n: int,
     error: float | None,
@@ -206,17 +235,15 @@ def _computed(
     tell: Callable[[str], None] | None,
 ) -> Verification:
     """Compute n single points of each sample, and more as long as these can meet `error`."""
-    n_failed = 0
     while True:
         while wanted := [(sample, *pair) for sample in samples for pair in sample.wanted(n)]:
             results = compute([atoms for _, _, atoms in wanted])
-            for (sample, key, _), result in zip(wanted, results, strict=True):
-                n_failed += result is None
-                if result is not None:
+            for (sample, key, atoms), result in zip(wanted, results, strict=True):
+                if result is None:
+                    sample.fail(key, name_of(atoms))
+                else:
                     sample.add(key, result)
-                elif sample.row_of(key) in sample.choice:  # the next frame takes its place
-                    sample.choice.remove(sample.row_of(key))
-        verification = _judged(samples, judge, labels, n_failed)._with_aim(error)
+        verification = _judged(samples, judge, labels)._with_aim(error)
         limit = min(most, 2 * n, *(len(sample.choice) for sample in samples))
         if not n < verification.n_needed < math.inf or n >= limit:
             return verification
@@ -226,7 +253,7 @@ def _computed(
 
 
 def _judged(
-    samples: Sequence[Sample], judge: Callable[[], Verification], labels: str, n_failed: int
+    samples: Sequence[Sample], judge: Callable[[], Verification], labels: str
 ) -> Verification:
     for sample in samples:
         if len(sample.points) < FEWEST_POINTS:
@@ -235,55 +262,4 @@ def _judged(
                 f"--dft: has {len(sample.points)} {word} for {sample.name}, expected "
                 f"{FEWEST_POINTS} or more, better 20; let -o write more frames"
             )
-    verification = judge()._with_advice(samples, labels)
-    if not n_failed:
-        return verification
-    note = f"{n_failed} calculations failed; other frames took their place"
-    return replace(verification, notes=[*verification.notes, note])
-
-
-def _take(samples: Sequence[Sample], results: Any) -> str:
-    """Give samples the results in files or structures, and return the names of the files."""
-    parts = [results] if isinstance(results, str | os.PathLike | Atoms) else list(results)
-    files = _files_among(parts)
-    by_name = {"dft": [part for part in parts if isinstance(part, Atoms)]}
-    for file in files:
-        by_name[file] = _read_without_options(file)
-        take_results(by_name[file], file)
-    for name, frames in by_name.items():
-        for k, atoms in enumerate(frames):
-            if atoms.calc is None or "energy" not in atoms.calc.results:
-                raise QuorumError(f"{name}: structure {k} has no energy; compute it, or remove it")
-        found = [sample.find(frames) for sample in samples] if frames else []
-        is_known = [any(places) for places in zip(*found, strict=True)]
-        if samples[0].is_of_diagram and (n := is_known.count(False)):
-            text = (
-                f"{name}: {n} of {len(frames)} structures are of no cell that the diagram now needs"
-            )
-            if not any(is_known):
-                advice = "give the same --atoms as for -o, or let -o write new ones"
-                raise QuorumError(f"{text}; {advice}, and do not let DFT move the atoms")
-            warn(f"{text}; they are left out")
-        for k, places in enumerate(zip(*found, strict=True)):
-            if not (is_known[k] or samples[0].is_of_diagram):
-                raise QuorumError(
-                    f"{name}: structure {k} is none of the frames of {samples[0].name} that are "
-                    "averaged; give the run and the options with which -o wrote it, and do not "
-                    "let DFT move the atoms"
-                )
-            for sample, place in zip(samples, places, strict=True):
-                if place is not None:
-                    _add_once(sample, place[0], place[1], f"{name}: structure {k}")
-    return " ".join(files)
-
-
-def _add_once(sample: Sample, key: int, result: Atoms, where: str) -> None:
-    """Add a result; one that is there already must be the same."""
-    before = sample.single(key)
-    sample.add(key, result)
-    now = sample.single(key)
-    if before and now and (gap_eV := abs(before.energy_eV - now.energy_eV)) > 0.1 * sample.kT_eV:
-        raise QuorumError(
-            f"{where} is given twice, with energies {gap_eV:.2g} eV apart; give results of one "
-            "setting of DFT"
-        )
+    return judge()._with_advice(samples, labels)

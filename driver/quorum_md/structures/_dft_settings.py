@@ -1,0 +1,90 @@
+"""Settings of DFT that an output states, and that must be the same in all data.
+
+The k-points are not among them, as they differ with the cell.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from .._reasons import Kind, Reason
+from ..errors import few
+from ._convergence import FORMATS
+
+if TYPE_CHECKING:  # some commands do not need ASE
+    from ase import Atoms
+
+SETTINGS_KEY = "dft_settings"  # in ``info``, as "code: VASP; ENCUT: 520"
+
+# Patterns by the name of the setting. The group `of` is an element or a kind of atoms.
+_PATTERNS = {
+    "vasp-out": {
+        "ENCUT": r"ENCUT += +(?P<value>[\d.]+) eV",
+        "ISMEAR": r"ISMEAR = +(?P<value>-?\d+);",
+        "the width of the smearing": r"; +SIGMA += +(?P<value>[\d.]+) +broad",  # SIGMA, rounded
+        "LEXCH": r"LEXCH += +(?P<value>\d+) +internal",
+        "LHFCALC": r"LHFCALC = +(?P<value>[TF]) +Hartree",
+        "the POTCAR": r"POTCAR: +(?P<value>\S+ (?P<of>[A-Z][a-z]?)\S*(?: \d\w+)?)",
+    },
+    "vasp-xml": {
+        "ENCUT": r'name="ENMAX"> *(?P<value>[\d.]+)',
+        "ISMEAR": r'name="ISMEAR"> *(?P<value>-?\d+)',
+        "SIGMA": r'name="SIGMA"> *(?P<value>[\d.]+)',
+        "GGA": r'name="GGA"> *(?P<value>\w+)',
+        "LHFCALC": r'name="LHFCALC"> *(?P<value>[TF])',
+        "the POTCAR": r"<c> *(?P<value>(?:PAW|US)\S* (?P<of>[A-Z][a-z]?)[^\s<]*(?: \d\w+)?)",
+    },
+    "espresso-out": {
+        "ecutwfc": r"kinetic-energy cutoff += +(?P<value>[\d.]+)",
+        "ecutrho": r"charge density cutoff += +(?P<value>[\d.]+)",
+        "the functional": r"Exchange-correlation *=[^(]*\((?P<value>(?: *\d+){4})",
+        "the smearing": r"k points= *\d+ +(?P<value>\S+ smearing, width.*)",
+        "the pseudopotential": r"for +(?P<of>\w+) +read from file:\s+(?:.*/)?(?P<value>\S+)",
+    },
+    "aims-output": {
+        "the functional": r"XC: (?:Using )?(?P<value>.+)",
+        "the smearing": r"Occupation type: (?P<value>.+)",
+    },
+    "cp2k": {
+        "the cutoff in hartree": r"QS\| Density cutoff \[a.u.\]: +(?P<value>[\d.]+)",
+        "the relative cutoff in hartree": r"Relative density cutoff \[a.u.\]: +(?P<value>[\d.]+)",
+        "the functional": r"FUNCTIONAL\| (?P<value>\w+):",
+        "the smearing in K": r"Electronic temperature \[K\]: +(?P<value>[\d.]+)",
+        "the basis": r"Atomic kind: (?P<of>\S+).*\s+Orbital Basis Set +(?P<value>\S+)",
+        "the potential": r"Atomic kind: (?P<of>\S+)(?:(?!Atomic kind)[\s\S])*?"
+        r"Potential information for +(?P<value>\S+)",
+    },
+}
+
+
+def settings_in(header: str, kind: str) -> str:
+    """The value of `SETTINGS_KEY` for an output in one of `FORMATS` that begins with this text."""
+    settings = {"the code": FORMATS[kind].code}
+    for name, pattern in _PATTERNS[kind].items():
+        for match in re.finditer(pattern, header):
+            value = re.sub(r"\d*\.\d+(?!\S)", lambda x: f"{float(x[0]):.4g}", match["value"])
+            subject = f"{name} of {match['of']}" if "of" in match.groupdict() else name
+            settings.setdefault(subject, " ".join(value.replace(";", ",").split()))
+    return "; ".join(f"{name}: {value}" for name, value in settings.items())
+
+
+def mixed_settings(frames: Sequence[Atoms], files: Sequence[str]) -> list[Reason]:
+    """A reason for each setting that differs among structures; `files` has the file of each."""
+    stated = (str(atoms.info.get(SETTINGS_KEY, "")) for atoms in frames)
+    found: dict[str, dict[str, list[str]]] = {}  # files by setting and value
+    for text, file in dict.fromkeys(zip(stated, files, strict=True)):
+        for name, _, value in (part.partition(": ") for part in text.split("; ")):
+            found.setdefault(name, {}).setdefault(value, []).append(file)
+    if len(found.get("the code", ())) > 1:  # all else follows from it
+        found = {"the code": found["the code"]}
+    reasons = []
+    for name, values in found.items():
+        *others, usual = sorted(values, key=lambda value: len(values[value]))
+        if others:
+            rare = ", ".join(f"{value} in {few(values[value])}" for value in others[:3])
+            fact = f"{name} is {rare}, but {usual} in {few(values[usual])}"
+            advice = "compute all structures with the same settings of DFT"
+            reasons.append(Reason(Kind.MIXED_SETTINGS, fact, advice, level="invalid"))
+    return reasons
