@@ -11,8 +11,11 @@ import pytest
 from ase.build import bulk
 from ase.io import read, write
 
+from label_tools import copper
+from output_tools import outcar_head, outcar_step
 from quorum_md import learning
 from quorum_md._material.cells import nearest_distance
+from quorum_md.errors import QuorumWarning
 from quorum_md.learning.cells import (
     disordered,
     k_points,
@@ -124,7 +127,8 @@ def test_calculations_beyond_the_budget_are_left_out(folder):
 @pytest.mark.slow
 def test_calculations_that_fail_are_counted_and_left_out(folder):
     labels = labels_in(folder, "sometimes ")
-    n_results = len(labels.compute(structures(20)))
+    with pytest.warns(QuorumWarning, match="left out, as SCF has not converged"):
+        n_results = len(labels.compute(structures(20)))
     assert 0 < labels.n_failed < 5 and n_results + labels.n_failed == 20
     reasons = [path.read_text() for path in (folder / "learn" / "dft").glob("*/failed.txt")]
     assert reasons[0] == "SCF has not converged (exit code 1)\n"
@@ -138,11 +142,22 @@ def test_calculations_that_fail_are_counted_and_left_out(folder):
         ("units ", "energies vary .* as with forces in hartree/bohr"),
     ],
 )
+@pytest.mark.filterwarnings("ignore:.*left out, as")  # the first failure
 def test_wrong_calculations_end_the_loop(folder, fault, said):
     cell = bulk("Cu", a=3.64, cubic=True)
     wanted = near_structures(cell, 5, np.random.default_rng(0))
     with pytest.raises(NeedsPerson, match=said):
         labels_in(folder, fault).compute(wanted)
+
+
+def test_a_result_beside_an_unconverged_output_is_left_out(folder):
+    """The script reports success, as ASE does with VASP 5."""
+    atoms = copper()[0]
+    text = outcar_head(atoms) + outcar_step(atoms, converges=False)
+    with open(folder / "pair_dft.py", "a") as script:
+        script.write(f"open('OUTCAR', 'w').write({text!r})\n")
+    with pytest.warns(QuorumWarning, match="left out, as OUTCAR: .*raise NELM"):
+        assert labels_in(folder).compute(structures(1)) == []
 
 
 def test_earlier_results_are_taken_and_not_computed_again(folder):
@@ -179,4 +194,5 @@ def test_a_calculator_of_ase_in_another_python(folder):
     small, large = bulk("Cu", cubic=True), bulk("Cu", a=4.0, cubic=True)
     (result,) = labels.compute([small])
     assert "stress" in result.calc.results
-    assert labels.compute([large]) == [] and labels.n_failed == 1
+    with pytest.warns(QuorumWarning, match="left out, as .*not converged"):
+        assert labels.compute([large]) == [] and labels.n_failed == 1

@@ -38,9 +38,12 @@ _UNITS = {  # by their names in a log, in small letters
 }
 _ENERGY = re.compile(r"ENERGY\| Total FORCE_EVAL.*energy [\[(](\S+)[\])]:? +(\S+)")
 # tables: the unit, and the rows that follow a line of titles
-_ATOMS = re.compile(r"ATOMIC COORDINATES IN (\w+)\s+Atom.*\s*\n((?: *\d+ +\d+ +[A-Z].*\n)+)")
+_ATOMS = re.compile(
+    r"(?:ATOMIC COORDINATES IN (\w+)\s*)?\n +Atom +Kind.*\s*\n((?: *\d+ +\d+ +[A-Z].*\n)+)"
+)
 _FORCES = re.compile(
-    r"(?:ATOMIC FORCES in|FORCES\| Atomic forces) \[(\S+)\]\s+.*Atom.*\s*\n"
+    r"(?:(?:ATOMIC FORCES in|FORCES\| Atomic forces) \[(\S+)\]\s*)?"
+    r"\n (?:# Atom +Kind +Element +X|FORCES\| +Atom +x).*\s*\n"
     r"((?:(?: FORCES\|)? *\d+ .*\n\n?)+)"
 )
 _STRESS = re.compile(
@@ -104,13 +107,13 @@ def _of_log(path: Path) -> list[Atoms]:
             "beside it"
         )
     table = _ATOMS.search(log.header)
-    rows = [line.split() for line in table[2].splitlines()] if table else []
-    stated = re.search(r"- Atoms: +(\d+)", log.header)
-    if not table or log.last.cell is None or (stated and int(stated[1]) != len(rows)):
+    if not table or table.end() == len(log.header) or log.last.cell is None:
         advice = "run it with PRINT_LEVEL MEDIUM" if log.n_steps else "compute it again"
         raise QuorumError(f"{path}: lacks positions or cell, expected both; {advice}")
-    positions = np.array([row[4:7] for row in rows], float) * _unit("positions", table[1], path)
-    return [_structure([row[2] for row in rows], positions, log.last)]
+    rows = [line.split() for line in table[2].splitlines()]
+    unit_A = _unit("positions", table[1] or "angstrom", path)
+    positions_A = unit_A * np.array([row[4:7] for row in rows], float)
+    return [_structure([row[2] for row in rows], positions_A, log.last)]
 
 
 def _of_folder(folder: Path) -> list[Atoms]:
@@ -188,7 +191,7 @@ def _results(text: str, path: Path) -> dict[str, float | Array]:
     if table := _FORCES.search(text):
         rows = [line.split() for line in table[2].splitlines() if line]
         forces = np.array([row[2:5] if row[0] == "FORCES|" else row[-3:] for row in rows], float)
-        results["forces"] = forces * _unit("forces", table[1], path)
+        results["forces"] = forces * _unit("forces", table[1] or "a.u.", path)
     if table := _STRESS.search(text):
         pressures = np.array([line.split()[-3:] for line in table[2].splitlines()], float)
         results["stress"] = -pressures.ravel()[VOIGT] * _unit("stresses", table[1], path)

@@ -58,10 +58,9 @@ def read_dft_output(plain: str, kind: str, path: PathLike) -> list[Atoms]:
         with suppress(Exception):  # ASE raises almost anything on a header that is cut
             frames = [_first_structure(module, header, kind)]
             frames[0].info[CONVERGED_KEY] = False
-    if not frames:
+    if not frames or not len(frames[0]):
         raise QuorumError(
-            f"{path}: has no complete step, expected an output of {FORMATS[kind].code}; compute it "
-            "again"
+            f"{path}: has no complete step, expected an output of DFT; compute it again"
         )
     settings = settings_in(header, kind)
     for atoms in frames:
@@ -161,8 +160,9 @@ def _first_structure(module: Any, header: str, kind: str) -> Atoms:
     else:
         counts = np.array(re.findall("ions per type =(.*)", header)[0].split(), int)
         elements = re.findall(r"POTCAR: +\S+ ([A-Z][a-z]?)", header)[: len(counts)]
-        cell = header.rpartition("direct lattice vectors")[2].splitlines()[1:4]
-        rows = header.split("position of ions in cartesian")[1].splitlines()[1:]
+        before, _, after = header.partition("position of ions in cartesian")
+        cell = before.rpartition("direct lattice vectors")[2].splitlines()[1:4]
+        rows = after.splitlines()[1:]
         atoms = Atoms(
             np.repeat(elements, counts),
             np.array([row.split() for row in rows[: counts.sum()]], float),

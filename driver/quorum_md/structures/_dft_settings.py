@@ -16,7 +16,7 @@ from ._convergence import FORMATS
 if TYPE_CHECKING:  # some commands do not need ASE
     from ase import Atoms
 
-SETTINGS_KEY = "dft_settings"  # in ``info``, as "code: VASP; ENCUT: 520"
+SETTINGS_KEY = "dft_settings"  # in ``info``, as "the code: VASP; ENCUT: 520"
 
 # Patterns by the name of the setting. The group `of` is an element or a kind of atoms.
 _PATTERNS = {
@@ -72,10 +72,10 @@ def settings_in(header: str, kind: str) -> str:
 
 def mixed_settings(frames: Sequence[Atoms], files: Sequence[str]) -> list[Reason]:
     """A reason for each setting that differs among structures; `files` has the file of each."""
-    stated = (str(atoms.info.get(SETTINGS_KEY, "")) for atoms in frames)
-    found: dict[str, dict[str, list[str]]] = {}  # files by setting and value
-    for text, file in dict.fromkeys(zip(stated, files, strict=True)):
-        for name, _, value in (part.partition(": ") for part in text.split("; ")):
+    found: dict[str, dict[str, list[str]]] = {}  # files of the structures, by setting and value
+    for atoms, file in zip(frames, files, strict=True):
+        for part in str(atoms.info.get(SETTINGS_KEY, "")).split("; "):
+            name, _, value = part.partition(": ")
             found.setdefault(name, {}).setdefault(value, []).append(file)
     if len(found.get("the code", ())) > 1:  # all else follows from it
         found = {"the code": found["the code"]}

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from ase import Atoms
 
+from .._dft.jobs import INPUT
 from ..errors import QuorumError, few, warn
 from ..structures._convergence import format_of_file
 from ..structures._dft_outputs import failure_of, has_result
@@ -74,6 +75,11 @@ def _files_in(path: str) -> list[str]:
     # VASP writes each result twice, and vasprun.xml has more digits
     twice = {file.with_name("OUTCAR") for file, kind in kinds.items() if kind == "vasp-xml"}
     files = [str(x) for x, kind in kinds.items() if x not in twice and (kind or _has_results(x))]
+    done = {Path(file).parent for file in files}
+    if files and (
+        idle := [str(x.parent) for x in kinds if x.name == INPUT and x.parent not in done]
+    ):
+        warn(f"{few(idle)}: has an input but no output, and is left out")
     if not files:
         raise QuorumError(
             f"--dft: {path} has no output of VASP, Quantum ESPRESSO, CP2K or FHI-aims, and no "
