@@ -1,5 +1,6 @@
 """Outputs of VASP, Quantum ESPRESSO, CP2K and FHI-aims: failed, killed, and with mixed settings."""
 
+import gzip
 import os
 import re
 import shutil
@@ -105,6 +106,22 @@ def test_unconverged_steps_among_others(frames):
     joined = pw(frames[0]) + pw(frames[1], accuracy_Ry=None) + pw(frames[2])
     take_results(found := read("pw.out", joined), "pw.out")
     assert_same_labels(found, frames[::2])
+
+
+def test_the_energy_of_a_hybrid_functional_is_the_last(frames):
+    inner = " EXX-fraction = 0.25\n!    total energy = -9.0 Ry\n"
+    text = pw(frames[0]).replace("!    total", f"{inner}!!   total")
+    take_results(found := read("pw.out", text), "pw.out")
+    assert_same_labels(found, frames[:1])
+    assert failure_of(read("pw.out", text.partition("!!")[0]))
+
+
+@pytest.mark.parametrize("name", WRITERS)
+def test_outputs_are_known_by_their_content(frames, name):
+    with gzip.open("01.txt.gz", "wt") as file:
+        file.write(WRITERS[name](frames))
+    energy_eV = read_frames("01.txt.gz")[0].get_potential_energy()
+    assert energy_eV == pytest.approx(frames[0].get_potential_energy())
 
 
 def test_a_reader_that_ase_has_lost(frames, monkeypatch):

@@ -56,11 +56,6 @@ def converged_steps(path: PathLike, kind: str) -> list[bool]:
     return [x.has_converged for x in steps_of(path, kind) if x.has_converged is not None]
 
 
-def unconverged(kind: str) -> str:
-    """The message for an output in one of `FORMATS` that has not converged."""
-    return f"the electronic steps have not converged; raise {FORMATS[kind].limit}"
-
-
 def check_newest_output(files: Iterable[Path], since_s: float) -> None:
     """Raise `QuorumError` if the newest output of DFT among some files has not converged.
 
@@ -73,7 +68,8 @@ def check_newest_output(files: Iterable[Path], since_s: float) -> None:
             if steps and steps[-1]:
                 return
             if steps:  # a file without any may be a copy of the banner
-                raise QuorumError(f"{path.name}: {unconverged(kind)}")
+                advice = f"raise {FORMATS[kind].limit}"
+                raise QuorumError(f"{path.name}: the electronic steps have not converged; {advice}")
 
 
 # --- VASP -----------------------------------------------------------------------------------------
@@ -149,23 +145,27 @@ _ROUNDING = 1.05  # the threshold is printed with two digits
 
 def _of_espresso(lines: Iterator[str]) -> Iterator[Step]:
     own: list[str] = []
-    threshold_Ry, n_atoms, has_converged = float("inf"), 0, None
+    threshold_Ry, accuracy_Ry, n_atoms = float("inf"), 0.0, 0
+    has_energy = is_hybrid = False
     table = range(0)  # the lines of the last table of forces or stress
     for line in lines:
         if "Program PWSCF" in line or "ATOMIC_POSITIONS" in line:
-            if has_converged is not None:
-                yield Step("".join(own), has_converged)
-                own, has_converged, table = [], None, range(0)
+            if has_energy:
+                yield Step("".join(own), accuracy_Ry <= _ROUNDING * threshold_Ry)
+                own, has_energy, table = [], False, range(0)
+            is_hybrid = is_hybrid and "Program PWSCF" not in line
         elif match := _THRESHOLD.match(line):
             threshold_Ry = float(match[1])
+        elif match := _ACCURACY.match(line):
+            accuracy_Ry = float(match[1])
         elif "number of atoms/cell" in line:
             n_atoms = int(line.split()[-1])
+        elif "EXX-fraction" in line:
+            is_hybrid = True
         elif line.startswith("!") and "total energy" in line:
-            has_converged = True
-        elif has_converged is not None and (match := _ACCURACY.match(line)):
-            has_converged = float(match[1]) <= _ROUNDING * threshold_Ry
-        elif "convergence NOT achieved" in line and has_converged:  # in the loop of a hybrid
-            has_converged = False
+            if is_hybrid and not line.startswith("!!"):
+                continue  # ASE would take the first of these, which lacks the exact exchange
+            line, has_energy = line.replace("!!", "! "), True
         elif "Forces acting on atoms" in line:
             table = range(len(own), len(own) + 2 + n_atoms)
         elif "total   stress" in line:
@@ -173,7 +173,8 @@ def _of_espresso(lines: Iterator[str]) -> Iterator[Step]:
         elif "End of self-consistent calculation" in line:
             continue  # ASE would look for bands, which a failed step lacks
         own.append(line)
-    yield Step("".join(own[: table.start] if len(own) in table else own), has_converged)
+    text = "".join(own[: table.start] if len(own) in table else own)
+    yield Step(text, accuracy_Ry <= _ROUNDING * threshold_Ry if has_energy else None)
 
 
 # --- CP2K and FHI-aims ----------------------------------------------------------------------------

@@ -41,13 +41,17 @@ def read_without_ase(path: PathLike, head: str) -> list[Atoms]:
     kind = format_of(head)
     if kind == "cp2k" or (Path(path).is_dir() and trajectories_in(Path(path))):
         return _complete(read_cp2k(Path(path)))
-    if kind:  # without its reader, ASE would take the file for another format
-        _module_of_ase(kind, path)
-    return []
+    try:  # ASE would go by the name, and take an OUTCAR named 01.out for an output of pw.x
+        return read_dft_output(str(path), kind, path) if kind else []
+    except QuorumError:
+        raise
+    except Exception as error:  # readers of ASE raise almost anything on a malformed file
+        reason = str(error).partition("\n")[0] or type(error).__name__
+        raise QuorumError(f"{path}: ASE cannot read it ({reason})") from error
 
 
 def read_dft_output(plain: str, kind: str, path: PathLike) -> list[Atoms]:
-    """Read `plain`, the uncompressed form of `path`, in one of `DFT_FORMATS`."""
+    """Read `plain`, which is `path` or a copy of it, in one of `DFT_FORMATS`."""
     module = _module_of_ase(kind, path)
     header, frames = _of_aims(module, plain) if kind == "aims-output" else _of_steps(plain, kind)
     if not frames and FORCE_FIELD in header:
@@ -58,7 +62,7 @@ def read_dft_output(plain: str, kind: str, path: PathLike) -> list[Atoms]:
         with suppress(Exception):  # ASE raises almost anything on a header that is cut
             frames = [_first_structure(module, header, kind)]
             frames[0].info[CONVERGED_KEY] = False
-    if not frames or not len(frames[0]):
+    if not frames:
         raise QuorumError(
             f"{path}: has no complete step, expected an output of DFT; compute it again"
         )
@@ -154,7 +158,8 @@ def _first_structure(module: Any, header: str, kind: str) -> Atoms:
     if kind == "vasp-xml":
         atoms = next(module.read_vasp_xml(StringIO(header.partition("<calculation>")[0])))
     elif kind == "espresso-out":
-        atoms = module.parse_pwo_start(header.splitlines())["atoms"]
+        start = module.parse_pwo_start(header.splitlines())
+        atoms = start["atoms"][[*range(start["nat"])]]  # IndexError if some are missing
     elif kind == "aims-output":
         atoms = module.get_header_chunk(StringIO(header)).initial_atoms
     else:
