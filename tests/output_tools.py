@@ -131,7 +131,8 @@ def aims(frames, failing=()):
         text += " Begin self-consistency iteration # 1\n\n\n"
         failure = "* WARNING! SELF-CONSISTENCY CYCLE DID NOT CONVERGE"
         text += f" {failure if k in failing else 'Self-consistency cycle converged.'}\n"
-        text += f" | Total energy uncorrected : {atoms.get_potential_energy()} eV\n"
+        for name in ("Total energy uncorrected", "Electronic free energy"):
+            text += f" | {name} : {atoms.get_potential_energy()} eV\n"
         text += " Total atomic forces\n" + table(atoms.get_forces(), " | {k} {x}")
         text += " Atomic structure (and velocities) as used in the preceding time step:\n"
         text += table(atoms.positions, f" atom   {{x}} {element}")

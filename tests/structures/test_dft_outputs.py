@@ -62,6 +62,7 @@ def test_a_killed_run_gives_its_complete_steps_or_its_first_structure(frames, na
         for atoms, true in zip(found, frames, strict=False):
             np.testing.assert_allclose(atoms.positions, true.positions, atol=1e-6)
             results = atoms.calc.results if atoms.calc else {}
+            assert "energy" in results or not has_result(atoms)
             for key in {"energy", "forces", "stress"} & results.keys():
                 np.testing.assert_allclose(results[key], true.calc.results[key], atol=1e-6)
         assert len(found) == 1 or "forces" in found[-1].calc.results
