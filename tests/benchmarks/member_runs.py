@@ -1,8 +1,8 @@
-"""Reweighting against runs of single members: python member_runs.py FOLDER (20 minutes of a core).
+"""Reweighting against runs of single members: python member_runs.py FOLDER [c4 l4 c8 l7].
 
-The crystal is the template `npt`, and the liquid the template `melt`, each at two sizes. In the
-melt the members of nbmotaw2 differ by 4 % in volume, which the verdict refuses, so there they are
-brought four times closer to their mean. The most distant member is among those that run.
+The crystal is the template `npt` as it is. The liquid is the template `melt` with nbmotaw2, whose
+members differ by 4 % in volume there. The verdict refuses that, so they are brought four times
+closer to their mean. The most distant member is among those that run. All take 25 core-minutes.
 """
 
 import os
@@ -25,9 +25,9 @@ INPUTS = Path(__file__).resolve().parents[2] / "inputs" / "lammps"
 CLOSER = 0.25
 # name, template, cells along an edge, steps of the committee and of a member, members that run
 SYSTEMS = [
-    ("c4", "npt", 4, 30000, 6000, 6),
+    ("c4", "npt", 4, 30000, 6000, 5),
     ("l4", "melt", 4, 30000, 10000, 5),
-    ("c8", "npt", 8, 30000, 2500, 5),
+    ("c8", "npt", 8, 30000, 2500, 4),
     ("l7", "melt", 7, 20000, 4000, 4),
 ]
 
@@ -57,19 +57,18 @@ def closer(frames):
 
 def compare(name, template, n_cells, steps, own_steps, n_members):
     script = (INPUTS / f"in.{template}").read_text().replace("0 4 0 4 0 4", f"0 {n_cells} " * 3)
-    script = re.sub(r"(?m)^restart.*", "", script).replace("nbmotaw3", "nbmotaw2")
+    model = "nbmotaw3" if template == "npt" else "nbmotaw2"
+    script = re.sub(r"(?m)^restart.*", "", script).replace("nbmotaw3", model)
     script = re.sub(r"run +3000", "run 1500", re.sub(r"run +2000", "run 1000", script))
-    if template == "npt":
-        script = re.sub(r"thermo +20", "thermo 100", script)
-    frames, model = run(name, script, steps), "nbmotaw2"
+    frames = run(name, script, steps)
     if template == "melt":
         frames, model = closer(frames), "closer.pt"
     farthest = int(quorum_md.average(frames, "vol").sigma_h.argmax())
     members, runs = [*dict.fromkeys([farthest, *range(n_members)])][:n_members], []
     for k in members:
         save(single_member(model, k), Path("member.pt"))
-        own = script.replace("quorum nbmotaw2", "quorum member.pt").replace(" c_members[*]", "")
-        own = re.sub(r"(?m)^dump.*", "", re.sub(r"thermo +100", "thermo 10", own))
+        own = re.sub(r"quorum nbmotaw\d", "quorum member.pt", script).replace(" c_members[*]", "")
+        own = re.sub(r"(?m)^dump.*", "", re.sub(r"thermo +(20|100)", "thermo 10", own))
         runs.append(run(f"{name}-{k}", own, own_steps))
     for observable in ("vol", "pe"):
         own = [quorum_md.average(x, observable) for x in runs]
@@ -91,4 +90,5 @@ if __name__ == "__main__":
     Path(sys.argv[1]).mkdir(exist_ok=True)
     os.chdir(sys.argv[1])
     for system in SYSTEMS:
-        compare(*system)
+        if system[0] in sys.argv[2:] or not sys.argv[2:]:
+            compare(*system)

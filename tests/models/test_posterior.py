@@ -1,5 +1,7 @@
 """Members are drawn from the posterior of all weights, at a bounded cost."""
 
+from dataclasses import replace
+
 import ase.io
 import numpy as np
 import pytest
@@ -68,7 +70,13 @@ def test_the_mean_stays_and_a_surface_that_the_data_lack_is_within_its_error(fol
     assert are_linear(new[:-1]) and not are_linear(old[:-1])
     assert abs(new[-1].mean() - EMT().get_potential_energy(slab)) < 3 * new[-1].std()
     assert new[-1].std() > 10 * np.median(new.std(axis=1))
-    assert 0.1 < compare(load_potential(folder / name), frames, "").force_spread_ratio < 2
+    accuracy = compare(load_potential(folder / name), frames, "")
+    spread_eV_A = accuracy.force_spread_ratio * accuracy.groups[0].force_rmse_eV_A
+    assert (
+        accuracy.force_spread_ratio > 0.5 and spread_eV_A < 0.2 * accuracy.groups[0].force_rms_eV_A
+    )
+    assert "unstable" not in accuracy.table()
+    assert "unstable" in replace(accuracy, force_spread_ratio=6.0).table()
 
 
 def test_the_file_has_the_members_that_the_fit_calibrated(folder):
@@ -87,6 +95,20 @@ def test_the_spread_does_not_depend_on_the_digits_of_the_data(folder):
     calibrate(folder / "last.pt", data, folder / "other.pt", data=[data])
     first, second = (members_eV(folder / x, frames).std(axis=1) for x in ("new.pt", "other.pt"))
     assert second == pytest.approx(first, rel=0.02)
+
+
+def test_the_spread_of_a_small_fit_does_not_depend_on_the_digits_of_its_data(folder):
+    frames, spreads_eV = ase.io.read(folder / "data.extxyz", ":30"), []
+    for decimals in (8, 5):  # of extended XYZ, and of an OUTCAR
+        for atoms in frames:
+            atoms.positions = atoms.positions.round(decimals)
+            atoms.calc.results = {
+                name: np.round(x, decimals) for name, x in atoms.calc.results.items()
+            }
+        result = fit_potential(frames, n_members=4, threads=1, training=Training(1, fence=False))
+        result.save(folder / "few.pt")
+        spreads_eV.append(members_eV(folder / "few.pt", frames).std(axis=1).mean())
+    assert spreads_eV[0] != spreads_eV[1] == pytest.approx(spreads_eV[0], rel=0.05)
 
 
 def test_other_data_than_those_of_the_fit_are_refused(folder):

@@ -7,6 +7,7 @@ from ase.calculators.emt import EMT
 
 from density_models import random_potential, with_remainders, write_model
 from quorum_md import load_potential
+from quorum_md.cli import main
 from quorum_md.models import Calibrated
 from quorum_md.models._weight_layout import with_changed_weights
 from quorum_md.models.calculators import JoinedPotential
@@ -78,6 +79,19 @@ def test_they_survive_calibration_joining_and_export(path, tmp_path):
     for file, factor in ((path, 1), (scaled, 1.7)):  # as other engines ask for them
         members = FileOutput(file, "energy_ensemble")(atoms)
         assert members - members.mean() == pytest.approx(factor * gaps, abs=1e-8)
+
+
+@pytest.mark.filterwarnings("ignore:.*zeros of energy", "ignore:.*single model")
+def test_a_single_member_has_its_energy_and_forces_and_runs_in_the_kernel(tmp_path):
+    atoms = alloy(2, [41, 42, 73, 74], ("bcc", 3.25))
+    (whole,) = load_potential("nbmotaw3").evaluate(atoms, member_forces=True)
+    assert main(["import", "nbmotaw3", "--member", "28", "-o", str(tmp_path / "one.pt")]) == 0
+    member = load_potential(tmp_path / "one.pt")
+    (own,) = member.evaluate(atoms)
+    assert isinstance(member, CompiledPotential)
+    assert abs(own.energy_eV - whole.member_energies_eV[28]) < 0.02 * whole.spread_eV
+    miss_eV_A = np.std(own.forces_eV_A - whole.member_forces_eV_A[28])
+    assert miss_eV_A < 0.02 * np.std(own.forces_eV_A - whole.forces_eV_A)
 
 
 @pytest.mark.filterwarnings("ignore:.*zeros of energy", "ignore:.*single model")

@@ -20,8 +20,9 @@ from ._sanity import cell, within
 from .potential import Potential
 
 FORCE_LEAST_EV_A = 1e-3  # rms below which forces are zero by symmetry, and have no slope
-SPREAD_WIDE = 2.0  # spread of forces over their error, beyond which it is pointed out
-_FOR_SPREAD = 8  # structures for that ratio; each takes a backward pass for every member
+# spread of the members' forces over their error, and over their size: beyond both it is pointed out
+SPREAD_WIDE, _SPREAD_UNSTABLE = 2.0, 0.25
+_FOR_SPREAD = 4  # structures for that ratio; each takes a backward pass for every member
 SLOPE_OFF = 0.1  # distance of the slope from 1 beyond which it is pointed out
 
 
@@ -74,11 +75,12 @@ class Accuracy:
                 f"The model is too {kind}: its forces are {100 * whole.force_slope:.0f} % of those "
                 "in the file; fit to such structures."
             )
+        error_eV_A = whole.force_rmse_eV_A
         if math.isfinite(ratio := self.force_spread_ratio):
             lines.append(
                 f"The forces of single members spread by {ratio:.2g} times their mean's error."
             )
-        if ratio > SPREAD_WIDE:
+        if ratio > SPREAD_WIDE and ratio * error_eV_A > _SPREAD_UNSTABLE * whole.force_rms_eV_A:
             lines.append("A run of one member may be unstable: let the mean drive, and reweight.")
         return "\n".join(lines)
 
@@ -131,15 +133,14 @@ def compare(
 
 
 def _force_spread_ratio(potential: Potential, frames: Sequence[Atoms]) -> float:
-    """`Accuracy.force_spread_ratio`, of the members as `quorum import --member` writes them."""
+    """`Accuracy.force_spread_ratio`, from the first structures with forces."""
     if potential.n_members < 2 or potential.weighting:
         return math.nan
     variance = squared_error = 0.0
     pairs = ((atoms, atoms.calc.results.get("forces", 0.0)) for atoms in frames)
     moved = (pair for pair in pairs if _rms(np.asarray(pair[1])) > FORCE_LEAST_EV_A)
     for atoms, given in islice(moved, _FOR_SPREAD):
-        gradient = potential.forward([atoms], True).gradient
-        forces = np.array([gradient(row[None])[0][0] for row in np.eye(potential.n_members)])
+        forces = np.asarray(potential.evaluate(atoms, member_forces=True)[0].member_forces_eV_A)
         variance += forces.var(axis=0, ddof=1).sum()
         squared_error += np.square(forces.mean(axis=0) - given).sum()
     return math.sqrt(variance / squared_error) if squared_error > FORCE_LEAST_EV_A**2 else math.nan

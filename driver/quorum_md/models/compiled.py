@@ -396,7 +396,8 @@ def _agree(by_kernel: CompiledPotential, model: MetatomicPotential) -> bool:
     atoms = [Atoms([model.species[k % len(model.species)] for k in range(n)], positions)]
     results = [potential.forward(atoms, True) for potential in (by_kernel, model)]
     cotangents = np.full((1, by_kernel.n_members), 1.0 / by_kernel.n_members)
-    energies = [result.energies_eV for result in results]
+    # the total may be near 0 by chance, and is then no scale for rounding errors
+    energies = [(x.atom_energies_eV or [x.energies_eV])[0] for x in results]
     forces = [result.gradient(cotangents)[0][0] for result in results]
     tolerance = 1e-4 if by_kernel.dtype == "float32" else 1e-9
     return all(

@@ -53,6 +53,7 @@ from ..systems import SystemBatch
 from . import REPULSION_OUTER, DensityNet, DensityPotential
 from ._charged import export_with_charges
 from ._property_data import common_unit, declarable, named
+from ._whole_member import whole_member
 
 # in the metadata: the numbers that a property runs over, and how many members it has
 AXIS_KEY, MEMBERS_KEY = "quorum:axis", "quorum:members"
@@ -225,15 +226,16 @@ def single_member(path: str | Path, member: int) -> AtomisticModel:
     model, types = potential_of(path)
     if not 0 <= member < model.n_members:
         raise QuorumError(f"{path}: has the members 0 to {model.n_members - 1}, but no {member}")
-    with torch.no_grad():
-        weight = model.mean_weight + model.deviation_weight[:, member]
-        shift = model.mean_shift + model.deviation_shift[:, member]
+    file, net = MetatomicPotential(find_model(path)), model.net
+    weight = model.mean_weight + model.deviation_weight[:, member]
+    shift = model.mean_shift + model.deviation_shift[:, member]
+    if "remainder_weights" in (parameters := parameters_of(file) or {}):
+        net, weight, shift = whole_member(parameters, member)
     alone = weight, shift, torch.zeros(len(weight), 1), torch.zeros(len(shift), 1)
     known = types, model.reference_eV, model.cutoff_A
-    potential = DensityPotential(model.net, *known, *alone, reach=model.reach)
+    potential = DensityPotential(net, *known, *alone, reach=model.reach)
     metadata = ModelMetadata(name=f"member {member} of {Path(path).name}")
-    charges_e = MetatomicPotential(find_model(path))._charges_e
-    return export_with_charges(potential, types, metadata, "float32", charges_e)
+    return export_with_charges(potential, types, metadata, "float32", file._charges_e)
 
 
 @dataclass
