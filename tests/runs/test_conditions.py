@@ -42,6 +42,8 @@ def kinds(run, name, **options):
     [
         ("boundary p p p", []),
         ("boundary p p f", ["wrong_boundary"]),
+        ("pair_style lj/cut/coul/cut 9", ["wrong_boundary"]),
+        ("pair_style lj/charmm/coul/long 8 9", []),
         ("pair_style lj/cut/tip4p/long 1 2 1 1 0.15 9", ["wrong_positions"]),
         ("pair_style tip4p/long 1 2 1 1 0.15 9\ncompute M all dipole/tip4p", []),
     ],

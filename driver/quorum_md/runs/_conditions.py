@@ -27,6 +27,7 @@ class Trait(StrEnum):
     SHARED_KICKS = auto()  # fix langevin with `zero yes`
     OPEN_BOUNDARY = auto()  # a slab or a cluster
     MASSLESS_SITES = auto()  # they carry charges, as in TIP4P
+    TRUNCATED_COULOMB = auto()  # a plain cutoff or a reaction field, in place of Ewald sums
     SWAPS = auto()  # Monte Carlo moves change the elements of atoms
     SEVERAL_TYPES = auto()  # of atoms
     # of the trajectory that is used
@@ -74,6 +75,11 @@ _REASONS = {
         "run a box that is periodic in all directions, without vacuum",
         "invalid",
     ),
+    Trait.TRUNCATED_COULOMB: Reason(
+        Kind.WRONG_BOUNDARY,
+        "Coulomb forces are cut off, but this formula is for conducting boundaries",
+        "run with a coul/long style and kspace_style",
+    ),
     Trait.MASSLESS_SITES: Reason(
         Kind.WRONG_POSITIONS,
         "this dipole has each charge on its atom, but a tip4p style moves that of oxygen",
@@ -106,7 +112,10 @@ _NOT_REWEIGHTED = Reason(
 
 # the traits that each observable excludes
 _OF_ALL = Trait.FROZEN_CENTROIDS, Trait.GROWING_BIAS, Trait.COLD_INNER_MODES
-_OF_DIELECTRICS = Trait.ONE_BEAD, Trait.OPEN_BOUNDARY, Trait.SHARED_KICKS, Trait.SOME_ATOMS
+_OF_DIELECTRICS = (
+    *(Trait.ONE_BEAD, Trait.SHARED_KICKS, Trait.SOME_ATOMS),
+    *(Trait.OPEN_BOUNDARY, Trait.TRUNCATED_COULOMB),
+)
 _OF_BULK = Trait.OPEN_BOUNDARY, Trait.MODE_TEMPERATURES
 EXCLUDED: dict[str, tuple[Trait, ...]] = {
     **dict.fromkeys((CONSTANT, TENSOR), _OF_DIELECTRICS),

@@ -1,6 +1,7 @@
 """Traits of a LAMMPS run, and the meaning of its columns, from the echoed commands."""
 
 import math
+import re
 from dataclasses import replace
 from itertools import pairwise
 
@@ -14,6 +15,7 @@ from .script import Script, number_of, vocabulary
 _ACCEPTED = {"quorum/swap": 2, "atom/swap": 2, "neighbor/swap": 2, "mol/swap": 2}
 # computes that follow atoms from an origin, or whose relaxation other averages do not feel
 _WANDERING = ("msd", "com", "displace", "vacf", "dipole")
+_TRUNCATED = re.compile(r"(coul|tip4p|dipole)/(cut|rf|charmm|gromacs)")
 
 
 def traits_of(script: Script) -> frozenset[Trait]:
@@ -22,6 +24,7 @@ def traits_of(script: Script) -> frozenset[Trait]:
     found = {
         Trait.SHARED_KICKS: any(map(shares_kicks, fixes)),
         Trait.MASSLESS_SITES: any("tip4p" in word.split("/") for word in script.pair_style),
+        Trait.TRUNCATED_COULOMB: any(map(_TRUNCATED.search, script.pair_style)),
         Trait.OPEN_BOUNDARY: script._is_open,
         Trait.SWAPS: any(fix.style in (*_ACCEPTED, "sgcmc") for fix in fixes),
         Trait.SEVERAL_TYPES: script._n_types != 1,
