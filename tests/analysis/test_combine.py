@@ -120,12 +120,14 @@ def test_units_are_converted_or_refused(in_units, capsys):
         ("p + p.kT_eV", "p", energy + kT, "eV/atom"),
         ("e + 8.61733e-5 * e.temperature_K", "e", energy + kT, "eV"),
         ("k + 96.4853 * bare(k.kT_eV)", "k", (energy + kT) / 0.01036427, "kJ/mol"),
+        ("k + 1.5 * 96.4853 * k.kT_eV", "k", (energy + 1.5 * kT) / 0.01036427, "kJ/mol"),
+        ("h + h.kT_eV / 27.2114", "h", (energy + kT) / 27.211386, "Ha"),
     ):
         entry = value(capsys, f"Young's = {formula}", *(f"{x}.json" for x in files))
         assert (entry["mean"], entry["unit"]) == (pytest.approx(exact, rel=1e-5), unit), formula
         assert entry["name"] == "Young's"
     for formula, said in (
-        ("h + h.kT_eV / 27.2114", "is in Ha, but a term in eV"),
+        ("h + 32 * h.kT_eV", "is in Ha, but a term in eV"),
         ("h + h.temperature_K", "but h.temperature_K in K"),
         ("exp(h / h.kT_eV / 1000)", "in Ha/eV is used as a pure number"),
         ("2^(h / h.kT_eV / 1000)", "in Ha/eV is used as a pure number"),

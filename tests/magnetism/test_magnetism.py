@@ -170,6 +170,10 @@ def test_pairs_given_from_one_end_and_atoms_without_spins(tmp_path):
         assert str(found[-1].atoms.symbols) == "Fe2" and len(found[-1].pairs) == 4
     assert (found[0].pairs == found[1].pairs).all()
     assert found[0].tensors_eV == pytest.approx(found[1].tensors_eV)
+    atoms.info["exchange_unit"] = "eV"
+    write(tmp_path / "one.extxyz", atoms)
+    in_eV = read_couplings([str(tmp_path / "one.extxyz")])
+    assert in_eV.tensors_eV == pytest.approx(1e3 * found[1].tensors_eV)
 
 
 @pytest.mark.slow

@@ -122,7 +122,7 @@ def combinations(
             return value
 
         result = formula.compute(value_of)
-        result, remarks = (result, []) if unit is None else in_unit(result, unit, formula.converts)
+        result, remarks = (result, []) if unit is None else in_unit(result, unit, formula.factors)
         result = renamed(result, formula.title or "result", result.unit)
         kelvins = {name: x["inputs"].get("temperature_K") for name, x in chosen.items()}
         common = {*kelvins.values()} if place is None else {place.get("temperature_K")}

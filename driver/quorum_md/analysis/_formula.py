@@ -53,7 +53,7 @@ class Formula:
         has_title = equals and title.count("[") <= title.count("]")  # a key may hold "="
         self.title, self.text = (title.strip(), rest.strip()) if has_title else ("", text.strip())
         self.references: list[Reference] = []
-        self.converts = True  # False if one of its own numbers may convert a unit
+        self.factors: list[float] = []  # its own numbers that may convert a unit
         if len(text) > _LONGEST:
             raise QuorumError(f"formula: has {len(text)} characters, expected at most {_LONGEST}")
         try:
@@ -87,7 +87,8 @@ class Formula:
         match node:
             case ast.Constant(value=int() | float() as value) if not isinstance(value, bool):
                 number = np.float64(value)
-                self.converts &= not may_convert(number)
+                if may_convert(number):
+                    self.factors.append(number)
                 return lambda _: number
             case ast.BinOp(left, op, right) if type(op) in _OPERATORS:
                 function, arguments = partial(self._operated, _OPERATORS[type(op)]), [left, right]
@@ -103,7 +104,7 @@ class Formula:
         return lambda value_of: function(*(part(value_of) for part in parts))
 
     def _operated(self, operation: Callable[[Any, Any], Any], first: Any, second: Any) -> Any:
-        return operated(operation, first, second, self.converts)
+        return operated(operation, first, second, self.factors)
 
 
 def _function(name: str) -> Callable[[Any], Any]:

@@ -15,10 +15,14 @@ from ..averages import Result
 from ..errors import QuorumError
 
 _BOLTZMANN = 0.01  # a smaller factor of a temperature is k_B: it is 0.0083 in kJ/(mol K)
+_TYPED_DIGITS = 0.005  # relative error of a conversion factor as people type it
 _ADVICE = (
     "units are converted only if all numbers are small ones as 2 or 1.5: if your factors convert "
     "it, drop the unit by bare(…)"
 )
+
+
+Factors = list[float]
 
 
 class Quantity(NamedTuple):
@@ -45,22 +49,24 @@ def applied(function: Callable[[Any], Any], power: float, term: Any) -> Any:
     return _with_unit(function(_value(term)), unit)
 
 
-def operated(operation: Callable[[Any, Any], Any], first: Any, second: Any, converts: bool) -> Any:
+def operated(
+    operation: Callable[[Any, Any], Any], first: Any, second: Any, factors: Factors
+) -> Any:
     """A sum, product or power of results, quantities and numbers, with its unit.
 
     Args:
-        converts: True to convert the second term to the units of the first, or a quantity to
-            those of a result.
+        factors: numbers of the formula that may convert a unit. Without any, the second term is
+            converted to the units of the first, or a quantity to those of a result.
     """
     if operation is operator.pow:
         _check_unmixed(second)
         power = 0 if isinstance(second, Result) else float(_value(second))
         unit = unit_product((_unit(first), power)) if np.isfinite(power) else ""
         return _with_unit(_value(first) ** _value(second), unit)
-    if converts and isinstance(second, Result) and not isinstance(first, Result):
-        first = _like(first, second.unit)
-    elif converts:
-        second = _like(second, _unit(first))
+    if isinstance(second, Result) and not isinstance(first, Result):
+        first = _like(first, second.unit, factors)
+    else:
+        second = _like(second, _unit(first), factors)
     if operation in (operator.add, operator.sub):
         unit = _unit_of_sum(first, second)
     elif operation is operator.mul and (_is_kT(first, second) or _is_kT(second, first)):
@@ -71,13 +77,13 @@ def operated(operation: Callable[[Any, Any], Any], first: Any, second: Any, conv
     return _with_unit(operation(_value(first), _value(second)), unit)
 
 
-def in_unit(result: Result, unit: str, converts: bool) -> tuple[Result, list[str]]:
+def in_unit(result: Result, unit: str, factors: Factors) -> tuple[Result, list[str]]:
     """The result of a formula in the unit that the user has asked for, and notes on that."""
     wanted = symbol(unit, paired=False)
     factor, own = converted_like(result.unit, wanted)
     if factor == 1 or not same_unit(split_per(own)[0], split_per(wanted)[0]):
         return _with_unit(result, unit), []
-    if converts:
+    if not factors:
         return _with_unit(result * factor, unit), []
     note = (
         f"{result.unit} is only renamed to {unit}: your numbers must hold the factor {factor:.6g}"
@@ -103,10 +109,18 @@ def _with_unit(value: Any, unit: str) -> Any:
     return Quantity(value, unit) if unit else value
 
 
-def _like(term: Any, other: str) -> Any:
-    """A term in the energies, lengths, pressures and times of another unit."""
+def _like(term: Any, other: str, factors: Factors) -> Any:
+    """A term in the energies, lengths, pressures and times of another unit, if that is safe.
+
+    A quantity only changes the name of its unit if the user has typed the very factor.
+    """
     factor, unit = converted_like(_unit(term), other)
-    return term if unit == _unit(term) else _with_unit(_value(term) * factor, unit)
+    if unit == _unit(term):
+        return term
+    if not factors:
+        return _with_unit(_value(term) * factor, unit)
+    is_typed = np.isclose(np.c_[factors], [factor, 1 / factor], rtol=_TYPED_DIGITS).any()
+    return Quantity(term.value, unit) if is_typed and isinstance(term, Quantity) else term
 
 
 def _is_kT(factor: Any, temperature: Any) -> bool:

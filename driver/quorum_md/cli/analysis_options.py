@@ -183,7 +183,7 @@ def _add_combine(parser: Parser, add: Add) -> None:
     add("files", nargs="+", metavar="[NAME=]FILE", help=files)
     alone = "observable of a name that stands alone"
     add("--observable", type=OBSERVABLE, action=Once, metavar="NAME", help=alone)
-    unit = "unit of the value, if factors in the formula convert it"
+    unit = "unit of the value: converted, unless your numbers may convert it"
     add("--unit", type=TEXT, metavar="LABEL", help=unit)
     _add_per(add)
     add_shared(add, "--json")

@@ -12,6 +12,7 @@ import numpy as np
 
 from .. import _limits
 from .._limits import at_most
+from .._unit_symbols import converted_like, symbol
 from ..arrays import Array, Integers
 from ..errors import QuorumError
 from ..neighbours import NeighborList, periodic_box
@@ -141,8 +142,17 @@ def _model(path: str, atoms: Atoms | None) -> Couplings:
     if atoms is None:
         raise QuorumError(f"{path}: is a model; give --structure, a file of the atoms")
     outputs = load_file(Path(path)).capabilities().outputs
-    pairs, values = FileOutput(path, next(iter(outputs)).rpartition("::")[2]).of_pairs(atoms)
-    return _scalar(atoms, pairs, values)
+    output = FileOutput(path, next(iter(outputs)).rpartition("::")[2])
+    pairs, values = output.of_pairs(atoms)
+    return _scalar(atoms, pairs, values * _size_meV(path, output.unit))
+
+
+def _size_meV(path: str, unit: str) -> float:
+    """Size of the unit that a file states for its couplings; 1 if it states none."""
+    factor, converted = converted_like(symbol(unit, paired=False), "meV")
+    if unit and converted != "meV":
+        raise QuorumError(f"{path}: has couplings in {unit}, expected meV, eV or Ha; convert them")
+    return factor
 
 
 def _frame(path: str) -> Couplings:
@@ -159,7 +169,7 @@ def _frame(path: str) -> Couplings:
         raise QuorumError(
             f"{path}: exchange_pairs: expected i j a b c for each number of exchange ({error})"
         ) from error
-    return _scalar(atoms, pairs, values)
+    return _scalar(atoms, pairs, values * _size_meV(path, str(atoms.info.get("exchange_unit", ""))))
 
 
 def _check_reach(path: str, distances_A: Array, atoms: Atoms, n_members: int) -> None:

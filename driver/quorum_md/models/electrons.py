@@ -206,6 +206,8 @@ def with_hot_electrons(
     known = [name for name in model.capabilities().outputs if name.endswith("_ensemble")]
     if not grid or not known:
         raise QuorumError(f"{dos}: has no energies of a density of states; fit it with --axis")
+    if (unit := model.capabilities().outputs[known[0]].unit) not in ("", "1/eV", "eV^-1"):
+        raise QuorumError(f"{dos}: has states in {unit}, expected 1/eV; convert the data, and fit")
     check_grid(np.array(grid), len(grid), temperature_K)
     if energy.weighting is not None:
         raise QuorumError(f"{committee}: has a baseline; add it after the electrons")
