@@ -7,6 +7,8 @@ from ase.build import bulk
 
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.files import write_json
+from quorum_md.learning._crystal import read_cell
+from quorum_md.learning.input import read_learn
 from quorum_md.phases._system import read_system
 from quorum_md.pinning.input import read_pin
 
@@ -66,3 +68,13 @@ def test_a_pinning_goes_on_with_the_masses_that_it_had():
 def test_a_formula_with_an_isotope_names_the_key(phase):
     with pytest.raises(QuorumError, match="masses_Da"):
         masses_of("phases", LIH, phase=phase)
+
+
+def test_learn_gives_no_density_of_natural_masses_for_isotopes():
+    masses_of("phases", LID)
+    Path("dft.py").write_text("from ase.calculators.emt import EMT as calculator")
+    text = 'structure.file = "a.xyz"\ndft.calculator = "dft.py:calculator"\n'
+    text += 'state.temperatures_K = [300]\naverage = { observable = "density", error = 0.01 }\n'
+    Path("learn.toml").write_text(text)
+    with pytest.raises(QuorumError, match="has isotopes"):
+        read_cell(read_learn("learn.toml"))

@@ -6,14 +6,16 @@ import re
 import shutil
 from pathlib import Path
 
+import ase.io
 import numpy as np
 import pytest
 
 from label_tools import assert_same_labels, changed, copper
 from output_tools import aims, cp2k, outcar_head, outcar_step, pw, vasprun
+from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.structures._convergence import check_newest_output
-from quorum_md.structures._dft_outputs import failure_of, has_result
+from quorum_md.structures._dft_outputs import check_calculation, failure_of, has_result
 from quorum_md.structures._dft_settings import mixed_settings
 from quorum_md.structures.labels import take_results
 from quorum_md.structures.read import read_frames
@@ -114,7 +116,18 @@ def test_the_energy_of_a_hybrid_functional_is_the_last(frames):
     text = pw(frames[0]).replace("!    total", f"{inner}!!   total")
     take_results(found := read("pw.out", text), "pw.out")
     assert_same_labels(found, frames[:1])
+    by_ase = ase.io.read("pw.out", format="espresso-out")  # as its calculator reads it
+    check_calculation(by_ase, [Path("pw.out")], 0)
+    assert by_ase.get_potential_energy() == pytest.approx(frames[0].get_potential_energy())
     assert failure_of(read("pw.out", text.partition("!!")[0]))
+
+
+def test_a_fit_leaves_out_a_file_that_has_failed(frames, capsys):
+    Path("bad.out").write_text(pw(frames[0], accuracy_Ry=0.03))
+    Path("good.out").write_text(pw(frames[1]))
+    assert main(["fit", "bad.out", "good.out", "-o", "model.pt"]) == 2
+    said = capsys.readouterr()
+    assert "bad.out: is left out" in said.err and "good.out: 1 structures" in said.out
 
 
 @pytest.mark.parametrize("name", WRITERS)

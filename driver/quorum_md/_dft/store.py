@@ -19,7 +19,7 @@ from ase import Atoms
 from .._formats import Format
 from ..errors import QuorumError
 from ..files import CONTINUE, write_atomically, write_json, writing
-from ..structures._convergence import check_newest_output
+from ..structures._dft_outputs import check_calculation
 from ..structures._write import write_frames
 from ..structures.labels import take_results
 from ..structures.read import read_frames
@@ -106,8 +106,9 @@ class Store:
         """The input of a calculation with its results; raises `QuorumError` if they are useless."""
         path, asked = self.calculations / name / OUTPUT, self.input_of(name)
         stamp = path.with_name(STAMP)  # it is written as the calculation begins
-        check_newest_output(path.parent.rglob("*"), stamp.stat().st_mtime if stamp.exists() else 0)
+        since_s = stamp.stat().st_mtime if stamp.exists() else 0
         (result,) = _with_results(read_frames(path, "-1"), path)
+        check_calculation(result, path.parent.rglob("*"), since_s)
         if "forces" not in result.calc.results:
             raise QuorumError("the output has no forces")
         if not all(np.isfinite(values).all() for values in result.calc.results.values()):

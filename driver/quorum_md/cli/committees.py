@@ -40,6 +40,7 @@ from ..models.load import find_model
 from ..models.metatomic import MetatomicPotential
 from ..models.potential import WeightedBaseline, composition_offsets, parse_offsets
 from ..outputs import TrainingFile
+from ..structures._dft_outputs import failure_of
 from ..structures._lengths import length_mistake, usual_distance
 from ..structures._statements import convert_lengths
 from ..structures.labels import is_free_atom, take_results
@@ -59,6 +60,10 @@ def run_fit(args: argparse.Namespace) -> None:
 
     def read(path: str, needs_energy: bool = False) -> list[Atoms]:
         frames = read_frames(path, **unsaid(args))
+        is_one_of_many = path != args.held_out and len(args.data) + len(args.add) > 1
+        if is_one_of_many and (failure := failure_of(frames)):
+            warn(f"{path}: is left out, as {failure}")
+            return []
         keys = args.energy_key, args.forces_key
         names = take_results(frames, path, *keys, stress=args.stress, needs_energy=needs_energy)
         say(f"{path}: {len(frames)} structures with {', '.join(names)}")
@@ -182,8 +187,6 @@ def run_import(args: argparse.Namespace) -> None:
         save(member, out)
         column = f"c_members[{args.member + 1}]"
         print(f"{out}: member {args.member} of {paths[0]}, counted from 0; {column} in LAMMPS")
-        if committee._has_remainders:
-            print("It has only the member's head, and so other energies: docs/theory/members.md")
         return
     if len(paths) < 2 and args.head is None and paths[0].suffix == ".pt":
         raise QuorumError(f"{paths[0]} is a metatomic file already; expected at least two to join")
@@ -245,6 +248,9 @@ def run_baseline(args: argparse.Namespace) -> None:
         raise QuorumError("baseline: got --offsets and --align; expected one of them")
     if args.correction and args.align:  # differences have no zeros of energy to align
         raise QuorumError("baseline: got --correction and --align; leave out --align")
+    for option in () if args.align else ("elements", "units", "cell"):
+        if getattr(args, option) is not None:
+            warn(f"--{option}: is not used without --align; leave it out")
     paths = [find_model(args.model), find_model(args.baseline)]
     out = Path(args.output)
     committee, _ = parts = [MetatomicPotential(p, extensions=args.extensions) for p in paths]

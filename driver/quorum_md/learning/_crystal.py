@@ -15,6 +15,7 @@ from .._material import cells
 from .._material.symmetry import freedom_of
 from .._reasons import problem_in
 from .._remedies import Remedy, worded
+from ..elements import _is_natural
 from ..errors import QuorumError
 from ..files import _fingerprint
 from ._alloy import _atomic_volume_A3, fractions_of
@@ -41,6 +42,10 @@ def read_cell(file: LearnFile, table: str = "structure") -> Atoms:
         raise file.error(table, f"file: {name}: {text}")
     if cells.nearest_distance(atoms) > (cutoff_A := file.settings.committee.cutoff_A):
         text = f"has no atoms within cutoff_A = {cutoff_A:g} of each other; give lengths in Å"
+        raise file.error(table, f"file: {name}: {text}")
+    is_natural = _is_natural(atoms.get_masses(), Atoms(atoms.numbers).get_masses()).all()
+    if "density" in file.settings.average._names and not is_natural:
+        text = "has isotopes, but the runs take natural masses; average volume in place of density"
         raise file.error(table, f"file: {name}: {text}")
     columns = atoms.arrays | (atoms.calc.results if atoms.calc else {})
     others = [x for key, x in columns.items() if key.lower() in _OTHER_MOMENTS and np.ndim(x)]

@@ -120,7 +120,9 @@ def calibrate(
         raise QuorumError(f"{path} has {potential.n_members} member(s); expected 4 or more")
     if potential.weighting is not None:
         raise QuorumError(f"{path} has a weighted baseline already; calibrate the committee first")
+    data = [data] if isinstance(data, str | os.PathLike) else data or []
     stated: dict[str, Any] = {"elements": elements, "units": units, "cell": cell}
+    stated["_together"] = [heldout, *data]
     frames, training = read_frames(heldout, **stated), list[Atoms]()
     take_results(frames, str(heldout), energy_key, forces_key="")
     if not data:
@@ -129,7 +131,7 @@ def calibrate(
     if one_file is None:
         raise QuorumError(f"--data: {path} is not one file of `quorum fit`; leave this option out")
     ModelFile(out).check()
-    for name in [data] if isinstance(data, str | os.PathLike) else data:
+    for name in data:
         training += (part := read_frames(name, **stated))
         take_results(part, str(name), energy_key, forces_key, needs_energy=False)
     training, frames = training_and_held_out(one_file, training, frames)

@@ -56,8 +56,8 @@ def converged_steps(path: PathLike, kind: str) -> list[bool]:
     return [x.has_converged for x in steps_of(path, kind) if x.has_converged is not None]
 
 
-def check_newest_output(files: Iterable[Path], since_s: float) -> None:
-    """Raise `QuorumError` if the newest output of DFT among some files has not converged.
+def check_newest_output(files: Iterable[Path], since_s: float) -> Path | None:
+    """Find the newest output of DFT among some files; raises `QuorumError` unless it converged.
 
     Files from before the time `since_s` are those of other calculations.
     """
@@ -66,10 +66,11 @@ def check_newest_output(files: Iterable[Path], since_s: float) -> None:
         if times_s[path] >= since_s and (kind := format_of_file(path)):
             steps = converged_steps(path, kind)
             if steps and steps[-1]:
-                return
+                return path
             if steps:  # a file without any may be a copy of the banner
                 advice = f"raise {FORMATS[kind].limit}"
                 raise QuorumError(f"{path.name}: the electronic steps have not converged; {advice}")
+    return None
 
 
 # --- VASP -----------------------------------------------------------------------------------------

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from importlib import import_module
 from itertools import chain
@@ -19,7 +19,15 @@ import numpy as np
 
 from ..errors import QuorumError
 from ..text import PathLike, lines_of
-from ._convergence import AIMS_FAILURE, CONVERGED_KEY, FORCE_FIELD, FORMATS, format_of, steps_of
+from ._convergence import (
+    AIMS_FAILURE,
+    CONVERGED_KEY,
+    FORCE_FIELD,
+    FORMATS,
+    check_newest_output,
+    format_of,
+    steps_of,
+)
 from ._dft_settings import SETTINGS_KEY, settings_in
 
 if TYPE_CHECKING:  # some commands do not need ASE
@@ -32,14 +40,20 @@ _READERS = {  # by ASE's name of the format: its module, and the functions that 
     "aims-output": ("aims", "get_header_chunk", "get_aims_out_chunks"),
 }
 DFT_FORMATS = tuple(_READERS)
+_SAME_EV = 1e-5  # rounding of an energy in a file
+
+
+def is_cp2k_folder(path: PathLike) -> bool:
+    """Return whether a path is a folder with a trajectory of CP2K."""
+    return Path(path).is_dir() and any(Path(path).glob("*-pos-*.xyz*"))
 
 
 def read_without_ase(path: PathLike, head: str) -> list[Atoms]:
     """Read a file that begins with `head`, or a folder; empty if it is of no code known here."""
-    from ._cp2k import read_cp2k, trajectories_in
+    from ._cp2k import read_cp2k
 
     kind = format_of(head)
-    if kind == "cp2k" or (Path(path).is_dir() and trajectories_in(Path(path))):
+    if kind == "cp2k" or is_cp2k_folder(path):
         return _complete(read_cp2k(Path(path)))
     try:  # ASE would go by the name, and take an OUTCAR named 01.out for an output of pw.x
         return read_dft_output(str(path), kind, path) if kind else []
@@ -70,6 +84,25 @@ def read_dft_output(plain: str, kind: str, path: PathLike) -> list[Atoms]:
     for atoms in frames:
         atoms.info[SETTINGS_KEY] = settings
     return _complete(frames)
+
+
+def check_calculation(result: Atoms, files: Iterable[Path], since_s: float) -> None:
+    """Compare a result with the newest output of DFT among some files; see `check_newest_output`.
+
+    Of a hybrid functional in pw.x, ASE takes the energy from before the exact exchange is added.
+    Such a result gets the final energy.
+    """
+    from ase.io import read
+
+    path = check_newest_output(files, since_s)
+    if path is None or not any("EXX-fraction" in line for line in lines_of(path, "an output")):
+        return
+    first_eV = read(path, -1, "espresso-out", parallel=False).get_potential_energy()
+    final_eV = read_dft_output(str(path), "espresso-out", path)[-1].get_potential_energy()
+    results = result.calc.results
+    for name in ("energy", "free_energy"):
+        if abs(results.get(name, np.inf) - first_eV) < _SAME_EV:
+            results[name] = final_eV
 
 
 def has_result(atoms: Atoms) -> bool:

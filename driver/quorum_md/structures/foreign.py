@@ -74,7 +74,7 @@ def _read_unchecked(
     head = _head_of(path)
     if frames := read_without_ase(path, head):
         return frames
-    if kind := dpdata_format(path, head):
+    if kind := dpdata_format(path):
         return read_with_dpdata(path, kind, elements)
     if IS_MTP.search(head):
         return read_mtp(path, elements)

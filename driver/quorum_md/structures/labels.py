@@ -132,7 +132,8 @@ def _remove_unusable(frames: Sequence[Atoms], path: str | Path, needs_energy: bo
     for k, atoms in enumerate(frames):
         weights = weights_of(atoms, f"{path}: structure {k}")
         if not atoms.info.get(CONVERGED_KEY, True):
-            fault = "electronic steps have not converged", "compute them with a larger NELM"
+            cure = "compute them with a larger NELM, electron_maxstep, MAX_SCF or sc_iter_limit"
+            fault = "electronic steps have not converged", cure
             reasons.setdefault(fault, []).append(k)
         elif needs_energy and weights.energy == 0:
             reasons.setdefault(("energies have the weight 0", "give others"), []).append(k)

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from ..errors import QuorumError
 from ..text import PathLike, encoding_of, lines_of, open_bytes
+from ._dft_outputs import is_cp2k_folder
 from ._dpdata import dpdata_format
 from .formats import BadHeader, Format, FrameHeader, LammpsFormat, Unusable, XyzFormat, shown
 
@@ -30,7 +31,7 @@ class RawFrame(NamedTuple):
 
 def frame_format(path: PathLike) -> str:
     """Format of a file for `scan`: "xyz", or "dump" for LAMMPS; "" for others, which ASE reads."""
-    if dpdata_format(path):  # a folder
+    if dpdata_format(path) or is_cp2k_folder(path):
         return ""
     with open_bytes(path, "a file of structures") as stream:
         head = stream.peek(_HEAD_BYTES)[:_HEAD_BYTES]

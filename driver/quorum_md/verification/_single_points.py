@@ -23,7 +23,7 @@ from .._limits import at_most
 from ..checks import at_least, expect
 from ..errors import QuorumError, progress, warn
 from ..files import CONTINUE, lock, writing
-from ..structures._convergence import check_newest_output
+from ..structures._dft_outputs import check_calculation
 from ..structures._write import write_frames
 from ..tables import PathLike
 from ._files import files_among, take
@@ -203,7 +203,9 @@ def _in_this_process(source: Any) -> _Compute:
         begin_s = time.time() - _TICK_S
         try:
             result = calculate(atoms, calculator)
-            check_newest_output(Path(getattr(calculator, "directory", ".")).glob("*"), begin_s)
+            check_calculation(
+                result, Path(getattr(calculator, "directory", ".")).glob("*"), begin_s
+            )
         except Exception as error:  # each code has exceptions of its own
             have_failed.append(True)
             if fails_too_often(sum(have_failed), len(have_failed), not all(have_failed)):
