@@ -18,6 +18,7 @@ from ..arrays import Array, Integers
 from ..elements import element_of_mass, spelled
 from ..errors import QuorumError, progress
 from ..tables import PathLike, in_order
+from ._dft_outputs import has_result
 from ._masses import Masses
 from ._stated import VACUUM, Stated
 from .beside import DumpFacts, _masses_beside, facts_beside
@@ -153,8 +154,8 @@ class Trajectory:
         if not images:
             raise QuorumError(f"{self.path}: no structures in it")
         self._stated.apply(images)
-        # results without a cell were computed in vacuum
-        if any(not atoms.cell.any() and atoms.calc is None for atoms in images):
+        # outputs of DFT without a cell were computed in vacuum
+        if any(not x.cell.any() and x.calc is None and has_result(x) for x in images):
             self._note_vacuum()
         return images
 
