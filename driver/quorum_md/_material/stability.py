@@ -30,6 +30,9 @@ _ORDERED = 15.0  # largest S of the composition over x (1 − x), for any wave i
 _SHAPE = 1.25  # largest ratio of two principal stretches; Bain's path from fcc to bcc has 1.41
 _STRAY = 0.6  # largest distance of an atom from its site, in ρ^(−1/3)
 _FLOW = 0.5  # least rms displacement of a melt, in ρ^(−1/3)
+# least atoms of an element whose flow, and whose density waves, are judged by themselves
+_ATOMS_FOR_FLOW, _ATOMS_FOR_WAVES = 20, 48
+_FROZEN_ELEMENT = 0.7  # largest amplitude of one element, if its atoms are too few for that S
 _SWELLING = 1.15  # largest factor on the volume from the first to the last quarter of a run
 # Distances over ρ^(−1/3). Vibrations make 0.2 at most.
 UNBOUND, MOLTEN = 0.3, 0.8  # atoms have begun to leave their sites; they have all left them
@@ -83,6 +86,9 @@ class Watch:
         self._centre = np.zeros(3)
         self._sum_of_waves, self._n_looks = np.zeros(len(self._numbers), dtype=complex), 0
         self._sum_of_order = np.zeros(len(self._numbers))  # S/N of the composition, over x (1 − x)
+        # of a melt with several: one may stand on a lattice while the others flow through it
+        self._elements = [atoms.numbers == z for z in np.unique(atoms.numbers)]
+        self._elements = self._elements if len(self._elements) > 1 else []
         self.has_strays = False  # an atom of a crystal was seen far from its site
 
     def _waves(self, scaled: Array, weights: Any = 1.0) -> Any:
@@ -130,7 +136,7 @@ class Watch:
         waves = self._waves(scaled)
         if self._is_melt:
             limit = min((FROZEN / self._n_atoms) ** 0.5, _FROZEN_AMPLITUDE)
-            return FREEZES if np.abs(waves).max() > limit else ""
+            return FREEZES if np.abs(waves).max() > limit or self._has_sublattice(scaled) else ""
         self._sum_of_waves += waves * np.exp(-2j * np.pi * self._numbers @ self._centre)
         self._n_looks += 1
         strong = self._ideal > min(_STRONG, 0.7 * self._ideal.max())
@@ -139,6 +145,19 @@ class Watch:
             return MELTS if left.max() < 2 * _LEFT else LOSES_PEAKS
         stretches = np.linalg.svd(np.linalg.solve(self._ideal_cell_A, cell_A))[1]
         return SHEARS if stretches[0] > _SHAPE * stretches[2] else ""
+
+    def _has_sublattice(self, scaled: Array) -> bool:
+        """True if the atoms of one element have a Bragg peak, as in a superionic crystal."""
+        # longer waves show that elements gather
+        numbers = self._numbers[
+            np.linalg.norm(self._numbers, axis=1) > self._n_atoms ** (1 / 3) / 3
+        ]
+        return any(
+            np.abs(amplitudes_of(numbers, scaled[own])).max()
+            > min((FROZEN / own.sum()) ** 0.5, _FROZEN_ELEMENT)
+            for own in self._elements
+            if own.sum() >= _ATOMS_FOR_WAVES
+        )
 
     def of_mean_density(self) -> Change:
         """Peaks that the sites of a crystal lack, in the mean over all frames so far."""
@@ -150,7 +169,8 @@ class Watch:
 
     def of_flow(self, travelled: Array, cell_A: Array) -> Change:
         """`travelled` (N, 3) are the scaled displacements of a melt's atoms over the run."""
-        moved_A = rms_displacement(travelled @ cell_A)
+        parts = [travelled[own] for own in self._elements if own.sum() >= _ATOMS_FOR_FLOW]
+        moved_A = min(rms_displacement(part @ cell_A) for part in (travelled, *parts))
         return DOES_NOT_FLOW if moved_A < _FLOW * self._spacing_A(cell_A) else ""
 
 
