@@ -171,6 +171,13 @@ def test_slow_melt_gets_the_steps_to_flow(tmp_path, monkeypatch):
         ("pair_style lj/cut 5.5\npair_coeff * * 4e-5 3.4", "", "the energy jumps"),
         (ARGON + "set type 1 charge 1", "", 'atom_style = "charge"'),
         (ARGON + "fix 1 all nve", "", "`fix` is done by quorum phases"),
+        (ARGON + "fix 1 all qeq/reaxff 1 0 10 1e-6 reaxff", "", "is for variable charges"),
+        (
+            "pair_style comb\npair_coeff * * ffield.comb Si O",
+            'elements = ["Ar", "O"]',
+            "comb is for",
+        ),
+        ("units real\n" + ARGON, "", 'write units = "real"'),
         (ARGON + 'if "1 > 0" then "pair_modify shift yes"', "", "`if` hides"),
         (ARGON.replace("lj/cut", "lj/cutt"), "", "Unrecognized pair style"),
         ("pair_style zero 5\npair_coeff * *", "", "no volume of lowest enthalpy"),
@@ -200,6 +207,89 @@ def test_hybrid_and_long_range_potentials_are_scaled_whole(tmp_path, capsys, scr
     path = write(tmp_path, script, "temperatures_K = 500", phases, "[run]\natoms = 64", potential)
     assert main(["phases", path, "--check"]) == 0
     assert "no committee" in capsys.readouterr().out
+
+
+def checked(folder, script, phases=FCC, potential="", kelvin=50):
+    """The exit code of --check."""
+    state = f"temperatures_K = {kelvin}"
+    return main(
+        ["phases", write(folder, script, state, phases, "[run]\natoms = 32", potential), "--check"]
+    )
+
+
+@pytest.mark.parametrize(("shift", "code"), [(0, 2), (1, 0)])
+def test_a_table_must_end_at_zero(tmp_path, capsys, shift, code):
+    r = np.linspace(2, 6.8, 1000)
+    x, epsilon_eV = (SIGMA_A / r) ** 6, EPSILON_K * K
+    energy = 4 * epsilon_eV * (x * x - x)
+    rows = np.c_[
+        1 : len(r) + 1, r, energy - shift * energy[-1], 24 * epsilon_eV * (2 * x * x - x) / r
+    ]
+    np.savetxt(
+        tmp_path / "ar.table", rows, "%d %g %g %g", header="AR\nN 1000 R 2 6.8\n", comments=""
+    )
+    assert checked(tmp_path, "pair_style table linear 1000\npair_coeff 1 1 ar.table AR") == code
+    assert ("jumps at the cutoff" in capsys.readouterr().err) == bool(code)
+
+
+def test_steep_but_smooth_potentials_and_accelerated_styles_pass(tmp_path):
+    carbon = "units metal\natom_style atomic\npair_style rebo\npair_coeff * * CH.rebo C"
+    assert checked(tmp_path, carbon, 'melt = { melt = "C" }', kelvin=300) == 0
+    assert checked(tmp_path, ARGON, potential='arguments = ["-sf", "omp"]') == 0
+    assert checked(tmp_path, "package omp 1\n" + ARGON.replace("lj/cut", "lj/cut/omp")) == 0
+
+
+def test_dispersion_by_kspace_is_refused(tmp_path, capsys):
+    script = "pair_style lj/long/coul/long long off 7\npair_coeff 1 1 0.0104 3.4\n"
+    assert checked(tmp_path, script + "kspace_style ewald/disp 1e-4", 'x = { melt = "Ar" }') == 2
+    assert "cannot scale" in capsys.readouterr().err
+
+
+def test_coulomb_forces_without_charges_are_refused(tmp_path, capsys):
+    salt = bulk("NaCl", "rocksalt", a=5.6)
+    salt.set_initial_charges([0.8, -0.8])
+    salt.write(tmp_path / "salt.extxyz")
+    script = "pair_style lj/cut/coul/dsf 0.25 6\npair_coeff * * 0.005 3.2\npair_modify shift yes"
+    keys = 'atom_style = "charge"\nelements = ["Cl", "Na"]'
+    assert checked(tmp_path, script, 'x = { file = "salt.extxyz" }', keys) == 2
+    assert "`set type 1 charge -0.8` and `set type 2 charge 0.8`" in capsys.readouterr().err
+
+
+def test_a_crash_in_a_library_becomes_a_message():
+    program = (
+        "import ctypes; from quorum_md._crashes import crash_as_error as guard\n"
+        "with guard(ValueError('first')): pass\n"
+        "with guard(ValueError('second')): ctypes.CDLL(None).strlen(None)"
+    )
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (2, "error: second\n")
+
+
+def test_a_superionic_crystal_is_no_melt():
+    crystal, generator = bulk("CaF2", "fluorite", a=5.6, cubic=True) * 3, np.random.default_rng(0)
+    cell_A, flows = crystal.cell.array, crystal.numbers == 9
+    watch, anywhere = stability.Watch(crystal, True, cell_A), generator.random((len(crystal), 3))
+    vibrating = crystal.get_scaled_positions() + generator.normal(0, 0.02, anywhere.shape)
+    assert watch.of_frame(np.where(flows[:, None], anywhere, vibrating), cell_A) == FREEZES
+    assert watch.of_flow(anywhere * flows[:, None], cell_A) == DOES_NOT_FLOW
+    assert not watch.of_frame(anywhere, cell_A) and not watch.of_flow(anywhere, cell_A)
+
+
+@pytest.mark.slow
+def test_swaps_under_a_hybrid_style_have_the_energy_of_one_style(tmp_path):
+    plain = "pair_style lj/cut 5\npair_coeff * * 0.02 3.4\npair_coeff 1 2 0.021 3.4\n"
+    parts = "pair_coeff * * lj/cut 1 0.02 3.4\npair_coeff 1 2 lj/cut 2 0.001 3.4\n"
+    phases, found = 'fcc = { structure = "fcc", formula = "ArKr", fractions = [0, 0.3] }', []
+    for name, script in (
+        ("a", plain),
+        ("b", f"pair_style hybrid/overlay lj/cut 5 lj/cut 5\n{parts}"),
+    ):
+        more = "[goal]\nerror_meV = 2\n[run]\natoms = 108", 'elements = ["Ar", "Kr"]'
+        script += "pair_modify shift yes"
+        diagram = diagram_of(tmp_path / name, script, "temperatures_K = [60, 63]", phases, *more)
+        found.append(diagram.free_energy("fcc", 61, fraction=0.3))
+    # the heat of mixing is 1.6 meV
+    assert found[1].mean == pytest.approx(found[0].mean, abs=3e-4)
 
 
 @pytest.mark.slow

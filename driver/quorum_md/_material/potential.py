@@ -12,7 +12,7 @@ from typing import Annotated, Any
 
 from ase import Atoms
 
-from .._lammps_words import unquoted
+from .._lammps_words import unquoted, words_of
 from ..checks import at_least, expect, one_of
 from ..elements import atomic_number, mass_Da
 from ..errors import QuorumError
@@ -26,6 +26,7 @@ from ..units import LAMMPS_UNITS
 from ..values import Element, FilePath, either
 
 ATOM_STYLES = ("atomic", "charge")
+VARIABLE_CHARGES = "is for variable charges, which quorum {} does not cover; take fixed charges"
 SKIN = "neighbor 1.0 bin"
 # commands that the workflows issue: for the box, the atoms and their motion
 _RESERVED = (
@@ -243,11 +244,17 @@ def _of_script(file: InputFile[Any], table: PotentialTable, command: str) -> For
     name, where = table.script, f"{file.path}: [potential]: script"
     lines = scripts.read_script(file.place, name, where)
     early, rest = scripts.before_box(scripts.read_text(file.place, name, where))
+    # the script may repeat what the table says; LAMMPS takes these commands only before the box
+    repeated = [["units", table.units], ["atom_style", table.atom_style]]
+    rest, own = scripts.without_commands(rest, repeated), [*map(words_of, rest.splitlines())]
+    lines = [x for x in lines if not (x.words in repeated and x.file == name and x.words in own)]
     for line in lines:
         word = line.words[0]
         problem = scripts.order_problem(line, table.elements)
         problem = problem or scripts.name_problem(line, file.place)
-        if word in _RESERVED:
+        if word == "fix" and "".join(line.words[3:4]).startswith(("qeq/", "acks2/", "qtpie/")):
+            problem = f"`fix {line.words[3]}` {VARIABLE_CHARGES.format(command)}"
+        elif word in _RESERVED:
             problem = f"`{word}` is done by quorum {command}; leave it out"
             if word in ("units", "atom_style"):
                 problem += f', and write {word} = "{line.words[-1]}" in this table'

@@ -105,6 +105,12 @@ def before_box(text: str) -> tuple[list[str], str]:
     return early, "\n".join(rest) + "\n"
 
 
+def without_commands(text: str, commands: Sequence[Sequence[str]]) -> str:
+    """A script in which the lines with exactly these words are comments."""
+    lines = text.splitlines(keepends=True)
+    return "".join(f"# {x}" if words_of(x) in commands else x for x in lines)
+
+
 def order_problem(line: Line, elements: Sequence[str]) -> str:
     """A message if a `pair_coeff * *` names the `elements` in another order; else ""."""
     named, known = ([*map(_element, x)] for x in (line.words[-len(elements) :], elements))

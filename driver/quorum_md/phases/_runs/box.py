@@ -6,6 +6,7 @@ apart from everything else.
 
 from __future__ import annotations
 
+import re
 import zlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -17,6 +18,7 @@ from ..._material.box import FilledBox, Frame
 from ..._material.potential import ForceField
 from ...arrays import Array, Integers
 from ...elements import mass_Da
+from ...lammps.scripts import path_word
 from ...runs._departures import Outside, of_looks
 from ...units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV
 from .._grid import State
@@ -127,6 +129,20 @@ class Box(FilledBox):
         lines = self.log.read_text(errors="replace").splitlines() if self.comm.rank == 0 else []
         found = Outside.at(of_looks(lines), np.arange(since_step, self.step + 1))
         return {"outside": found.finding, "outside_share": found.share}
+
+    def reach_A(self) -> float:
+        """The longest cutoff plus the skin, once the box is set up."""
+        path = self.log.with_name("communication.txt")
+        self.do(f"info out overwrite {path_word(path)} communication")
+        reach_A = 0.0
+        if self.comm.rank == 0:
+            reach_A = float(re.findall(r"Communication cutoff = (\S+)", path.read_text())[0])
+            path.unlink()
+        return float(self.comm.bcast(reach_A))
+
+    def has_charges(self) -> bool:
+        """True if an atom has a charge; the atom style must have them."""
+        return bool(self._all(self._local("q").reshape(-1, 1)).any())
 
     def thermo(self, keyword: str) -> float:
         return float(self._get(lambda: self._lmp.get_thermo(keyword)))

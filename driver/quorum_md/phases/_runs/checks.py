@@ -7,18 +7,25 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+from scipy.integrate import simpson
 
+from ..._crashes import crash_as_error
 from ..._material.box import Frame, trial_log
+from ...arrays import Array
 from ...errors import QuorumError
 from ...lammps.replica import check_masses
-from ...units import thermal_energy_eV
+from ...units import EV_A3_GPA, thermal_energy_eV
 from .._grid import State
 from .anchor_run import energy_at, scaled_box
 from .box import Bench, Box
 from .start import ideal_frame, relax_volume
+from .swaps import Swaps
 
 _RATTLE = 0.04  # in ρ^(−1/3)
 _JUMP_KT = 0.01  # largest energy per atom that a shift at the cutoff may make
+# range of the logarithm of lengths over which work is measured, and numbers of boxes in it
+_STRAINS, _N_BOXES = (-0.04, 0.12), (17, 65, 513)
+_WORK_KT = 0.1  # largest energy per atom that the pressure misses, for a unit change of ln V
 _SCALING_EV = 1e-4  # largest difference per atom of the scaled potential from the user's
 
 
@@ -29,7 +36,12 @@ def checked_facts(bench: Bench) -> dict[str, Any]:
         system.temperatures_K[0], system.pressures_GPa[0], float(np.mean(phase.fractions))
     )
     generator = np.random.default_rng(0)
-    with trial_log(system.file) as log:
+    styles = [" ".join(x.words) for x in bench.potential.lines if x.words[0] == "pair_style"]
+    crash = (
+        f"LAMMPS has crashed with `{''.join(styles[-1:])}` for {phase.name}, alone or under "
+        "hybrid/scaled; take another pair style, or `quorum pin`"
+    )
+    with crash_as_error(system.file.error("potential", crash)), trial_log(system.file) as log:
         with Box(bench, phase.name, log, ideal_frame(bench, state, generator)) as box:
             facts = _facts(box, state)
             frame = box.look()[0]
@@ -37,6 +49,10 @@ def checked_facts(bench: Bench) -> dict[str, Any]:
         noise_A = generator.normal(0, _RATTLE * spacing_A, (phase.n_atoms, 3))
         frame = frame._replace(scaled=frame.scaled + noise_A @ np.linalg.inv(frame.cell_A))
         _check_scaling(bench, log, frame, state)
+        if phase.is_solution:
+            with Box(bench, f"the swaps of {phase.name}", log, frame) as box:
+                Swaps(box, state, generator).start(0.0)
+                box.set_up()
     return facts
 
 
@@ -49,6 +65,7 @@ def _facts(box: Box, state: State) -> dict[str, Any]:
         raise box.bench.system.file.error("state", text)
     check_masses("elements", elements, box.masses_Da.tolist())
     box.set_up()
+    _check_charges(box)
     relax_volume(box, state)
     box.set_up()
     return {
@@ -57,6 +74,59 @@ def _facts(box: Box, state: State) -> dict[str, Any]:
         "n_members": len(box.gaps_eV()),
         "volume_at_rest_A3": float(np.linalg.det(box.cell_A)) / box.n_atoms,
     }
+
+
+def _check_charges(box: Box) -> None:
+    """Refuse Coulomb forces among atoms that have no charge."""
+    potential, phase = box.bench.potential, box.bench.store.phase
+    styles = " ".join(x.text for x in potential.lines if x.words[0] == "pair_style")
+    if "coul" not in styles or potential.table.atom_style != "charge" or box.has_charges():
+        return
+    if "coul/long long off" in " ".join(styles.split()) or len(phase.counts) == 1:
+        return
+    advice, atoms = "add `set type 1 charge …` for each type", phase.of_file
+    if atoms is not None and atoms.get_initial_charges().any():
+        charges_e = dict(
+            zip(box.bench.types_of([*atoms.symbols]), atoms.get_initial_charges(), strict=True)
+        )
+        commands = (f"`set type {kind} charge {charges_e[kind]:g}`" for kind in sorted(charges_e))
+        advice = f"those of {phase.table.file} are not used, so add {' and '.join(commands)}"
+    raise QuorumError(f"{potential.name}: has Coulomb forces, but sets no charge; {advice}")
+
+
+def _check_work(box: Box) -> None:
+    """Compare the change of the energy with the work of the pressure, as the box is stretched.
+
+    They differ if the energy jumps, or if the forces are not its gradient.
+    """
+    potential = box.bench.potential
+    # a kspace style is tuned anew for each box, and a tail correction stands for the jump
+    if potential.table.model or potential.has("kspace_style") or potential.has_tail:
+        return
+    # a melt begins with surroundings that it never has later, so a crystal is the better test
+    if box.bench.store.phase.is_melt and not all(x.is_melt for x in box.bench.system.phases):
+        return
+    limit_eV = _WORK_KT * thermal_energy_eV(box.bench.system.temperatures_K[1])
+    for n_boxes in _N_BOXES:  # a bond-order potential switches steeply, and needs many
+        if (miss_eV := _missed_work_eV(box, np.linspace(*_STRAINS, n_boxes))) < limit_eV:
+            return
+    raise QuorumError(
+        f"{potential.name}: its forces miss {1e3 * miss_eV:.2g} meV per atom of its energy, as "
+        "when that jumps at the cutoff; let each table end at 0, and take coul/dsf for coul/wolf"
+    )
+
+
+def _missed_work_eV(box: Box, strains: Array) -> float:
+    """The change of the energy that is no work of the pressure, per atom and unit of ln V."""
+    cell_A, energies_eV, virials_eV = box.cell_A, [], []
+    for strain in strains:
+        box.set_cell(np.exp(strain) * cell_A)
+        energies_eV.append(box.set_up())
+        trace_GPa = sum(map(box.thermo, ("pxx", "pyy", "pzz"))) * box.units.pressure_GPa
+        virials_eV.append(trace_GPa / EV_A3_GPA * np.linalg.det(box.cell_A))
+    box.set_cell(cell_A)
+    miss_eV = energies_eV[-1] - energies_eV[0] + simpson(virials_eV, x=strains)
+    return float(abs(miss_eV) / (3 * np.ptp(strains) * box.n_atoms))
 
 
 def _check_jump(box: Box, state: State) -> None:
@@ -84,12 +154,18 @@ def _check_scaling(bench: Bench, log: Path, frame: Frame, state: State) -> None:
     with Box(bench, name, log, frame) as box:
         energy_eV = box.set_up()
         _check_jump(box, state)
-    if bench.store.phase.molecule:  # its anchor scales the forces itself
-        return
+        if bench.store.phase.molecule:  # its anchor scales the forces itself
+            return
+        _check_work(box)
     with scaled_box(bench, f"{name} under hybrid/scaled", log, frame, state.temperature_K) as box:
         if bench.store.phase.is_melt:
             box.do("thermo_style custom step pe c_quorum_fluid")
         quarter_eV, half_eV, whole_eV = (energy_at(box, part) for part in (0.25, 0.5, 1.0))
+    if abs(2 * half_eV - whole_eV) > _SCALING_EV * box.n_atoms and not bench.potential.has_tail:
+        raise QuorumError(
+            f"{name}: LAMMPS cannot scale {2 * half_eV - whole_eV:.3g} eV of its energy, such as "
+            "the dispersion of a kspace_style; give that part a long cutoff in its place"
+        )
     gaps_eV = np.array([whole_eV - energy_eV, whole_eV - 3 * half_eV + 2 * quarter_eV])
     if np.abs(gaps_eV).max() > _SCALING_EV * box.n_atoms:
         raise QuorumError(

@@ -1,12 +1,16 @@
 """The potential of phases.toml, and its commands with the energy scaled towards a reference."""
 
 import re
+from collections.abc import Sequence
+from itertools import pairwise
 
-from ..._material.potential import ForceField, line_error, read_force_field
+from ..._material.potential import VARIABLE_CHARGES, ForceField, line_error, read_force_field
 from ...lammps import scripts
 from .._input import PhasesFile
 
 COUPLING, REST = "quorum_coupling", "quorum_rest"  # variables of LAMMPS: λ and 1 − λ
+_OF_VARIABLE_CHARGES = re.compile(r"(reaxff|comb3?|coul/streitz|coul/ctip|smtbq)(/\w+)?")
+_ACCELERATED = re.compile(r"/(omp|gpu|intel)$")  # hybrid/scaled takes no such style
 
 
 def read_potential(file: PhasesFile) -> ForceField:
@@ -16,6 +20,10 @@ def read_potential(file: PhasesFile) -> ForceField:
         if (word := line.words[0]) in ("if", "jump", "label", "next", "python", "include"):
             text = f"`{word}` hides which commands make the potential, which is to be scaled"
             raise line_error(file, line, f"{text}; write them out")
+        styles = filter(_OF_VARIABLE_CHARGES.fullmatch, line.words if word == "pair_style" else ())
+        is_fixed = len(potential.table.elements) == 1 or ("checkqeq", "no") in pairwise(line.words)
+        if (style := next(styles, "")) and not is_fixed:
+            raise line_error(file, line, f"{style} {VARIABLE_CHARGES.format('phases')}")
     return potential
 
 
@@ -25,16 +33,19 @@ def without_alarm(potential: ForceField) -> list[str]:
     return [style.sub(r"\1 outside ignore", x) if style.match(x) else x for x in potential.commands]
 
 
+def _is_suffix(words: Sequence[str]) -> bool:
+    """True if a command, or LAMMPS's command line, turns on styles that cannot be scaled."""
+    pairs = pairwise(words)
+    return any(a in ("suffix", "-sf", "-suffix") and b not in ("opt", "kk") for a, b in pairs)
+
+
 def scaled_commands(potential: ForceField, reference: str = "") -> list[str]:
     """The commands with the energy times λ, plus 1 − λ times the pair style `reference`."""
-    styles = {
-        line.words[3]
-        for line in potential.lines
-        if line.words[0] == "pair_coeff" and line.words[3:]
-    }
-    commands, style = [], ""
-    for line in potential.lines:
-        command, *words = line.words
+    lines = [line.words for line in potential.lines if not _is_suffix(line.words)]
+    lines = [[_ACCELERATED.sub("", x) for x in y] if "pair_" in y[0] else y for y in lines]
+    styles = {words[3] for words in lines if words[0] == "pair_coeff" and words[3:]}
+    commands, style = ["suffix off"] if _is_suffix(potential.table.arguments) else [], ""
+    for command, *words in lines:
         if command == "pair_style":
             is_hybrid = words[0] in ("hybrid", "hybrid/overlay")
             style = "" if is_hybrid else words[0]

@@ -6,14 +6,63 @@ solution is unstable: Sadigh et al., Phys. Rev. B 85, 184203 (2012), doi:10.1103
 
 from __future__ import annotations
 
+from collections import defaultdict
+from itertools import combinations_with_replacement
+
 import numpy as np
 
+from ..._lammps_words import _covers
+from ..._material.potential import ForceField
+from ...errors import QuorumError
 from ...units import thermal_energy_eV
 from .._grid import State
 from .box import Box, seed_of
 
 KAPPA_KT = 20.0
 EVERY = 10  # steps between two sets of trials
+_SAME_EV = 1e-7  # per atom
+
+
+def renew_lists_at_swaps(box: Box) -> None:
+    """Make fix atom/swap build neighbour lists for each trial, if the potential needs that.
+
+    A part of a hybrid style that acts on some pairs of types has a list of these alone. The fix
+    builds lists anew only if the cutoffs of the types differ. So unlike atoms get a further part,
+    which has no energy and the longest cutoff. Raises `QuorumError` if that changes the energy.
+    """
+    potential = box.bench.potential
+    types = sorted(box.bench.types_of(box.bench.store.phase.axis).tolist())
+    if not _has_partial_style(potential, types):
+        return
+    lines = [line.words for line in potential.lines if line.words[0].startswith("pair_")]
+    first = max(k for k, words in enumerate(lines) if words[0] == "pair_style")
+    (_, _, *parts), *others = lines[first:]
+    idle, *strength = ("soft", "0") if "zero" in parts else ("zero",)
+    before_eV = box.set_up()
+    box.do(" ".join(["pair_style hybrid/overlay", *parts, idle, repr(box.reach_A())]))
+    box.do(*map(" ".join, others), f"pair_coeff {types[0]} {types[1]} {idle} {''.join(strength)}")
+    if abs(box.set_up() - before_eV) > _SAME_EV * box.n_atoms:
+        raise QuorumError(
+            f"{potential.name}: has another energy under hybrid/overlay, which the swaps need; "
+            "give pair_coeff once for every pair of types"
+        )
+
+
+def _has_partial_style(potential: ForceField, types: list[int]) -> bool:
+    """True if a part of a hybrid style acts on some pairs of two types, but not on all three."""
+    lines = [line.words for line in potential.lines]
+    style = [words for words in lines if words[0] == "pair_style"][-1]
+    if not style[1].startswith("hybrid"):
+        return False
+    pairs_of: dict[tuple[str, ...], set[tuple[int, int]]] = defaultdict(set)
+    for _, first, second, name, *rest in (x for x in lines if x[0] == "pair_coeff" and x[3:]):
+        part = name, *rest[: style.count(name) > 1]  # with its number, if the name is repeated
+        names = rest[-len(potential.table.elements) :]
+        used = [k for k in types if names[k - 1 : k] != ["NULL"]]
+        for i, j in combinations_with_replacement(used, 2):
+            if any(_covers(first, a) and _covers(second, b) for a, b in ((i, j), (j, i))):
+                pairs_of[part].add((i, j))
+    return any(len(pairs) < 3 for pairs in pairs_of.values())
 
 
 class Swaps:
@@ -26,6 +75,7 @@ class Swaps:
         self._is_native = box.bench.potential.is_model_alone
         self._is_on = False
         self.mu_eV = 0.0
+        renew_lists_at_swaps(box)
 
     def guess_mu_eV(self) -> float:
         """∂g/∂x of an ideal solution, with the mean energy of changing a few single atoms."""
