@@ -9,6 +9,7 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 from dataclasses import replace
 from pathlib import Path
 
@@ -87,8 +88,9 @@ def compare(name, template, n_cells, steps, own_steps, n_members):
 
 
 if __name__ == "__main__":
-    Path(sys.argv[1]).mkdir(exist_ok=True)
-    os.chdir(sys.argv[1])
+    folder = sys.argv[1] if sys.argv[1:] else tempfile.mkdtemp()
+    Path(folder).mkdir(exist_ok=True)
+    os.chdir(folder)
     for system in SYSTEMS:
         if system[0] in sys.argv[2:] or not sys.argv[2:]:
             compare(*system)
