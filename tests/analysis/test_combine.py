@@ -135,6 +135,7 @@ def test_units_are_converted_or_refused(in_units, capsys):
     ):
         assert said in quorum(capsys, "combine", formula, "h.json", code=2)
     assert value(capsys, "h", "h.json", "--unit", "meV")["mean"] == pytest.approx(1e3 * energy)
+    assert "only renamed" in value(capsys, "e", "e.json", "--unit", "kJ/mole")["notes"][0]
     entry = value(capsys, "e / 32", "e.json", "--unit", "meV")
     assert entry["mean"] == pytest.approx(energy / 32) and "factor 1000" in entry["notes"][0]
 

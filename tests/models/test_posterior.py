@@ -98,17 +98,19 @@ def test_the_spread_does_not_depend_on_the_digits_of_the_data(folder):
 
 
 def test_the_spread_of_a_small_fit_does_not_depend_on_the_digits_of_its_data(folder):
-    frames, spreads_eV = ase.io.read(folder / "data.extxyz", ":30"), []
+    frames, spreads_eV = ase.io.read(folder / "data.extxyz", ":60"), []
     for decimals in (8, 5):  # of extended XYZ, and of an OUTCAR
         for atoms in frames:
             atoms.positions = atoms.positions.round(decimals)
             atoms.calc.results = {
                 name: np.round(x, decimals) for name, x in atoms.calc.results.items()
             }
-        result = fit_potential(frames, n_members=4, threads=1, training=Training(1, fence=False))
+        options = {"n_members": 4, "threads": 1, "held_out_fraction": 0.4}
+        result = fit_potential(frames, training=Training(1, fence=False), **options)
         result.save(folder / "few.pt")
         spreads_eV.append(members_eV(folder / "few.pt", frames).std(axis=1).mean())
-    assert spreads_eV[0] != spreads_eV[1] == pytest.approx(spreads_eV[0], rel=0.05)
+    # half of the 41 % by which the spread of four members is uncertain
+    assert spreads_eV[0] != spreads_eV[1] == pytest.approx(spreads_eV[0], rel=0.2)
 
 
 def test_other_data_than_those_of_the_fit_are_refused(folder):

@@ -6,7 +6,6 @@ import re
 import shutil
 from pathlib import Path
 
-import ase.io
 import numpy as np
 import pytest
 
@@ -116,7 +115,8 @@ def test_the_energy_of_a_hybrid_functional_is_the_last(frames):
     text = pw(frames[0]).replace("!    total", f"{inner}!!   total")
     take_results(found := read("pw.out", text), "pw.out")
     assert_same_labels(found, frames[:1])
-    by_ase = ase.io.read("pw.out", format="espresso-out")  # as its calculator reads it
+    (by_ase,) = read_frames("pw.out")
+    by_ase.calc.results["energy"] = -9 * 13.605692  # the first, which its calculator takes
     check_calculation(by_ase, [Path("pw.out")], 0)
     assert by_ase.get_potential_energy() == pytest.approx(frames[0].get_potential_energy())
     assert failure_of(read("pw.out", text.partition("!!")[0]))

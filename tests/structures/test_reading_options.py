@@ -5,6 +5,7 @@ from pathlib import Path
 import ase.io
 import numpy as np
 import pytest
+from ase import Atoms
 from ase.build import bulk
 from ase.calculators.singlepoint import SinglePointCalculator
 
@@ -226,3 +227,12 @@ def test_cells_units_and_isotopes_of_pdb():
     Path("a.pdb").write_text(cell(1) + atom)
     with pytest.warns(QuorumWarning, match="vacuum"):
         assert not as_structure("a.pdb").pbc.any()
+
+
+@pytest.mark.parametrize("name", ["a.xyz", "a.pdb"])
+def test_the_cell_of_one_unit_is_refused_for_a_larger_crystal(tmp_path, name):
+    crystal = bulk("Ni", a=3.52, cubic=True) * 2
+    Atoms(crystal.symbols, crystal.positions).write(tmp_path / name)
+    assert read_frames(tmp_path / name, cell=[7.04] * 3)[0].pbc.all()
+    with pytest.raises(QuorumError, match="on the images of others"):
+        read_frames(tmp_path / name, cell=[3.52] * 3)

@@ -9,6 +9,7 @@ from argon_tools import argon, run_argon
 from output_tools import pw
 from quorum_md import QuorumError, verify
 from quorum_md._dft.calculate import calculate
+from quorum_md._dft.inputs import name_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumWarning
 from quorum_md.verification import frames_to_verify
@@ -128,3 +129,16 @@ def test_the_inputs_of_the_missing_frames(run, outputs, capsys):
     Path("verify/single-points/done.out").write_text(pw(run[2][20]))
     with pytest.warns(QuorumWarning, match="has an input but no output"):
         steps_wanted(run, "verify/single-points")
+
+
+def test_new_inputs_never_lie_beside_results_of_other_settings(run, outputs, capsys):
+    Path("dft.py").write_text(ESPRESSO)
+    words = ["verify", str(run[0][0]), "--trajectory", str(run[1]["trajectories"])]
+    words += "-o check.extxyz --observable free_energy -n 3 --dft dft.py:calculator".split()
+    assert main([*words, "--k-points", "2", "2", "1"]) == 0
+    folder = min(Path("verify/single-points").iterdir())
+    (folder / "pw.out").write_text(pw(next(x for x in run[2] if name_of(x) == folder.name)))
+    for more, said in ([], "is a result"), (["verify/single-points"], "have 2 2 1"):
+        assert main([*words, *more, "--k-points", "3", "3", "3"]) == 2
+        assert said in capsys.readouterr().err
+    assert "2 2 1" in (folder / "espresso.pwi").read_text()

@@ -81,7 +81,10 @@ def in_unit(result: Result, unit: str, factors: Factors) -> tuple[Result, list[s
     """The result of a formula in the unit that the user has asked for, and notes on that."""
     wanted = symbol(unit, paired=False)
     factor, own = converted_like(result.unit, wanted)
-    if factor == 1 or not same_unit(split_per(own)[0], split_per(wanted)[0]):
+    if not same_unit(split_per(own)[0], split_per(wanted)[0]):
+        note = f"{result.unit} is only renamed to {unit}, not converted; check its spelling"
+        return _with_unit(result, unit), [note] if result.unit and not factors else []
+    if factor == 1:
         return _with_unit(result, unit), []
     if not factors:
         return _with_unit(result * factor, unit), []

@@ -301,7 +301,7 @@ class FileOutput:
         offered |= {full: full for full in offered.values()}
         known = [output for output in (f"{name}_ensemble", name) if output in offered]
         if not known:
-            listed = ", ".join(sorted(capabilities.outputs))
+            listed = ", ".join(sorted({x.rpartition("::")[2] for x in capabilities.outputs}))
             raise QuorumError(f"{path}: has no output {name}, but {listed}")
         self._name = offered[known[0]]
         declared = str(capabilities.outputs[self._name].unit)

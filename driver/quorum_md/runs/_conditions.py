@@ -124,7 +124,8 @@ EXCLUDED: dict[str, tuple[Trait, ...]] = {
     **dict.fromkeys(("bulk_modulus", "compressibility"), _OF_BULK),
     **dict.fromkeys(("thermal_expansion", "elastic_constants"), _OF_BULK),
     **dict.fromkeys(("heat_capacity", "kinetic_td", "spring"), (Trait.MODE_TEMPERATURES,)),
-    **dict.fromkeys(("polarisation", "density", "lattice_parameter"), (Trait.SOME_ATOMS,)),
+    **dict.fromkeys(("density", "lattice_parameter"), (Trait.SOME_ATOMS, Trait.OPEN_BOUNDARY)),
+    "polarisation": (Trait.SOME_ATOMS,),
 }
 
 

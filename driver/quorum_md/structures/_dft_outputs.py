@@ -6,6 +6,7 @@ with, as one that has not converged: so `quorum verify` knows which frame has fa
 
 from __future__ import annotations
 
+import math
 import re
 import tempfile
 from collections.abc import Iterable, Sequence
@@ -19,6 +20,7 @@ import numpy as np
 
 from ..errors import QuorumError
 from ..text import PathLike, lines_of
+from ..units import HARTREE_EV
 from ._convergence import (
     AIMS_FAILURE,
     CONVERGED_KEY,
@@ -40,7 +42,7 @@ _READERS = {  # by ASE's name of the format: its module, and the functions that 
     "aims-output": ("aims", "get_header_chunk", "get_aims_out_chunks"),
 }
 DFT_FORMATS = tuple(_READERS)
-_SAME_EV = 1e-5  # rounding of an energy in a file
+_SAME = 1e-6  # relative difference of two energies, from the value of the rydberg
 
 
 def is_cp2k_folder(path: PathLike) -> bool:
@@ -92,16 +94,15 @@ def check_calculation(result: Atoms, files: Iterable[Path], since_s: float) -> N
     Of a hybrid functional in pw.x, ASE takes the energy from before the exact exchange is added.
     Such a result gets the final energy.
     """
-    from ase.io import read
-
     path = check_newest_output(files, since_s)
     if path is None or not any("EXX-fraction" in line for line in lines_of(path, "an output")):
         return
-    first_eV = read(path, -1, "espresso-out", parallel=False).get_potential_energy()
+    first = next(line for line in lines_of(path, "an output") if line.startswith("!"))
+    first_eV = float(first.split()[-2]) * HARTREE_EV / 2
     final_eV = read_dft_output(str(path), "espresso-out", path)[-1].get_potential_energy()
     results = result.calc.results
     for name in ("energy", "free_energy"):
-        if abs(results.get(name, np.inf) - first_eV) < _SAME_EV:
+        if math.isclose(results.get(name, math.inf), first_eV, rel_tol=_SAME):
             results[name] = final_eV
 
 

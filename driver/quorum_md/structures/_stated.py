@@ -31,6 +31,7 @@ VACUUM = "has no cell, so its atoms are taken to be in vacuum"
 # energy in eV and length in Å of each system of units
 _UNITS = {name: (units.energy_eV, 1.0) for name, units in LAMMPS_UNITS.items()}
 _UNITS["atomic"] = HARTREE_EV, BOHR_A
+_ON_TOP_A = 0.2
 _SAME = 1e-3  # relative difference of cells and units, from the digits that people type
 
 
@@ -87,6 +88,20 @@ class Stated:
                 )
         return pbc
 
+    def check_room(self, positions_A: Array) -> None:
+        """Refuse a stated cell that puts atoms (N, 3) on top of each other."""
+        from ..neighbours import NeighborList
+
+        if self.cell is None or not len(self.cell) or not np.isfinite(positions_A).all():
+            return
+        neighbours = NeighborList(cutoff=_ON_TOP_A, full_list=False, n_threads=1)
+        (shifts,) = neighbours.compute(positions_A, _stated_cell(self.cell), np.ones(3, bool), "S")
+        if shifts.any():
+            raise QuorumError(
+                f"{self.path}: cell: {_words(np.ravel(self.cell))} puts atoms on the images of "
+                "others; give the cell of the whole structure, in Å"
+            )
+
     def order(self, names: Iterable[str]) -> tuple[str, ...]:
         """The stated elements, for a file with these names; empty if they are not for this file."""
         if self.elements is None:
@@ -135,6 +150,8 @@ class Stated:
             elif self.cell is not None:
                 atoms.cell = _stated_cell(self.cell)
                 atoms.pbc = atoms.cell.any()
+                if atoms is images[0]:
+                    self.check_room(atoms.positions)
             if self.cell is not None and atoms.calc:  # ASE drops results once a structure changes
                 atoms.calc.atoms = atoms.copy()
 

@@ -277,6 +277,8 @@ class FrameReader:
         cells += lost_cell(
             header, positions_A, trajectory.cell if trajectory._asks_for_cell else ()
         )
+        if not self.n_frames:
+            trajectory._stated.check_room(positions_A)
         if any(header.pbc) or "pbc" not in map(str.lower, header.pairs):
             trajectory._note_vacuum()
         return np.full(3, cells.any())

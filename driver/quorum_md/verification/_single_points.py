@@ -23,8 +23,10 @@ from .._limits import at_most
 from ..checks import at_least, expect
 from ..errors import QuorumError, progress, warn
 from ..files import CONTINUE, lock, writing
+from ..structures._convergence import converged_steps, format_of_file
 from ..structures._dft_outputs import check_calculation
 from ..structures._write import write_frames
+from ..structures.read import read_frames
 from ..tables import PathLike
 from ._files import files_among, take
 from ._results import FEWEST_POINTS, USUAL_POINTS, Verification
@@ -129,12 +131,29 @@ def write_inputs(dft: Dft, frames: Sequence[Atoms]) -> Path:
     """Write the inputs of a calculator's code, a folder for each frame; returns their place."""
     place = Path(dft.folder) / "single-points"
     folders = [place / name_of(atoms) for atoms in frames]
+    _check_no_results(place, {*folders}, frames)
     for folder, atoms in zip(folders, frames, strict=True):
         with writing(folder):
             folder.mkdir(parents=True, exist_ok=True)
         write_frames(folder / INPUT, [atoms])
     dft._code().write_inputs(folders)
     return place
+
+
+def _check_no_results(place: Path, folders: set[Path], frames: Sequence[Atoms]) -> None:
+    """Refuse inputs that would lie beside results of other inputs, or have another mesh."""
+    meshes = {len(atoms): np.asarray(atoms.info.get(K_MESH, ())).tolist() for atoms in frames}
+    for path in sorted(place.glob("*/*")):
+        if not (kind := format_of_file(path)) or not any(converged_steps(path, kind)):
+            continue
+        if path.parent in folders:
+            raise QuorumError(
+                f"{path}: is a result, which new inputs might contradict; add {place} to --dft to "
+                "keep it, or give another --folder for other settings"
+            )
+        for own in read_frames(path.with_name(INPUT)) if path.with_name(INPUT).exists() else ():
+            kept = np.asarray(own.info.get(K_MESH, ())).tolist()
+            _check_mesh(meshes.get(len(own), kept), kept, place)
 
 
 def verified(
@@ -186,12 +205,17 @@ def _check_same_mesh(store: Store, structures: Sequence[Atoms]) -> None:
             meshes = [
                 np.asarray(x.info.get(K_MESH, ())).tolist() for x in (atoms, store.input_of(name))
             ]
-            if meshes[0] != meshes[1]:
-                found, kept = (" ".join(map(str, mesh)) or "none" for mesh in meshes)
-                raise QuorumError(
-                    f"--k-points: got {found}, but the results in {store.folder} have {kept}; give "
-                    "those, or another --folder"
-                )
+            _check_mesh(meshes[0], meshes[1], store.folder)
+
+
+def _check_mesh(mesh: Sequence[int], kept: Sequence[int], folder: Path) -> None:
+    """Raise `QuorumError` unless a mesh of k-points is that of the results in a folder."""
+    if mesh != kept:
+        found, known = (" ".join(map(str, x)) or "none" for x in (mesh, kept))
+        raise QuorumError(
+            f"--k-points: got {found}, but the results in {folder} have {known}; give those, or "
+            "another --folder"
+        )
 
 
 def _in_this_process(source: Any) -> _Compute:

@@ -12,8 +12,9 @@ from scipy.integrate import simpson
 from ..._crashes import crash_as_error
 from ..._material.box import Frame, trial_log
 from ...arrays import Array
-from ...errors import QuorumError
+from ...errors import QuorumError, warn
 from ...lammps.replica import check_masses
+from ...structures._lengths import MOST_GROWTH
 from ...units import EV_A3_GPA, thermal_energy_eV
 from .._grid import State
 from .anchor_run import energy_at, scaled_box
@@ -68,11 +69,17 @@ def _facts(box: Box, state: State) -> dict[str, Any]:
     _check_charges(box)
     relax_volume(box, state)
     box.set_up()
+    phase, volume_A3 = box.bench.store.phase, float(np.linalg.det(box.cell_A))
+    if phase.table.file and (growth := volume_A3 / phase.atoms.get_volume()) > MOST_GROWTH:
+        warn(
+            f"{phase.name}: has {growth:.2g} times the volume of {phase.table.file} at rest; check "
+            "the lengths and the space group of that file, and the potential"
+        )
     return {
         "masses_Da": dict(zip(elements, box.masses_Da.tolist(), strict=True)),
         "mass_commands": box.bench.potential.mass_commands,
         "n_members": len(box.gaps_eV()),
-        "volume_at_rest_A3": float(np.linalg.det(box.cell_A)) / box.n_atoms,
+        "volume_at_rest_A3": volume_A3 / box.n_atoms,
     }
 
 

@@ -133,6 +133,10 @@ def read_logs(paths: Sequence[PathLike], notes: list[str]) -> list[list[ThermoTa
 
 def _tables_of(reader: _Reader) -> list[ThermoTable]:
     if all(table.unread for table in reader.tables):
+        if reader.error:
+            raise QuorumError(
+                f"{reader.path}: has no rows, but `{reader.error}`; correct the script"
+            )
         raise QuorumError(
             f"{reader.path}: no thermo table with a column Step, or no rows in it yet; add step "
             "to thermo_style custom, or give another log"
@@ -199,6 +203,7 @@ class _Reader:
         # for each line that may be a damaged row: the number of rows before it, and its line number
         self.others = array("q")
         self.alarms: list[str] = []  # lines of the alarm during the current table
+        self.error = ""  # the line with which LAMMPS has given up
 
     def read(self, path: PathLike) -> None:
         """Read a file, which may continue the script of the previous file."""
@@ -220,6 +225,8 @@ class _Reader:
 
     def _take(self, place: int, line: str, words: list[str]) -> None:
         """Read one line, given with its line number and its words."""
+        if words[0] in ("ERROR:", "ERROR"):
+            self.error = line.strip()
         if "LAMMPS (" in line and _START.match(line):
             self._close()
             self._clear()
