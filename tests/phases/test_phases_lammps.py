@@ -18,14 +18,16 @@ import hangs
 from quorum_md._material import stability
 from quorum_md._material.potential import ForceField
 from quorum_md._material.stability import BOILS, DOES_NOT_FLOW, FREEZES, MELTS
+from quorum_md._material.symmetry import is_disordered
 from quorum_md._reasons import kind_of
 from quorum_md.cli import main
-from quorum_md.errors import QuorumError
+from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.lammps import plugin
 from quorum_md.phases import analyse, run
 from quorum_md.phases._output.report import shortfalls
 from quorum_md.phases._runs import anchor_run as _anchor_run
 from quorum_md.phases._runs import state_run as _state_run
+from quorum_md.phases._system import read_system
 from quorum_md.units import BOLTZMANN_EV_K as K
 
 BIN = Path(sys.executable).parent
@@ -263,6 +265,22 @@ def test_a_crash_in_a_library_becomes_a_message():
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (2, "error: second\n")
+
+
+def test_a_relaxed_alloy_is_disordered_and_gives_the_melt_its_composition(tmp_path):
+    alloy, generator = bulk("Nb", a=3.3, cubic=True) * 3, np.random.default_rng(0)
+    alloy.rattle(0.13, rng=generator)
+    alloy.symbols = ["Nb", "Ti"] * 27
+    assert not is_disordered(alloy)
+    alloy.symbols = generator.permutation((["Nb", "Ti", "V", "Zr"] * 14)[:54]).tolist()
+    assert is_disordered(alloy)
+    alloy.write(tmp_path / "a.xyz")
+    phases = 'bcc = { file = "a.xyz", residual_entropy_k = 1.386 }\nmelt = { melt = "NbTiVZr" }'
+    path = write(tmp_path, ARGON, "temperatures_K = 50", phases, "", 'elements = "Nb Ti V Zr"')
+    with pytest.warns(QuorumWarning, match="Nb14Ti14V13Zr13"):
+        crystal, melt = read_system(path).phases
+    assert melt.composition == crystal.composition
+    assert melt.atoms.symbols.count("V") / melt.n_atoms == 13 / 54
 
 
 def test_a_superionic_crystal_is_no_melt():

@@ -20,6 +20,7 @@ _FIRST_CUBIC = 195  # number of a space group
 # a strain without any symmetry; what is left of its components after averaging is 0, or far more
 _ANY_STRAIN, _ZERO = np.array([[1.0, 0.31, 0.57], [0.31, 2.3, 0.83], [0.57, 0.83, 4.1]]), 0.02
 _SAME_SITE_A = 0.3
+_RELAXED = 0.2  # rms distance of two relaxed atoms of one site, in ρ^(−1/3)
 _DISORDERED = 8  # ratio of the numbers of translations; L1_2, DO_22 and Heusler alloys have 4
 
 
@@ -84,15 +85,26 @@ def is_disordered(unit: Atoms) -> bool:
     everything = np.ones(len(unit), dtype=bool)
     parts = [everything, *(unit.numbers == z for z in np.unique(unit.numbers))]
     most = max(_n_translations(unit[part], False) for part in parts)
-    return most >= _DISORDERED * _n_translations(unit, True)
+    if most >= _DISORDERED * _n_translations(unit, True):
+        return True
+    # the atoms of a relaxed alloy are far from their sites, which leaves it no symmetry
+    if len(parts) < 3 or symmetry_of(unit).number > 1:
+        return False
+    return _n_translations(unit, False, True) >= _DISORDERED * _n_translations(unit, True, True)
 
 
-def _n_translations(atoms: Atoms, by_element: bool) -> int:
+def _n_translations(atoms: Atoms, by_element: bool, is_relaxed: bool = False) -> int:
+    """The number of translations that move each atom onto another; if `is_relaxed`, on average."""
     fractions, numbers = atoms.get_scaled_positions(), atoms.numbers * by_element
     unlike = np.where(numbers[:, None] == numbers, 0.0, np.inf)
-    count = 0
+    count, spacing_A = 0, (atoms.get_volume() / len(atoms)) ** (1 / 3)
     for shift in fractions[numbers == numbers[0]] - fractions[0]:
         gaps = (fractions + shift)[:, None] - fractions
-        distances_A = np.linalg.norm((gaps - gaps.round()) @ atoms.cell.array, axis=2) + unlike
-        count += distances_A.min(axis=1).max() < _SAME_SITE_A
+        gaps_A = (gaps - gaps.round()) @ atoms.cell.array
+        distances_A = np.linalg.norm(gaps_A, axis=2) + unlike
+        if is_relaxed:
+            nearest_A = gaps_A[np.arange(len(atoms)), distances_A.argmin(axis=1)]
+            count += nearest_A.var(axis=0).sum() ** 0.5 < _RELAXED * spacing_A
+        else:
+            count += distances_A.min(axis=1).max() < _SAME_SITE_A
     return int(count)

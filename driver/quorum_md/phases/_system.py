@@ -20,7 +20,7 @@ from .._material.symmetry import FREEDOMS, freedom_of, has_one_kind_of_site, is_
 from .._remedies import Remedy, worded
 from ..arrays import Array
 from ..elements import _counts_of
-from ..errors import QuorumError
+from ..errors import QuorumError, warn
 from ..files import _fingerprint
 from ..structures import _ice
 from ..structures._supercells import repeated
@@ -40,6 +40,7 @@ _LOOSEST_A = 0.1  # tolerance that finds all symmetry which 0.2.0 found
 _FULL = 1.3  # sites per atom with which a melt may begin
 _SLOWNESS = {False: {"state": 2, "anchor": 2}, True: {"state": 10, "anchor": 4}}  # by `is_melt`
 _LEAST_MOLECULES = 8
+_LEAST_FORMULAS = 4  # in a cell whose composition is a rounded formula, and no other compound
 _MELT_EDGES = np.array([1 / 1.06, 1.0, 1.06])  # a melt freezes sooner in a box that fits a crystal
 
 
@@ -334,6 +335,8 @@ def _melt(file: PhasesFile, name: str, table: PhaseTable, crystals: list[Phase])
     """A melt, which begins as a crystal of its composition, or else as a random alloy."""
     counts, n_atoms = _counts_of(table.melt), table.atoms or file.settings.run.atoms
     freedom = "fixed" if file.settings.state.volume_A3 else "volume"
+    if not table.fractions:
+        counts = _as_in_a_crystal(name, counts, crystals)
     melt = Phase(name, table, Atoms(), Atoms(), freedom, counts)
     if table.molecular:
         return _molecular_melt(file, melt, n_atoms)
@@ -343,6 +346,23 @@ def _melt(file: PhasesFile, name: str, table: PhaseTable, crystals: list[Phase])
     atoms = repeated(crystal.unit, n_atoms) if crystal else _random_alloy(counts, n_atoms)
     atoms.set_cell(atoms.cell * _MELT_EDGES, scale_atoms=True)
     return replace(melt, atoms=atoms)
+
+
+def _as_in_a_crystal(name: str, counts: dict[str, int], crystals: list[Phase]) -> dict[str, int]:
+    """The atoms of a melt's formula, or those of an alloy whose cell comes nearest to it.
+
+    Five elements cannot share 256 sites equally, and both phases need the same fractions. Two
+    elements are left alone, as their phases may differ along the axis of a T–x diagram.
+    """
+    for crystal in crystals:
+        if len(counts) > 2 and crystal.counts.keys() == counts.keys():
+            n_formulas = sum(crystal.counts.values()) / sum(counts.values())
+            excess = max(abs(crystal.counts[x] - n_formulas * counts[x]) for x in counts)
+            if 1e-9 < excess < 1 and n_formulas >= _LEAST_FORMULAS:
+                formula = crystal.unit.get_chemical_formula()
+                warn(f"{name}: takes the composition of {crystal.name}, {formula}")
+                return dict(crystal.counts)
+    return counts
 
 
 def _molecular_melt(file: PhasesFile, melt: Phase, n_atoms: int) -> Phase:
