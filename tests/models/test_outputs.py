@@ -53,7 +53,7 @@ def test_of_a_structure_of_its_atoms_and_of_an_ensemble(file):
     assert one.committee is None
     np.testing.assert_allclose(one(atoms), dipole)
     np.testing.assert_allclose(FileOutput(file, "charge", per_atom=True)(atoms), [64, 1, 1])
-    with pytest.raises(QuorumError, match=r"no output charges, but .*mtt::charge"):
+    with pytest.raises(QuorumError, match=r"no output charges, but charge, dipole"):
         FileOutput(file, "charges")
 
 

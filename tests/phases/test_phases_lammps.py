@@ -230,7 +230,8 @@ def test_a_table_must_end_at_zero(tmp_path, capsys, shift, code):
     np.savetxt(
         tmp_path / "ar.table", rows, "%d %g %g %g", header="AR\nN 1000 R 2 6.8\n", comments=""
     )
-    assert checked(tmp_path, "pair_style table linear 1000\npair_coeff 1 1 ar.table AR") == code
+    script = "pair_style table linear 1000\npair_coeff 1 1 ar.table AR"
+    assert checked(tmp_path, script, f'{FCC}\nmelt = {{ melt = "Ar" }}') == code
     assert ("jumps at the cutoff" in capsys.readouterr().err) == bool(code)
 
 

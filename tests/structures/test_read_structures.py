@@ -137,8 +137,8 @@ def test_a_crystal_without_its_cell_is_asked_for_it(tmp_path, capsys):
         without_cell(path, atoms, comment)
         with pytest.raises(QuorumError, match=f"has no cell, but is {reason}; give cell="):
             read_frames(path)
-        known = read_frames(path, cell=[3.61, 3.61, 3.61])[0]
-        assert known.pbc.all() and known.cell.lengths().tolist() == [3.61] * 3
+        known = read_frames(path, cell=[21.0, 21.0, 21.0])[0]
+        assert known.pbc.all() and known.cell.lengths().tolist() == [21.0] * 3
         assert not read_frames(path, cell=[])[0].pbc.any()
         assert len(read_template(str(path))) == len(atoms)  # i-PI has the cell
     for atoms in (molecule("C60"), molecule("CH3CH2OH"), Icosahedron("Cu", 5), small):

@@ -246,7 +246,7 @@ def _of_script(file: InputFile[Any], table: PotentialTable, command: str) -> For
     early, rest = scripts.before_box(scripts.read_text(file.place, name, where))
     # the script may repeat what the table says; LAMMPS takes these commands only before the box
     repeated = [["units", table.units], ["atom_style", table.atom_style]]
-    rest, own = scripts.without_commands(rest, repeated), [*map(words_of, rest.splitlines())]
+    rest, own = scripts._without_commands(rest, repeated), [*map(words_of, rest.splitlines())]
     lines = [x for x in lines if not (x.words in repeated and x.file == name and x.words in own)]
     for line in lines:
         word = line.words[0]

@@ -105,7 +105,7 @@ def before_box(text: str) -> tuple[list[str], str]:
     return early, "\n".join(rest) + "\n"
 
 
-def without_commands(text: str, commands: Sequence[Sequence[str]]) -> str:
+def _without_commands(text: str, commands: Sequence[Sequence[str]]) -> str:
     """A script in which the lines with exactly these words are comments."""
     lines = text.splitlines(keepends=True)
     return "".join(f"# {x}" if words_of(x) in commands else x for x in lines)

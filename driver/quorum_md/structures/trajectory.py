@@ -155,7 +155,8 @@ class Trajectory:
             raise QuorumError(f"{self.path}: no structures in it")
         self._stated.apply(images)
         # outputs of DFT without a cell were computed in vacuum
-        if any(not x.cell.any() and x.calc is None and has_result(x) for x in images):
+        has_no_cell = any(not x.cell.any() and x.calc is None and has_result(x) for x in images)
+        if has_no_cell and not os.path.isdir(self.path):  # a folder of DeePMD-kit says `nopbc`
             self._note_vacuum()
         return images
 

@@ -26,6 +26,7 @@ _RATTLE = 0.04  # in ρ^(−1/3)
 _JUMP_KT = 0.01  # largest energy per atom that a shift at the cutoff may make
 # range of the logarithm of lengths over which work is measured, and numbers of boxes in it
 _STRAINS, _N_BOXES = (-0.04, 0.12), (17, 65, 513)
+_THERMAL_STRAINS = -0.02, 0.02
 _WORK_KT = 0.1  # largest energy per atom that the pressure misses, for a unit change of ln V
 _SCALING_EV = 1e-4  # largest difference per atom of the scaled potential from the user's
 
@@ -111,11 +112,14 @@ def _check_work(box: Box) -> None:
     if potential.table.model or potential.has("kspace_style") or potential.has_tail:
         return
     # a melt begins with surroundings that it never has later, so a crystal is the better test
-    if box.bench.store.phase.is_melt and not all(x.is_melt for x in box.bench.system.phases):
+    phases, is_melt = box.bench.system.phases, box.bench.store.phase.is_melt
+    if is_melt and not all(x.is_melt for x in phases):
         return
+    # to one crystal, a jump that it never reaches is only another zero of energy
+    strains = _STRAINS if is_melt or len(phases) > 1 else _THERMAL_STRAINS
     limit_eV = _WORK_KT * thermal_energy_eV(box.bench.system.temperatures_K[1])
     for n_boxes in _N_BOXES:  # a bond-order potential switches steeply, and needs many
-        if (miss_eV := _missed_work_eV(box, np.linspace(*_STRAINS, n_boxes))) < limit_eV:
+        if (miss_eV := _missed_work_eV(box, np.linspace(*strains, n_boxes))) < limit_eV:
             return
     raise QuorumError(
         f"{potential.name}: its forces miss {1e3 * miss_eV:.2g} meV per atom of its energy, as "
