@@ -115,16 +115,9 @@ def cluster(work: Path) -> Results:
 
 
 def liquid(work: Path) -> Results:
-    """Thermal conductivity and viscosity, from runs with the mean and with three members."""
+    """Thermal conductivity and viscosity. Runs this short resolve no difference between members."""
     simulate(work, "in.liquid", "log.liquid", 30_000)
-    members = []
-    for member in () if is_truth(work) else range(3):
-        model, log = f"member-{member}.pt", f"log.liquid-{member}"
-        if not (work / model).exists():
-            call(work, *QUORUM, "import", "model.pt", "--member", member, "-o", model)
-        simulate(work, "in.liquid", log, 30_000, model=model)
-        members += ["--member", log]
-    report = numbers(work, "transport", "log.liquid", *members)
+    report = numbers(work, "transport", "log.liquid")
     heat, shear = report["thermal conductivity"], report["viscosity (of a liquid)"]
     return {"conductivity": coefficient(heat), "viscosity": coefficient(shear)}
 
@@ -153,7 +146,7 @@ def fit(work: Path) -> None:
     """Fit a committee to new frames of the truth."""
     if not (work / "model.pt").exists():
         call(work, sys.executable, INPUTS / "labels.py", work.name)
-        options = "--epochs", 40, "--threads", 1, "--seed", work.name, "--last-layer"
+        options = "--epochs", 40, "--threads", 1, "--seed", work.name
         call(work, *QUORUM, "fit", "labels.extxyz", "-o", "model.pt", *options)
 
 

@@ -2,6 +2,7 @@
 
 import os
 import re
+import runpy
 import shlex
 import shutil
 import subprocess
@@ -352,3 +353,12 @@ def test_a_metal_with_hot_electrons_in_small(tmp_path):
     last = Trajectory(work / "hot.pt.dump").read().atoms(-1)
     energies = load_potential(work / "hot.pt").evaluate([last])[0].member_energies_eV
     np.testing.assert_allclose(energies, run.energies_eV[-1], atol=2e-3)
+
+
+def test_the_entropy_of_order_is_that_of_the_example(capsys):
+    example = ROOT / "examples" / "03-short-range-order"
+    entropy = runpy.run_path(str(example / "hot_cells.py"))["entropy"]
+    entropy(str(example / "hot_cells.extxyz"), "nbmotaw")
+    found = re.findall(r"[-+]0\.\d+ ± 0\.\d+", capsys.readouterr().out)
+    page = (example / "README.md").read_text(encoding="utf-8").replace("−", "-")
+    assert len(found) == 3 and all(value in page for value in found)
