@@ -45,7 +45,7 @@ def main():
         "--temperatures", type=float, nargs="+", default=[300, 600, 900, 1200, 1500], help="K"
     )
     parser.add_argument("--cells", type=int, default=4, help="of two atoms along each edge")
-    parser.add_argument("--steps", type=int, default=16000, help="of 4 fs, after a quarter more")
+    parser.add_argument("--steps", type=int, default=40000, help="of 4 fs, after a quarter more")
     parser.add_argument("--at-once", type=int, default=os.cpu_count() or 1, help="temperatures")
     parser.add_argument("--output", type=Path, default=HERE)
     args = parser.parse_args()
