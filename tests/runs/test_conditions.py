@@ -11,6 +11,7 @@ from quorum_md import average, load_runs
 from quorum_md.files import sha256_of
 from quorum_md.models.load import find_model
 from quorum_md.runs._assembly import assemble
+from quorum_md.runs._conditions import Trait, broken_conditions
 from quorum_md.runs.records import read_records, write_records
 from quorum_md.units import _EV_DA, thermal_energy_eV
 
@@ -130,3 +131,9 @@ def test_beads_and_centroids(tmp_path):
         ("rdf", [centroid], True),
     ]:
         assert ("wrong_positions" in kinds(run, name, trajectories=[files])) == is_wrong
+
+
+@pytest.mark.parametrize("name", ["density", "lattice_parameter:fcc"])
+def test_the_volume_of_a_slab_gives_no_property_of_the_bulk(name):
+    (reason,) = broken_conditions(name, frozenset({Trait.OPEN_BOUNDARY}), (), False)
+    assert (reason.kind, reason.level) == ("wrong_boundary", "invalid")
