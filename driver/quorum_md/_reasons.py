@@ -92,6 +92,10 @@ class Kind(StrEnum):
     FAR_FROM_DFT = auto()
     FAILED_SINGLE_POINTS = auto()
     MIXED_SETTINGS = auto()
+    ELECTRONIC_TEMPERATURE = auto()
+    K_POINTS = auto()
+    MAGNETIC_DISORDER = auto()
+    INCOMPLETE_SEARCH = auto()
     # magnons
     UNSTABLE_ORDER = auto()
     UNSTABLE_MEMBERS = auto()
@@ -114,6 +118,10 @@ OF_MEMBERS = frozenset(
         Kind.MEMBER_RUNS,
         Kind.NO_REWEIGHTING,
     }
+)
+# Kinds that concern the reference method, so that no further fit answers them.
+OF_REFERENCE = frozenset(
+    {Kind.ELECTRONIC_TEMPERATURE, Kind.K_POINTS, Kind.MAGNETIC_DISORDER, Kind.INCOMPLETE_SEARCH}
 )
 CURED_BY_LENGTH = frozenset(
     {

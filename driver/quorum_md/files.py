@@ -228,6 +228,16 @@ def lock(path: Path) -> Any:
     return file
 
 
+def _is_locked(path: Path) -> bool:
+    """Return whether a run holds the `lock` of a file."""
+    try:
+        with open(path) as file:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
+
+
 class GrowingFile:
     """A file to which a run appends, first cut to its size in bytes at the checkpoint.
 

@@ -7,7 +7,7 @@ import dataclasses
 import re
 import tomllib
 import typing
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -40,6 +40,8 @@ _PARTS = re.compile(
 
 class _TableError(QuorumError):
     """An error that names its run file and table already, as the subject of its message."""
+
+    keys: tuple[str, ...] = ()  # the tables that lead to the wrong key, and that key
 
 
 @dataclasses.dataclass(frozen=True)
@@ -84,7 +86,9 @@ def _error(where: str, names: Mapping[Key, Key], table: str, text: str) -> Quoru
     """An error that names its table and key as the file has them."""
     problem = problem_in(text)
     place = name_of(names, table, problem.subject) if table else (problem.subject,)
-    return _TableError(problem.about(": ".join(filter(None, [where, *place]))))
+    error = _TableError(problem.about(": ".join(filter(None, [where, *place]))))
+    error.keys = tuple(filter(None, [table, problem.subject]))
+    return error
 
 
 def _parsed(text: str) -> dict[str, Any]:
@@ -162,6 +166,44 @@ def read_file(path: str, kind: type[T]) -> InputFile[T]:
     return InputFile(path, settings, Path(path).absolute().parent, names)
 
 
+def _check_all_keys(path: str, kind: type) -> None:
+    """Raise `QuorumError` with a line for each wrong key, if a run file has several.
+
+    Each wrong key is removed in turn. An error that may follow from a removal is not reported.
+    """
+    content = _read(path)[1]
+    errors: list[str] = []
+    for name in [*content]:
+        # alone, so that a table which cannot be built does not hide the next ones
+        part = {name: content[name]}
+        edited: set[tuple[str, ...]] = set()
+        while part:
+            try:
+                _built(path, {}, "", kind, part)
+                break
+            except QuorumError as error:
+                keys = getattr(error, "keys", ())
+                is_given = _remove_key(part, keys)
+                if is_given or (len(keys) > 1 and keys[:-1] not in edited):
+                    errors.append(str(error))
+                edited.add(keys[:-1])
+                if not (is_given or _remove_key(part, keys[:-1])):
+                    break
+    if len(errors) > 1:
+        raise QuorumError("\n  ".join([f"{path}: has {len(errors)} wrong keys:", *errors]))
+
+
+def _remove_key(content: Any, keys: Sequence[str]) -> bool:
+    """Remove the entry of nested tables that `keys` lead to; returns whether it was there."""
+    if not keys or not isinstance(content, dict):
+        return False
+    written = next((x for x in content if x == keys[0] or meant(x, keys[:1])), None)
+    if written is not None and len(keys) == 1:
+        del content[written]
+        return True
+    return written is not None and _remove_key(content[written], keys[1:])
+
+
 def from_table(where: str, kind: type[T], content: Mapping[str, Any]) -> T:
     """Build the dataclass `kind` from a table of TOML or JSON. Errors begin with `where`.
 
@@ -207,9 +249,13 @@ def _built(
             arguments[key] = _built(where, names, key, typing.cast(type, hints[key]), value, whole)
         elif inner := kind_of_named_tables(hints[key]):
             entries = named_tables(title := f"{where}: [{key}]", value).items()
-            arguments[key] = {
-                name: _built(f"{title}: {name}", {}, "", inner, x, whole) for name, x in entries
-            }
+            arguments[key] = {}
+            for name, entry in entries:
+                try:
+                    arguments[key][name] = _built(f"{title}: {name}", {}, "", inner, entry, whole)
+                except _TableError as found:
+                    found.keys = (key, name, *found.keys)
+                    raise
         elif isinstance(fields[key].default, float) and str(value) == str(fields[key].default):
             arguments[key] = fields[key].default  # which may be infinite
         else:

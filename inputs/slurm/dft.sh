@@ -1,12 +1,12 @@
 #!/bin/bash
-# One DFT calculation of `quorum learn`, with [dft] command = "sbatch --wait dft.sh {input} {output}".
-# `quorum new learn --code …` writes it beside learn.toml, with label.py.
+# One DFT calculation, with [dft] command = "sbatch --wait dft.sh {input} {output}".
+# `quorum new learn --code …` and `quorum new phases --code …` write it, with label.py.
 # $1 is the structure, $2 the file for its results, both extended XYZ.
 
 #SBATCH --job-name=dft               # as squeue shows it
 #SBATCH --ntasks=1                   # MPI ranks of the DFT code
 #SBATCH --cpus-per-task=1            # threads of each rank
-#SBATCH --time=01:00:00              # of one calculation; one that takes longer counts as failed
+#SBATCH --time=01:00:00              # five times a usual calculation: some have a finer mesh
 #SBATCH --output=slurm.out           # each calculation has a folder of its own: learn/dft/NAME
 #SBATCH --open-mode=append           # a requeued job keeps its earlier output
 
@@ -15,4 +15,4 @@
 # export PATH=/path/of/environment/bin:$PATH
 
 export OMP_NUM_THREADS="${SLURM_CPUS_PER_TASK:-1}"  # as many as Slurm gives
-python3 ../../../label.py "$1" "$2"  # beside learn.toml; it takes the calculator of dft.py
+python3 ../../../label.py "$1" "$2"  # beside the run file; it takes the calculator of dft.py

@@ -16,24 +16,28 @@ from ase.io import read, write
 from dft_tools import change
 
 from described_keys import undescribed
+from quorum_md._dft.reference import Reference
 from quorum_md._report import phases_from_dft, training
 from quorum_md._report.training import calculator_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.learning import _plan
 from quorum_md.learning._diagram import report, search
-from quorum_md.learning._diagram.cells import Cells, Static, for_dft
+from quorum_md.learning._diagram.cells import Cells
 from quorum_md.learning._diagram.fits import judges
 from quorum_md.learning._diagram.free_energies import FreeEnergies, NoDiagram
-from quorum_md.learning._diagram.input import TeacherTable, read_diagram
+from quorum_md.learning._diagram.input import read_diagram
 from quorum_md.learning._diagram.prototypes import PROTOTYPES, elements_in, prototypes_of
+from quorum_md.learning._diagram.relaxation import measure_above_hull_eV
 from quorum_md.learning._diagram.state import ENDED, NEEDS_DATA, READY, Fit, Round
+from quorum_md.learning._diagram.statics import Static
 from quorum_md.learning._first_melts import (
     mixed_melts,
     neighbour_distances_A,
     packed_melts,
     with_collisions,
 )
+from quorum_md.learning._reference import make_reference
 from quorum_md.learning.labels import OutOfTime
 from quorum_md.phases import analyse
 from quorum_md.verification._cells import shuffled
@@ -183,7 +187,7 @@ def test_cells_of_an_alloy_tell_the_energies_of_its_elements_apart(prepare):
     prepare(DFT + COPPER.replace('"Cu"', '"CuNiAu"'))
     system, rng = loop_of().system, np.random.default_rng(0)
     statics = [Static(system.phases[0], 0.0, [13.0, 13.0], 10.0, {})]
-    cells = Cells(system, TeacherTable(calculator="a.py:b"), statics, 64)
+    cells = Cells(system, Reference(), statics, 64)
     melts = [cells.sites(system.phases[1], 0, 0, rng) for _ in range(10)]
     counts = np.array([[x.symbols.count(y) for y in ("Cu", "Ni", "Au")] for x in melts])
     assert np.linalg.matrix_rank(counts) == 3 and np.abs(counts.mean(axis=0) - 24).max() < 4
@@ -194,11 +198,11 @@ def test_cells_of_an_alloy_tell_the_energies_of_its_elements_apart(prepare):
 
 
 def test_dft_gets_moments_and_the_mesh_of_the_cell():
-    dft = TeacherTable(calculator="a.py:b", k_length_A=25, magnetic_moments={"Fe": 2.3})
+    dft = Reference(k_length_A=25, magnetic_moments={"Fe": 2.3})
     cell = bulk("FeAl", "cesiumchloride", 2.9) * (2, 2, 3)
     swollen = cell.copy()
     swollen.set_cell(1.2 * cell.cell, scale_atoms=True)
-    given = for_dft(dft, swollen, cell, "b2")
+    given = dft.prepare(swollen, {}, cell)
     assert [*given.info["k_mesh"]] == [5, 5, 3] and len(given.info["kpts"]) == 75
     assert given.get_initial_magnetic_moments().sum() == pytest.approx(12 * 2.3)
 
@@ -232,8 +236,7 @@ def test_every_prototype_has_its_space_group_and_composition():
 
 def test_the_hull_is_that_of_all_mixtures():
     points = [(0, 0.0), (0, 0.05), (0.25, -0.1), (0.5, -0.4), (0.75, -0.25), (1, 0.0)]
-    crystals = [search.Relaxed("", "", "", x, enthalpy_eV=h) for x, h in points]
-    assert search._above_hull_eV(crystals) == pytest.approx([0, 0.05, 0.1, 0, 0, 0])
+    assert measure_above_hull_eV(*np.transpose(points)) == pytest.approx([0, 0.05, 0.1, 0, 0, 0])
 
 
 def test_a_search_relaxes_prototypes_and_files_once(prepare, monkeypatch):
@@ -242,15 +245,17 @@ def test_a_search_relaxes_prototypes_and_files_once(prepare, monkeypatch):
     write("mine.cif", bulk("Cu", "bct", 2.65, c=3.45, orthorhombic=False))
     file, said = read_diagram("phases.toml"), []
     assert search.kept_search(file) is None
-    phases = search.searched(file, None, np.inf, said.append).phases
+    phases = search.searched(file, make_reference(file), np.inf, said.append).phases
     assert [*phases] == ["mine", "melt"] and "the same as mine" in said[-1]  # it has become fcc
     crystal = read(folder / phases["mine"].file)
     assert (4 * crystal.get_volume() / len(crystal)) ** (1 / 3) == pytest.approx(3.59, abs=0.005)
-    assert search.searched(file, None, 0.0, said.append).phases == phases  # with no time left
+    assert (
+        search.searched(file, make_reference(file), 0.0, said.append).phases == phases
+    )  # with no time left
     assert [x["name"] for x in loop_of().search.numbers() if x["is_phase"]] == ["mine"]
     change("dft.py", "EMT()", "EMT(asap_cutoff=True)")  # the loop has no result to compare yet
     with pytest.raises(OutOfTime):
-        search.searched(file, None, 0.0, said.append)
+        search.searched(file, make_reference(file), 0.0, said.append)
     change("phases.toml", "= 5", "= 50")
     assert [*search.kept_search(read_diagram("phases.toml")).phases] == ["mine", "bcc", "melt"]
     loop = loop_of()
@@ -408,7 +413,7 @@ def test_a_longer_cutoff_is_tried_for_an_open_crystal(
 
     for name in ("load_potential", "fitted_cutoff_A"):
         monkeypatch.setattr(f"{module}.{name}", lambda path: float(path.read_text()))
-    monkeypatch.setattr(f"{module}.fits_of", lambda x, *_: {"melt": Fit(errors[x > 5], 1, 0.01)})
+    monkeypatch.setattr(f"{module}.measure_worst_force_error", lambda x, *_: errors[x > 5])
     kept_A = loop._with_best_cutoff(fit, model, 2, [])
     assert [*tried_A, kept_A] == expected_A and loop._cutoff_A(2) == kept_A
 

@@ -13,6 +13,7 @@ from dft_tools import change
 from quorum_md._dft.calculate import load
 from quorum_md._dft.code import Code
 from quorum_md._dft.labeller import Budget, Labeller, OtherSettings, OutOfTime
+from quorum_md._dft.reference import Reference
 from quorum_md._dft.store import Store
 
 DFT = """import os, time
@@ -33,7 +34,7 @@ def calculator(atoms):
 def labeller(tmp_path):
     (tmp_path / "dft.py").write_text(DFT)
     code = Code(tmp_path, calculator="dft.py:calculator", reuse_process=True)
-    made = Labeller(code, Store(tmp_path / "learn"), tell=lambda _: None)
+    made = Labeller(Reference(code), Store(tmp_path / "learn"), tell=lambda _: None)
     yield made
     made.close()
 

@@ -1,11 +1,14 @@
 """DFT results for structures, with any code. Nothing here knows the loop or learn.toml.
 
-- `code`: the user's command or calculator
+- `reference`: the reference method, which `learn`, `phases` and `verify` pass around
+- `code`: the user's command or calculator; `naming` gives it a name
 - `calculate`: the script that runs a calculator, in the Python of the DFT code
 - `settings`: the files on which its results depend
 - `inputs`: the structure with its magnetic moments, charges and k-points
 - `jobs`: processes, side by side; `slurm` has their batch jobs, `outputs` their files
 - `match`: a result in the order and cell of its input; `moments` judges its magnetic state
+- `electrons`: the smearing and the electronic entropy of a result
+- `guards`: tests of the cutoff and the k-points; `trial` times one calculation
 - `store`: results and failures in a folder
-- `labeller`: all of these together, within a `Budget`
+- `labeller`: all of these together, within a `Budget`; `in_process` is for an object
 """

@@ -150,9 +150,12 @@ def _calculator_for(atoms: Atoms, function: Any) -> Any:
         return function(atoms) if callable(function) else function
     except KeyError as error:
         if error.args[0] in ("kpts", "k_weighted", "k_mesh"):
-            cure = "only_meshes = true" if "kpts" in atoms.info else "k_points"
+            cure = "only_meshes = true" if "kpts" in atoms.info else "k_points or k_length_A"
             advice = f"give {cure} in [dft], or --k-points to `quorum verify`"
             raise ValueError(f"atoms.info has no {error}; {advice}") from error
+        if error.args[0] in atoms.get_chemical_symbols():
+            fact = f"the calculator has no entry for the element {error.args[0]}"
+            raise ValueError(f"{fact}; add its pseudopotential or basis to that file") from error
         raise
 
 

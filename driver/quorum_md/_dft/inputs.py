@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import hashlib
+import math
+from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
@@ -17,6 +19,14 @@ STATED = (MOMENTS, "initial_charges")  # arrays of ASE that DFT codes read
 K_POINTS = "kpts"  # (n, 3) all points
 K_WEIGHTED = "k_weighted"  # (m, 4) one of each pair ±k, and its weight
 K_MESH = "k_mesh"  # (3,) the mesh with Γ that has just these points, if there is one
+USED_K_POINTS = "dft_k_points"  # of a result: its mesh or the number of its points, as text
+ELECTRONIC_TEMPERATURE = "electronic_temperature_K"  # for Fermi–Dirac occupations
+RELAX_AT = "relax_at_GPa"  # asks a job for the relaxed crystal, in place of a single point
+PURPOSE = "purpose"  # one of the following, for a calculation that is not made for the fits
+STATIC = "static"
+VERIFICATION = "verification"
+FINER_MESH = "finer_mesh"
+MESH_REFINEMENT = 1.5  # least factor on the k-points along each edge, in a finer mesh
 
 
 def stated(atoms: Atoms) -> dict[str, Array]:
@@ -38,7 +48,9 @@ def name_of(atoms: Atoms) -> str:
     for name, values in stated(atoms).items():
         numbers = (np.rint(1e3 * values) + 0.0).tobytes()
         digest = hashlib.sha256(f"{digest}{name}".encode() + numbers).hexdigest()[: len(digest)]
-    return f"c{digest}"
+    if RELAX_AT in atoms.info:
+        return f"c{digest}-{atoms.info[RELAX_AT]:g}GPa"
+    return f"c{digest}-k" if atoms.info.get(PURPOSE) == FINER_MESH else f"c{digest}"
 
 
 def mesh_of(points: Array) -> tuple[int, ...] | None:
@@ -73,3 +85,37 @@ def for_dft(atoms: Atoms) -> Atoms:
 def without_k_points(info: dict[str, Any]) -> dict[str, Any]:
     """A copy of `info` without k-points."""
     return {key: x for key, x in info.items() if key not in (K_POINTS, K_WEIGHTED, K_MESH)}
+
+
+def with_mesh(atoms: Atoms, mesh: Sequence[int]) -> Atoms:
+    """A structure as DFT gets it, with the k-points of a mesh that has Γ."""
+    if mesh:
+        points = np.array([*np.ndindex(*mesh)]) / mesh
+        atoms.info[K_POINTS] = points - np.round(points - 1e-6)
+    return for_dft(atoms)
+
+
+def mesh_for_length(cell: Atoms, length_A: float) -> list[int]:
+    """Return the smallest mesh whose products with the widths of a cell reach a length."""
+    counts = length_A * np.linalg.norm(cell.cell.reciprocal(), axis=1)
+    return [math.ceil(count - 1e-6) for count in counts]
+
+
+def refine_mesh(atoms: Atoms) -> Atoms:
+    """Return a copy of a structure that has k-points, on a mesh with over three times as many."""
+    points = np.reshape(atoms.info[K_POINTS], (-1, 3))
+    if mesh := mesh_of(points):
+        finer = [math.ceil(MESH_REFINEMENT * count) for count in mesh]
+    else:
+        length_A = (len(points) * atoms.get_volume()) ** (1 / 3)
+        finer = mesh_for_length(atoms, MESH_REFINEMENT * length_A)
+    return with_mesh(bare(atoms, **atoms.info | {PURPOSE: FINER_MESH}), finer)
+
+
+def describe_k_points(atoms: Atoms) -> dict[str, str]:
+    """Return the entry `USED_K_POINTS` for the result of an input, if that has k-points."""
+    if K_POINTS not in atoms.info:
+        return {}
+    points = np.reshape(atoms.info[K_POINTS], (-1, 3))
+    mesh = mesh_of(points)
+    return {USED_K_POINTS: "x".join(map(str, mesh)) if mesh else f"{len(points)} points"}

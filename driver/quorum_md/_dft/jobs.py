@@ -4,8 +4,11 @@ A `Job` may run in any thread, process or machine, so all that others know of it
 
     .lock               held as long as its command runs, so that a folder never has two
     .stop               asks it to end its command, and to cancel its batch jobs
+    .detach             asks it to end its command, and to leave its batch jobs
+    .begun              marks an attempt whose outcome is not known yet
     .exit               exit code of the command
     .settings           the settings with which the command began
+    attempts.txt        the reason for each attempt that has failed
     output.txt          what the command prints
     unfinished.extxyz   what the command writes; it becomes output.extxyz once that has ended well
 
@@ -34,6 +37,9 @@ from .workers import Workers
 
 INPUT, UNFINISHED, OUTPUT, STAMP = "input.extxyz", "unfinished.extxyz", "output.extxyz", ".settings"
 _LOCK, _STOP, _EXIT, _PRINTED = ".lock", ".stop", ".exit", "output.txt"
+ATTEMPTS = "attempts.txt"
+_DETACH = ".detach"
+_BEGUN = ".begun"
 # the shell holds the lock as its standard input, and outlives a job that is killed
 _SHELL = ["/bin/sh", "-c", f'"$@" < /dev/null; echo $? > {_EXIT}', "sh"]
 _LOOK_S, _QUEUE_S = 0.1, (1.0, 30.0)  # between two looks at a folder; least and most at the queue
@@ -41,8 +47,39 @@ _GRACE_S = 10.0  # for a command to end, and for a file of another machine to ap
 _STOPPING_S = 90.0  # for all jobs to end
 
 
+class Suspended(KeyboardInterrupt):
+    """A signal of the batch system ends this process. Unlike Ctrl-C, it cancels no batch job."""
+
+
+class InQueue(str):
+    """The outcome of a job that does not wait: the numbers of its active batch jobs."""
+
+
 class _Stopped(Exception):
     """The job was asked to stop."""
+
+
+class _Detached(Exception):
+    """The job leaves its batch jobs, whose numbers are the arguments, to a later one."""
+
+
+def read_failed_attempts(folder: Path) -> list[str]:
+    """Return the reason for each failed attempt at the calculation in a folder."""
+    path = folder / ATTEMPTS
+    return path.read_text("utf-8", "replace").splitlines() if path.exists() else []
+
+
+def find_unfinished(folder: Path) -> list[tuple[float, Path]]:
+    """Return age in s and folder of each calculation in `folder` that waits or runs, oldest first.
+
+    Those of a run that was killed count too, unless they have written their result.
+    """
+    found = []
+    for mark in folder.glob(f"*/{_BEGUN}"):
+        with suppress(FileNotFoundError):  # it has just ended
+            if not any(mark.with_name(name).exists() for name in (UNFINISHED, OUTPUT)):
+                found.append((time.time() - mark.stat().st_mtime, mark.parent))
+    return sorted(found, reverse=True)
 
 
 @dataclass(frozen=True)
@@ -54,19 +91,46 @@ class Job:
     stamp: str = ""  # is written to `STAMP`
     keep_wave_functions: bool = False
     workers: Workers | None = None  # calculate in place of the command
+    n_attempts: int = 0  # in all, with those of earlier jobs; 0 for one, whatever came before
+    submits_only: bool = False  # return `InQueue` in place of waiting for a batch job
 
     def run(self) -> str:
         """Bring about `OUTPUT`, unless it is there; returns why that failed, or nothing."""
         with open(self.folder / _LOCK, "a+") as lock:
             try:
                 self._acquire(lock)
-                problem = "" if self._adopt() else self._calculate(lock)
+                problem = "" if self._adopt() else self._attempt(lock)
+            except _Detached as detached:
+                return InQueue(" ".join(detached.args))
             except (_Stopped, KeyboardInterrupt):
+                if (self.folder / _DETACH).exists() and self._batch_jobs():
+                    return "stopped"
                 slurm.cancel(self._batch_jobs())
+                (self.folder / _BEGUN).unlink(missing_ok=True)
                 return "stopped"
+            (self.folder / _BEGUN).unlink(missing_ok=True)
             if not self.keep_wave_functions:
                 outputs.remove_wave_functions(self.folder)
             return problem
+
+    def _attempt(self, lock: IO[str]) -> str:
+        """Calculate until there is a result or no attempt is left; returns the last problem."""
+        if not self.n_attempts:
+            return self._calculate(lock)
+        if self._text(STAMP) != self.stamp:  # the script that failed has been edited
+            (self.folder / ATTEMPTS).unlink(missing_ok=True)
+        while len(read_failed_attempts(self.folder)) < self.n_attempts:
+            problem = self._calculate(lock)
+            if not problem:
+                return ""
+            self._pause(0)  # the signal that ended the command may be stopping the whole run
+            self._record_failure(problem)
+        return read_failed_attempts(self.folder)[-1]
+
+    def _record_failure(self, problem: str) -> None:
+        with open(self.folder / ATTEMPTS, "a", encoding="utf-8") as file:
+            print(*problem.split(), file=file)
+        (self.folder / _BEGUN).unlink(missing_ok=True)
 
     def _text(self, name: str) -> str:
         path = self.folder / name
@@ -75,7 +139,7 @@ class Job:
     def _pause(self, seconds: float) -> None:
         """Wait; raises `_Stopped` if the job is asked to stop."""
         end = time.monotonic() + seconds
-        while not (self.folder / _STOP).exists():
+        while not any((self.folder / name).exists() for name in (_STOP, _DETACH)):
             if time.monotonic() >= end:
                 return
             time.sleep(_LOOK_S)
@@ -91,6 +155,7 @@ class Job:
                 pass
             except OSError:  # no locks on this file system
                 return
+            self._detach_if_queued()
             try:
                 self._pause(_LOOK_S)
             except _Stopped:
@@ -103,9 +168,17 @@ class Job:
         """Wait for the batch jobs of an earlier job; True if it has left a result."""
         if not (self.folder / OUTPUT).exists() and (self.folder / _PRINTED).exists():
             code = self._text(_EXIT).strip()
-            jobs, _ = self._await_batch_jobs()
-            if [*jobs.values()][-1] == slurm.COMPLETED if jobs and code != "0" else code == "0":
-                self._keep()
+            jobs, has_waited = self._await_batch_jobs()
+            is_submitted = bool(jobs or slurm.find_submitted(self._text(_PRINTED)))
+            is_pending = is_submitted and (self.folder / _BEGUN).exists()
+            if jobs:
+                has_succeeded = [*jobs.values()][-1] == slurm.COMPLETED
+            else:  # Slurm forgets a job some minutes after its end
+                has_succeeded = is_pending and not code and self._text(UNFINISHED).endswith("\n")
+            if code == "0" or has_succeeded:
+                self._keep(_GRACE_S if has_waited and has_succeeded else 0.0)
+            if is_pending and not (self.folder / OUTPUT).exists():
+                self._record_failure(self._explain(code or "unknown", jobs))
         return (self.folder / OUTPUT).exists()
 
     def _calculate(self, lock: IO[str]) -> str:
@@ -113,14 +186,20 @@ class Job:
         for name in (UNFINISHED, _EXIT):
             (self.folder / name).unlink(missing_ok=True)
         (self.folder / STAMP).write_text(self.stamp)
+        (self.folder / _BEGUN).touch()
         self._run_command(lock)
         code = self._text(_EXIT).strip() or "unknown"
         if code == "0" and self._keep():
             return ""
         jobs, has_waited = self._await_batch_jobs()  # sbatch may not have waited
-        number, state = [*jobs.items()][-1] if jobs else ("", "")
+        state = [*jobs.values()][-1] if jobs else ""
         if state == slurm.COMPLETED and (code == "0" or has_waited) and self._keep(_GRACE_S):
             return ""
+        return self._explain(code, jobs)
+
+    def _explain(self, code: str, jobs: dict[str, str]) -> str:
+        """Return why a command with this exit code and these batch jobs has given no result."""
+        number, state = [*jobs.items()][-1] if jobs else ("", "")
         said = outputs.end_of(self.folder / _PRINTED)
         if code == "0" and state in ("", slurm.COMPLETED):
             said = "; ".join(filter(None, ["the command has not written {output}", said]))
@@ -151,9 +230,15 @@ class Job:
                     process.wait(_LOOK_S)
                     return
                 self._pause(0)
+                self._detach_if_queued()
         except BaseException:
             _end(process)
             raise
+
+    def _detach_if_queued(self) -> None:
+        """Raise `_Detached` if the job only submits, and its command has named a batch job."""
+        if self.submits_only and (numbers := slurm.find_submitted(self._text(_PRINTED))):
+            raise _Detached(*numbers)
 
     def _batch_jobs(self) -> dict[str, str]:
         if not (self.folder / _PRINTED).exists():
@@ -164,6 +249,8 @@ class Job:
         """The batch jobs of the folder once all have ended, and whether some had not yet."""
         pause_s, has_waited = _QUEUE_S[0], False
         while slurm.active(jobs := self._batch_jobs()):
+            if self.submits_only:
+                raise _Detached(*slurm.active(jobs))
             self._pause(pause_s)
             pause_s, has_waited = min(1.3 * pause_s, _QUEUE_S[1]), True
         return jobs, has_waited
@@ -197,25 +284,40 @@ def side_by_side(
     """Run jobs, and yield each with its problem as it ends. Closing this stops the others.
 
     Without an executor, `at_once` threads run them. Raises TimeoutError after `left_s()` seconds.
+    That, and `Suspended`, leave batch jobs in the queue.
     """
     pool = executor or ThreadPoolExecutor(at_once)
     running: dict[Future[str], Job] = {}
+    request = _STOP
     try:
         for job in jobs:
-            (job.folder / _STOP).unlink(missing_ok=True)
+            for name in (_STOP, _DETACH):
+                (job.folder / name).unlink(missing_ok=True)
             running[pool.submit(job.run)] = job
         for future in as_completed(running, left_s()):
             if error := future.exception():
+                advice = "its executor needs quorum-md, and this folder to write to"
+                if executor is None:
+                    advice = "see that this folder can be written to, and that its disk has room"
                 raise QuorumError(
-                    f"{running[future].folder}: cannot be calculated ({error!r}); its executor "
-                    "needs quorum-md, and this folder to write to"
+                    f"{running[future].folder}: cannot be calculated ({error!r}); {advice}"
                 ) from error
             yield running[future], future.result()
+    except BaseException as interruption:
+        request = _DETACH if _is_time_limit(interruption) else _STOP
+        raise
     finally:
         begun = [future for future in running if not future.cancel() and not future.done()]
         for future in begun:
             with suppress(OSError):
-                (running[future].folder / _STOP).touch()
+                (running[future].folder / request).touch()
         wait(begun, _STOPPING_S)
         if executor is None:
             pool.shutdown(wait=False)
+
+
+def _is_time_limit(error: BaseException | None) -> bool:
+    """Return whether an exception, or one that has led to it, is a time limit of this process."""
+    if error is None:
+        return False
+    return isinstance(error, TimeoutError | Suspended) or _is_time_limit(error.__context__)

@@ -10,7 +10,6 @@ import math
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Generator, Sequence
-from concurrent.futures import Executor
 from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -23,9 +22,10 @@ from ..errors import QuorumError, few, progress, warn
 from ..structures.consistency import check_label_units
 from ..units import EV_A3_GPA
 from . import moments
-from .code import Code
-from .inputs import MOMENTS, bare, name_of, stated
-from .jobs import INPUT, UNFINISHED, Job, side_by_side
+from .electrons import read_smearing
+from .inputs import ELECTRONIC_TEMPERATURE, FINER_MESH, MOMENTS, PURPOSE, bare, name_of, stated
+from .jobs import INPUT, UNFINISHED, InQueue, Job, side_by_side
+from .reference import Reference
 from .settings import Settings, has_grown, read_settings
 from .store import FAILED, NAME, Store
 from .workers import Workers
@@ -33,6 +33,7 @@ from .workers import Workers
 _MOST_FAILURES, _FEW_FAILURES = 0.2, 4  # part of all calculations that may fail, or these
 # largest differences of two results with the same settings: well below the errors of any fit
 _SAME_MEV, _SAME_EV_A, _SAME_GPA = 0.2, 0.005, 0.05
+N_ATTEMPTS = 3  # at a calculation that ends without an output
 _MOVED_EV_A = 0.05  # smaller forces are those of a perfect crystal
 
 
@@ -42,6 +43,10 @@ class NeedsPerson(QuorumError):
 
 class OutOfTime(Exception):
     """The time limit or the number of calculations is reached."""
+
+
+class Submitted(OutOfTime):
+    """Batch jobs, whose numbers are the arguments, are in the queue, and nobody waits for them."""
 
 
 class OtherSettings(QuorumError):
@@ -62,23 +67,21 @@ class Budget:
 
 @dataclass
 class Labeller:
-    """A DFT code that fills a store."""
+    """A reference method that fills a store."""
 
-    code: Code
+    reference: Reference
     store: Store
     budget: Budget = Budget()
-    at_once: int = 1
-    executor: Executor | None = None  # in place of `at_once` threads
     ignored: Collection[Path] = ()  # files that scripts may name, but that are no settings
     tell: Callable[[str], None] = warn
     # the input for a result of another run, with its k-points; None if that cannot be known
     as_input: Callable[[Atoms], Atoms | None] = bare
-    stress: bool = True  # else results are handed out without it
 
     def __post_init__(self) -> None:
+        self.code = self.reference.code
         self._has_begun = self._has_warned = False
         self._n_running = 0  # calculations that are begun or queued, and not yet in the store
-        is_reused = self.code.reuse_process and self.executor is None
+        is_reused = self.code.reuse_process and self.reference.executor is None
         self._workers = Workers(self.code._loader()) if is_reused else None
 
     def close(self) -> None:
@@ -89,16 +92,41 @@ class Labeller:
     @property
     def frames(self) -> list[Atoms]:
         """All structures with results, in the order of their calculation."""
-        return [atoms if self.stress else _without(atoms, "stress") for atoms in self.store.frames]
+        frames = self.store.frames
+        return [*frames] if self.reference.stress else [_without(x, "stress") for x in frames]
+
+    @property
+    def training_temperature_K(self) -> float:
+        """The electronic temperature of the training data. Their first result fixes it."""
+        for atoms in self.store.frames:
+            if ELECTRONIC_TEMPERATURE in atoms.info and PURPOSE not in atoms.info:
+                return float(atoms.info[ELECTRONIC_TEMPERATURE])
+        return self.reference.electronic_temperature_K
+
+    @property
+    def follows_electronic_temperature(self) -> bool:
+        """True if the code's scripts or results show that it uses the electronic temperature."""
+        smearings = {read_smearing(atoms) for atoms in self.store.frames} - {None}
+        return len(smearings) > 1 or self.reference.reads(ELECTRONIC_TEMPERATURE)
+
+    @property
+    def training_frames(self) -> list[Atoms]:
+        """The results that one potential can be fitted to: of one smearing, on no finer mesh."""
+        frames = [x for x in self.frames if x.info.get(PURPOSE) != FINER_MESH]
+        if not self.follows_electronic_temperature:
+            return frames
+        kelvin = self.training_temperature_K
+        return [x for x in frames if abs(x.info.get(ELECTRONIC_TEMPERATURE, kelvin) - kelvin) < 1]
 
     @property
     def n_left(self) -> float:
         """Calculations that the budget still allows."""
         return self.budget.calculations - self.store.n_done
 
-    def label(self, structures: Sequence[Atoms], extra: int = 0) -> list[Atoms]:
+    def label(self, structures: Sequence[Atoms], extra: int = 0, n_spare: int = 0) -> list[Atoms]:
         """Results of structures, without those that fail or exceed the budget plus `extra`.
 
+        Calculations that leave no output are repeated, unless they are `n_spare` or fewer.
         Raises `OutOfTime` at the time limit, `OtherSettings`, and `NeedsPerson` if too many
         calculations fail or units cannot be right.
         """
@@ -107,25 +135,35 @@ class Labeller:
         for name in set(store.failures) & set(wanted):  # a mended script tries them again
             if store.stamp_of(name)[1:] not in ([], [self._settings().comments]):
                 store.forget(name)
-        while (missing := self.missing(structures)) and self.n_left + extra > 0:
+        self._calculate_missing(wanted, extra, 1 if n_spare and store.own else N_ATTEMPTS)
+        failed = set(store.failures) & set(wanted)
+        if len(failed) > n_spare:
+            for name in failed:
+                if store.can_repeat(name, N_ATTEMPTS):
+                    store.reopen(name)
+            self._calculate_missing(wanted, extra, N_ATTEMPTS)
+        # neighbours in the list are compared, so the order is not that in which jobs happen to end
+        order = {name: k for k, name in enumerate(wanted)}
+        frames = sorted(self.frames, key=lambda atoms: order.get(atoms.info[NAME], -1))
+        try:
+            comparable = [x for x in frames if x.info.get(PURPOSE) != FINER_MESH]
+            check_label_units(_for_units(comparable), str(store.path))
+        except QuorumError as error:
+            self.reject()
+            raise NeedsPerson(str(error)) from error
+        return [atoms for atoms in frames if atoms.info[NAME] in wanted]
+
+    def _calculate_missing(self, wanted: dict[str, Atoms], extra: int, n_attempts: int) -> None:
+        while (missing := self.missing([*wanted.values()])) and self.n_left + extra > 0:
             names = missing[: int(min(len(missing), self.n_left + extra))]
             self._n_running = len(names)
             try:
-                with closing(self._run({name: wanted[name] for name in names})) as ended:
+                with closing(self._run({x: wanted[x] for x in names}, n_attempts)) as ended:
                     for name, problem in ended:
                         self._take(name, problem, names)
                         self._n_running -= 1
             finally:
                 self._n_running = 0
-        # neighbours in the list are compared, so the order is not that in which jobs happen to end
-        order = {name: k for k, name in enumerate(wanted)}
-        frames = sorted(self.frames, key=lambda atoms: order.get(atoms.info[NAME], -1))
-        try:
-            check_label_units(_for_units(frames), str(store.path))
-        except QuorumError as error:
-            self.reject()
-            raise NeedsPerson(str(error)) from error
-        return [atoms for atoms in frames if atoms.info[NAME] in wanted]
 
     def missing(self, structures: Sequence[Atoms]) -> list[str]:
         """Names of the calculations of these structures that have neither ended nor failed."""
@@ -138,24 +176,27 @@ class Labeller:
             self.store.record.is_rejected = is_rejected
             self.store.save_record()
 
-    def calculate(self, atoms: Atoms, name: str) -> Atoms:
+    def calculate(self, atoms: Atoms, name: str, n_attempts: int = 1) -> Atoms:
         """The result of a structure, which is not kept; raises `NeedsPerson` if there is none."""
-        self.store.forget(name)
-        ((_, problem),) = self._run({name: atoms})
+        if not self.reference.submits_only:  # else an earlier start may have submitted it
+            self.store.forget(name)
+        ((_, problem),) = self._run({name: atoms}, n_attempts)
         try:
             if problem:
                 raise QuorumError(problem)
             return self.store.result_of(name)
         except (QuorumError, OSError) as error:
             folder = self.store.calculations / name
+            if self.reference.submits_only:
+                self.store.forget(name)
             raise NeedsPerson(f"{folder}: DFT failed because: {error}; fix it") from error
 
-    def calculate_aside(self, structures: Sequence[Atoms]) -> list[Atoms | str]:
+    def calculate_aside(self, structures: Sequence[Atoms], n_attempts: int) -> list[Atoms | str]:
         """The result of each structure, or why it has none. They stay in the folders of their
         calculations, and count for no budget."""
         wanted = {name_of(atoms): atoms for atoms in structures}
         results: dict[str, Atoms | str] = {}
-        with closing(self._run(wanted)) as ended:
+        with closing(self._run(wanted, n_attempts)) as ended:
             for name, problem in ended:
                 try:
                     results[name] = problem or self.store.result_of(name)
@@ -163,22 +204,40 @@ class Labeller:
                     results[name] = str(error)
         return [results[name_of(atoms)] for atoms in structures]
 
-    def _run(self, structures: dict[str, Atoms]) -> Generator[tuple[str, str], None, None]:
-        """Calculate structures side by side, and yield the name and the problem of each."""
-        settings, jobs = self._settings(), []
-        stamp = f"{settings.digest} {settings.comments}"
+    def _run(
+        self, structures: dict[str, Atoms], n_attempts: int
+    ) -> Generator[tuple[str, str], None, None]:
+        """Calculate structures in one batch, and yield the name and the problem of each."""
+        reference = self.reference
+        settings = self._settings()
+        defaults = {ELECTRONIC_TEMPERATURE: self.training_temperature_K}
+        jobs = []
         for name, atoms in structures.items():
-            folder = self.store.prepare(name, atoms)
-            words = self.code.words(folder / INPUT, folder / UNFINISHED)
-            jobs.append(Job(words, folder, stamp, self.code.keep_wave_functions, self._workers))
-        ended = side_by_side(jobs, self.executor, self.at_once, self.budget.left_s)
+            folder = self.store.prepare(name, bare(atoms, **defaults | atoms.info))
+            job = Job(
+                self.code.words(folder / INPUT, folder / UNFINISHED),
+                folder,
+                f"{settings.digest} {settings.comments}",
+                self.code.keep_wave_functions,
+                self._workers,
+                n_attempts,
+                reference.submits_only,
+            )
+            jobs.append(job)
+        ended = side_by_side(jobs, reference.executor, reference.at_once, self.budget.left_s)
+        queued: list[str] = []
         try:
             with closing(ended), progress(len(jobs), "DFT", "structures") as bar:
                 for job, problem in ended:
-                    yield job.folder.name, problem
-                    bar.update()
+                    if isinstance(problem, InQueue):
+                        queued += problem.split()
+                    else:
+                        yield job.folder.name, problem
+                        bar.update()
         except TimeoutError:
             raise OutOfTime from None
+        if queued:
+            raise Submitted(*sorted(queued, key=int))
 
     def _take(self, name: str, problem: str, batch: Sequence[str]) -> None:
         """Keep the result of a calculation, or the reason why there is none."""
@@ -243,9 +302,8 @@ class Labeller:
         """Make sure that the settings of DFT are those of the results; raises `OtherSettings`."""
         store, record = self.store, self.store.record
         has_begun, self._has_begun = self._has_begun, True
-        if not has_begun and (self._fails_too_often() or not store.frames):
-            for name in store.failures:
-                store.forget(name)
+        if not has_begun and (self._fails_too_often() or not store.frames) and store.failures:
+            store.forget_failures()
         now, kept = self._settings(), record.settings
         if kept and now.digest == kept.digest:
             return
@@ -303,14 +361,16 @@ class Labeller:
         and the first structures are too near to the ideal crystal to show all.
         """
         own = {atoms.info[NAME] for atoms in self.store.own}
-        newest = reversed(frames)
+        newest = [x for x in reversed(frames) if x.info.get(PURPOSE) != FINER_MESH]
         for kept in sorted(newest, key=lambda x: (abs(x.get_forces()).max() < _MOVED_EV_A, len(x))):
             name = kept.info[NAME]
             if (asked := self.store.input_of(name) if name in own else self.as_input(kept)) is None:
                 continue
             if self.n_left <= self._n_running:
                 raise OutOfTime
-            result = self.calculate(asked, f"again-{self._settings().digest[:10]}")
+            if ELECTRONIC_TEMPERATURE in kept.info:
+                asked.info[ELECTRONIC_TEMPERATURE] = kept.info[ELECTRONIC_TEMPERATURE]
+            result = self.calculate(asked, f"again-{self._settings().digest[:10]}", N_ATTEMPTS)
             self.store.record.n_compared += 1
             self.store.save_record()
             return _differences(result, kept)

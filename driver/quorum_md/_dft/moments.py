@@ -11,10 +11,19 @@ from ..arrays import Array
 from .inputs import MOMENTS, stated
 
 RESULTS = ("magmoms", "magmom")  # of the atoms, and of the cell, in Bohr magnetons
+_OTHER_COLUMNS = (*RESULTS, "initial_magmom", "magnetic_moments")
 _NONE = 0.05  # a cell whose moments are all smaller is not magnetic
 _MAGNETIC = 0.25  # least usual moment of a magnetic site, over the largest; the others are induced
 # least moment of an atom, and least mean of its kind of site, over the usual moment
 _LEAST_OF_ATOM, _LEAST_OF_SITES = 0.2, 0.5
+
+
+def read_initial_moments(cell: Atoms) -> Array:
+    """Return the initial moments in the file of a crystal, or the final ones in an output."""
+    columns = cell.arrays | (cell.calc.results if cell.calc else {})
+    others = [x for key, x in columns.items() if key.lower() in _OTHER_COLUMNS and np.ndim(x)]
+    is_output = others and not cell.has(MOMENTS)
+    return np.array(others[0] if is_output else cell.get_initial_magnetic_moments(), float)
 
 
 def moments_of(atoms: Atoms) -> Array | None:
@@ -34,6 +43,12 @@ def moments_of(atoms: Atoms) -> Array | None:
     if "magmom" in results and total > _NONE:
         return np.asarray(sizes * np.linalg.norm(results["magmom"]) / total)
     return None
+
+
+def is_magnetic(result: Atoms) -> bool:
+    """Return whether a result has initial magnetic moments, or DFT has found some."""
+    found = result.calc.results.get("magmoms", 0.0) if result.calc else 0.0
+    return MOMENTS in stated(result) or bool(np.abs(found).max() > _NONE)
 
 
 def _sites(atoms: Atoms) -> list[tuple[int, float]]:

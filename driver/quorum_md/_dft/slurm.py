@@ -29,6 +29,12 @@ def _ask(*words: str) -> str | None:
     return None
 
 
+def find_submitted(printed: str) -> list[str]:
+    """Return the numbers of the jobs in the output of sbatch, also with its option --parsable."""
+    alone = re.fullmatch(r"(\d+)(?:;\S+)?\n", printed) if shutil.which("sbatch") else None
+    return [alone[1]] if alone else SUBMITTED.findall(printed)
+
+
 def jobs_of(folder: Path, printed: str) -> dict[str, str]:
     """State of the user's jobs that work in a folder or are named in a command's output, by their
     number, the newest last."""
@@ -63,3 +69,15 @@ def output_files(number: str) -> list[Path]:
     text = _ask("scontrol", "show", "job", number) or ""
     names = re.findall(r"^\s*Std(?:Out|Err)=(.+)", text, re.MULTILINE)
     return [Path(name.replace("%j", number)) for name in dict.fromkeys(names)]
+
+
+def read_usage(folder: Path) -> tuple[float, float] | None:
+    """Return run time and core time in s of the newest job in a folder, if Slurm remembers one."""
+    jobs = jobs_of(folder, "")
+    text = _ask("scontrol", "show", "job", [*jobs][-1]) if jobs else None
+    found = re.search(r"(?s)RunTime=(?:(\d+)-)?(\d+):(\d+):(\d+).*NumCPUs=(\d+)", text or "")
+    if found is None:
+        return None
+    days, hours, minutes, seconds, n_cores = map(int, found.groups("0"))
+    run_time_s = max(1, 60 * (60 * (24 * days + hours) + minutes) + seconds)
+    return run_time_s, n_cores * run_time_s

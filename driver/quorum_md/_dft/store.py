@@ -7,6 +7,7 @@ dft/settings.json   the settings of DFT to which the results belong
 
 from __future__ import annotations
 
+import copy
 import re
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
@@ -24,8 +25,9 @@ from ..structures._write import write_frames
 from ..structures.labels import take_results
 from ..structures.read import read_frames
 from . import moments
-from .inputs import bare, for_dft, name_of, without_k_points
-from .jobs import INPUT, OUTPUT, STAMP, UNFINISHED
+from .electrons import RECORDED_KEYS, record_output
+from .inputs import RELAX_AT, bare, describe_k_points, for_dft, name_of, without_k_points
+from .jobs import ATTEMPTS, INPUT, OUTPUT, STAMP, UNFINISHED, read_failed_attempts
 from .match import matched
 from .settings import Settings
 
@@ -107,15 +109,23 @@ class Store:
         path, asked = self.calculations / name / OUTPUT, self.input_of(name)
         stamp = path.with_name(STAMP)  # it is written as the calculation begins
         since_s = stamp.stat().st_mtime if stamp.exists() else 0
-        (result,) = _with_results(read_frames(path, "-1"), path)
-        check_calculation(result, path.parent.rglob("*"), since_s)
+        (written,) = read_frames(path, "-1")
+        described = written.copy()  # it keeps both energies, which tell the electronic entropy
+        described.calc = copy.deepcopy(written.calc)
+        (result,) = _with_results([written], path)
+        record_output(described, check_calculation(result, path.parent.rglob("*"), since_s))
         if "forces" not in result.calc.results:
             raise QuorumError("the output has no forces")
         if not all(np.isfinite(values).all() for values in result.calc.results.values()):
             raise QuorumError("the output has numbers that are not finite")
         if not np.any(result.calc.results.get("stress", 1)):  # zeros in place of none
             del result.calc.results["stress"]
-        return matched(bare(asked, **without_k_points(asked.info) | {NAME: name}), result)
+        info = without_k_points(asked.info) | describe_k_points(asked) | {NAME: name}
+        info |= {key: described.info[key] for key in RECORDED_KEYS if key in described.info}
+        if RELAX_AT in info and np.array_equal(asked.numbers, result.numbers):
+            asked.set_cell(result.cell)
+            asked.positions = result.positions
+        return matched(bare(asked, **info), result)
 
     def add(self, frames: Sequence[Atoms]) -> None:
         """Keep results."""
@@ -126,12 +136,29 @@ class Store:
         """Keep the reason why a calculation has no result."""
         write_atomically(self.calculations / name / FAILED, f"{reason}\n")
 
+    def can_repeat(self, name: str, n_attempts: int) -> bool:
+        """Return whether a calculation has left no output, in fewer than `n_attempts` attempts."""
+        folder = self.calculations / name
+        n_failed = len(read_failed_attempts(folder))
+        return 0 < n_failed < n_attempts and not (folder / OUTPUT).exists()
+
+    def reopen(self, name: str) -> None:
+        """Let a failed calculation have its remaining attempts."""
+        (self.calculations / name / FAILED).unlink(missing_ok=True)
+
     def forget(self, name: str) -> None:
         """Forget the failure or the output of a calculation, so that it is made again."""
         folder = self.calculations / name
         with writing(folder, CONTINUE):
-            for file in (OUTPUT, UNFINISHED, FAILED):
+            for file in (OUTPUT, UNFINISHED, FAILED, ATTEMPTS):
                 (folder / file).unlink(missing_ok=True)
+
+    def forget_failures(self) -> None:
+        """Give all calculations without a result their attempts anew."""
+        for name in self.failures:
+            self.forget(name)
+        for path in self.calculations.glob(f"*/{ATTEMPTS}"):
+            path.unlink()
 
     def distrust(self, name: str) -> None:
         """Note that the settings of a calculation are not known, so that it is made again."""

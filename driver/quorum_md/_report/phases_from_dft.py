@@ -65,11 +65,12 @@ def _methods_of_search(loop: DiagramLoop) -> list[Sentence]:
         return []
     n_files, settings = sum(not x.prototype for x in relaxed), loop.settings
     numbers = {"common prototype": len(relaxed) - n_files, "given structure": n_files}
+    pressures = listed([f"{x:.3g}" for x in loop.search.pressures_GPa])
     candidates = listed([count(n, noun) for noun, n in numbers.items() if n])
     return [
         Sentence(
             f"The crystals were chosen from {candidates}, by relaxation with "
-            f"{_reference_of(loop)} at {settings.state.pressure_GPa[0]:g} GPa; those within "
+            f"{_reference_of(loop)} at {pressures} GPa; those within "
             f"{settings.search.above_hull_meV:g} meV per atom of the convex hull of the static "
             "enthalpies were kept"
         )

@@ -1,11 +1,12 @@
 """The results, methods and evidence of a correction to DFT, which several reports have."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from typing import Any
 
 from ..verification import Verification
 from ..verification._inner import ends_of_tie_lines, figure
 from . import papers
-from .content import Picture, Row, Sentence, Table, count
+from .content import Picture, Row, Sentence, Table, count, listed
 from .results import dft_table
 
 
@@ -52,10 +53,38 @@ def methods_of_verification(verification: Verification, where: str) -> Iterator[
             "pair and triplet descriptors, which was evaluated along the run, and its residual was "
             "measured by cross-validation"
         )
+    yield from _describe_settings(verification._cells)
     yield Sentence(
         "The stated error combines that of the finite number of single points with that of the "
         "runs and of the truncated expansion"
     )
+
+
+def _describe_settings(cells: Sequence[dict[str, Any]]) -> Iterator[Sentence]:
+    """Yield sentences on the code, the smearing and the k-points, as far as they are known."""
+
+    def list_values(key: str) -> str:
+        return listed([*dict.fromkeys(cell[key].replace("x", "×") for cell in cells if cell[key])])
+
+    if cells and cells[0]["settings"]:
+        yield Sentence(f"The output of DFT stated these settings ({cells[0]['settings']})")
+    if cells and all(cell["electronic_entropy_k"] is not None for cell in cells):
+        yield Sentence(
+            "The electronic free energy was included by Fermi–Dirac occupations at the temperature "
+            "of each cell, and its temperature dependence by the Sommerfeld expansion"
+        )
+    elif cells:
+        yield Sentence(
+            "No electronic free energy at the temperature of the ions was added to the reference"
+        )
+    if any(cell["k_correction_meV"] is not None for cell in cells):
+        yield Sentence(
+            f"The free energies were corrected from the k-point meshes {list_values('k_points')} "
+            f"to {list_values('finer_k_points')} (all with Γ) by a few frames of each cell, and "
+            "the error of that correction was added to that of the runs"
+        )
+    elif any(cell["k_points"] or cell["settings"] for cell in cells):
+        yield Sentence("The error of the k-points was not measured")
 
 
 def evidence_of_verification(verification: Verification) -> Table:

@@ -1,12 +1,11 @@
 """The methods and the files of active learning, which `learn` and `phases` with [dft] share."""
 
-import ast
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from .._dft.labeller import Labeller
 from .._model_notes import fitted_cutoff_A
+from ..learning._inner import make_reference
 from ..models.compiled import _needs_kspace
 from ..toml_input import InputFile
 from . import papers
@@ -57,34 +56,8 @@ def papers_on_calculator(file: InputFile[Any]) -> list[papers.Paper]:
 
 
 def calculator_of(file: InputFile[Any]) -> str:
-    """The calculator as its file makes it, "SevenNetCalculator('7net-0')", if it makes only one.
-
-    Otherwise it is as the run file names it, "dft.py:calculator".
-    """
-    made: set[str] = set()
-    with suppress(OSError, SyntaxError, ValueError):
-        if script := _script_of(file):
-            made = _calculators_in(script.read_bytes())
-    return made.pop() if len(made) == 1 else str(file.settings.dft.calculator)
-
-
-def _calculators_in(source: bytes) -> set[str]:
-    """The calls of imported calculators, with their constant positional arguments and model."""
-    nodes = [*ast.walk(ast.parse(source))]
-    imported = {
-        x.asname or x.name: x.name
-        for node in nodes
-        if isinstance(node, ast.ImportFrom)
-        for x in node.names
-        if "calculator" in f"{node.module}.{x.name}".lower() and not x.name.endswith("Profile")
-    }
-    calls = set()
-    for call in (x for x in nodes if isinstance(x, ast.Call)):
-        if name := imported.get(ast.unparse(call.func)):
-            given = [*call.args, *(x.value for x in call.keywords if x.arg == "model")]
-            texts = [repr(x.value) for x in given if isinstance(x, ast.Constant)]
-            calls.add(f"{name}({', '.join(texts)})" if texts else name)
-    return calls
+    """The name of the calculator of a run file, such as "SevenNetCalculator('7net-0')"."""
+    return make_reference(file).name
 
 
 def _script_of(file: InputFile[Any]) -> Path | None:

@@ -11,6 +11,7 @@ from ..files import STOPPED
 from ..mpi import run_on_all
 from ..phases import run
 from ..phases._inner import (
+    PhasesInput,
     checked,
     describe,
     figure,
@@ -23,7 +24,7 @@ from ..phases._inner import (
     status,
     write_tables,
 )
-from ..toml_input import _has_teacher
+from ..toml_input import _check_all_keys, _has_teacher
 from . import write_report
 from ._page_option import asks_for_page, write_page
 from .simulations import tell
@@ -36,13 +37,19 @@ def run_phases(args: argparse.Namespace) -> int:
         raise QuorumError(
             "--json, --plot and --report: are for results; leave out --check, --status, --only"
         )
+    if args.dft and not args.check:
+        raise QuorumError("--dft: is a part of --check; give both")
 
     if _has_teacher(path):
         from ._phases_from_dft import run_from_dft
 
         return run_from_dft(args)
+    if args.dft or args.submit:
+        option = "--dft" if args.dft else "--submit"
+        raise QuorumError(f"{option}: is for a run file with [dft], which {path} lacks; remove it")
 
     def look(world: Any) -> int:
+        _check_all_keys(path, PhasesInput)
         file = read_phases(path)
         system, _, facts = checked(file, read_choices(file.folder), world)
         if world.rank == 0:

@@ -22,14 +22,18 @@ def run_from_dft(args: argparse.Namespace) -> int:
     path = args.input
     if args.only is not None:
         raise QuorumError("--only: is not for a run file with [dft]; give ranks in [run]")
-    if args.check or args.status:
-        return (report.check if args.check else report.status)(path, tell)
+    if args.status:
+        return report.status(path, tell)
     try:
         with _signals_as_ctrl_c(), redirect_stdout(sys.stderr if args.json == "-" else sys.stdout):
             if _early_signal.noted:
                 raise KeyboardInterrupt
+            if args.check:
+                return report.check(path, tell, args.dft)
             code, loop = (
-                (0, report.opened(path)) if args.analyse else opened_and_run(path, None, tell)
+                (0, report.opened(path))
+                if args.analyse
+                else opened_and_run(path, None, tell, args.submit)
             )
             verified = loop.result() if loop and code != PERSON else None
     except KeyboardInterrupt:
@@ -39,7 +43,8 @@ def run_from_dft(args: argparse.Namespace) -> int:
         if args.analyse and loop:
             print(loop.sentence(), file=sys.stderr)
             code = 1
-        if args.json or args.plot or asks_for_page(args):
+        is_waiting = args.submit and code == STOPPED
+        if (args.json or args.plot or asks_for_page(args)) and not is_waiting:
             warn("--json, --plot and --report: nothing is written, as no diagram is verified")
         return code
     lines, is_lacking = report.lines(loop, verified)

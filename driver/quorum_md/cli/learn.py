@@ -57,19 +57,25 @@ def run_learn(args: argparse.Namespace) -> int:
 
 @contextmanager
 def _signals_as_ctrl_c() -> Iterator[None]:
-    """Let the signals of a batch system raise KeyboardInterrupt, so that DFT codes end too."""
+    """Let the signals of a batch system raise KeyboardInterrupt, so that local DFT ends too."""
+    from .._dft.jobs import Suspended
+
+    def suspend(*_: Any) -> None:
+        raise Suspended
+
     numbers = [signal.SIGTERM, signal.SIGUSR1]
     if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as under nohup
         numbers.append(signal.SIGHUP)
-    before = {number: signal.signal(number, signal.default_int_handler) for number in numbers}
+    before = {number: signal.signal(number, suspend) for number in numbers}
     hook, main = sys.unraisablehook, threading.get_ident()
 
     def repeat(lost: Any) -> None:
         """Python drops an exception that is raised within a finaliser."""
-        if lost.exc_type is not KeyboardInterrupt:
+        if not issubclass(lost.exc_type, KeyboardInterrupt):
             hook(lost)
             return
-        threading.Timer(0.05, signal.pthread_kill, (main, signal.SIGTERM)).start()
+        number = signal.SIGTERM if lost.exc_type is Suspended else signal.SIGINT
+        threading.Timer(0.05, signal.pthread_kill, (main, number)).start()
 
     sys.unraisablehook = repeat
     try:

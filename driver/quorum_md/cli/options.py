@@ -531,6 +531,8 @@ def _add_phases(parser: Parser, add: Add) -> None:
     one(
         "--only", "--job", metavar="PHASE", help="run the first jobs of this phase (name or number)"
     )
+    one("--submit", action="store_true", help="with [dft]: exit once a batch of jobs is queued")
+    add("--dft", action="store_true", help="with --check: time one calculation, estimate the cost")
     add("--json", **_SHARED["--json"], nargs="?", const="-")
     add_figure(add, "draw the free energies or the diagram: .png, .pdf or .svg")
     add_shared(add, "--report")

@@ -96,6 +96,8 @@ def write_inputs(
         names = {f"{kind}.toml": f"runs/dft/{kind}.toml", "dft.py": f"runs/dft/{code}.py"}
         if code not in _FOUNDATION_MODELS:
             names |= {"label.py": "runs/dft/label.py", "dft.sh": "slurm/dft.sh"}
+            if kind == "phases":
+                names["phases_dft.sh"] = "slurm/phases_dft.sh"
         elif kind == "learn":
             del names["learn.toml"]  # the usual one has no k-points
         own = {Path(folder, name): inputs / source for name, source in names.items()}

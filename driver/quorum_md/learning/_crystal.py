@@ -9,8 +9,9 @@ import numpy as np
 from ase import Atoms
 from ase.build import make_supercell
 
-from .._dft.inputs import K_POINTS, MOMENTS, STATED, bare, stated
+from .._dft.inputs import K_POINTS, STATED, bare, stated
 from .._dft.match import SAME_A, nearest_atoms
+from .._dft.moments import read_initial_moments
 from .._material import cells
 from .._material.symmetry import freedom_of
 from .._reasons import problem_in
@@ -23,7 +24,6 @@ from ._state.formats import ROUNDS, ROUNDS_FORMAT
 from .cells import k_points, scaled
 from .input import LearnFile, StructureTable
 
-_OTHER_MOMENTS = ("magmoms", "magmom", "initial_magmom", "magnetic_moments")  # names of columns
 _MOST_STRAIN = 0.25  # of a structure against the supercell that it comes from
 
 
@@ -47,10 +47,7 @@ def read_cell(file: LearnFile, table: str = "structure") -> Atoms:
     if "density" in file.settings.average._names and not is_natural:
         text = "has isotopes, but the runs take natural masses; average volume in place of density"
         raise file.error(table, f"file: {name}: {text}")
-    columns = atoms.arrays | (atoms.calc.results if atoms.calc else {})
-    others = [x for key, x in columns.items() if key.lower() in _OTHER_MOMENTS and np.ndim(x)]
-    if others and not atoms.has(MOMENTS):  # the file is an output of DFT
-        atoms.set_initial_magnetic_moments(others[0])
+    atoms.set_initial_magnetic_moments(read_initial_moments(atoms))
     if not all(np.isfinite(values).all() for values in stated(atoms).values()):
         raise file.error(table, f"file: {name}: has moments or charges that are not finite")
     return bare(atoms)

@@ -1,12 +1,14 @@
 """All that other packages may use of `quorum learn`, beside the names that users get."""
 
 from ._diagram import report as diagram_report
-from ._diagram.loop import DiagramLoop, opened_and_run
+from ._diagram.loop import DiagramLoop
+from ._diagram.start import opened_and_run
 from ._diagram.template import for_formula
 from ._diagram.verified import VerifiedDiagram
 from ._figure import errors_figure
 from ._loop import PERSON
 from ._plan import make_plan
+from ._reference import make_reference
 from ._report import check, numbers, status
 from ._state.folder import Folder
 from ._state.rounds import model_of
@@ -23,6 +25,7 @@ __all__ = [
     "errors_figure",
     "for_formula",
     "make_plan",
+    "make_reference",
     "model_of",
     "numbers",
     "opened_and_run",

@@ -18,12 +18,15 @@ import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
-from .._dft.labeller import OtherSettings
+from .._dft.jobs import find_unfinished
+from .._dft.labeller import OtherSettings, Submitted
+from .._dft.store import CALCULATIONS
 from .._reasons import Kind, kind_of, problem_in
-from ..checks import duration_s
+from ..checks import _duration_words, duration_s
 from ..errors import QuorumWarning
-from ..files import STOPPED, read_json, write_json
+from ..files import STOPPED, _is_locked, read_json, write_json
 from ..lammps import plugin
+from ..structures._write import write_frames
 from ..toml_input import InputFile
 from .labels import LABELS, Labels, NeedsPerson, OutOfTime
 
@@ -31,6 +34,8 @@ if TYPE_CHECKING:
     from ..models import Potential
 
 MET, PERSON = 0, 4  # exit codes, beside STOPPED for a budget that is spent
+LOCK = ".lock"
+_TRAINING_DATA = "training.extxyz"
 _SPREAD_MAX = 3.0  # largest spread of the members in a run, over the largest one in the data
 
 
@@ -79,6 +84,8 @@ class Loop(ABC):
             while not self.is_done:
                 if lines := self._step():
                     self.tell("\n".join(lines))
+        except Submitted:
+            raise
         except OutOfTime:
             code = STOPPED
         except NeedsPerson as error:
@@ -87,6 +94,7 @@ class Loop(ABC):
         finally:
             self.labels._labeller.close()
             self._leave()
+        self._write_training_data()
         self.tell(self.sentence())
         return code
 
@@ -110,6 +118,12 @@ class Loop(ABC):
     def _rng(self, *numbers: int) -> Generator:
         return np.random.default_rng([self.file.settings.run.seed, *numbers])
 
+    def _write_training_data(self) -> None:
+        """Write the results that may be fitted together into a file, unless they are all."""
+        frames = self.labels._labeller.training_frames
+        if 0 < len(frames) < len(self.labels.frames):
+            write_frames(self.file.folder / _TRAINING_DATA, frames)
+
     def _fit_to(
         self,
         training: Sequence[Atoms],
@@ -118,6 +132,7 @@ class Loop(ABC):
         number: int,
         epochs: int,
         energy_weight: float | None,
+        weight_decay: float | None = None,
         **options: Any,
     ) -> dict[str, Any]:
         """Fit the committee of a round, unless it is there; returns the report of the fit."""
@@ -140,13 +155,33 @@ class Loop(ABC):
                 shown=True,
                 files=[str(Path(settings.output.folder, LABELS))] * len(training),
                 kept_state=path.with_suffix(".training"),
-                training=Training(epochs=epochs, final_energy_weight=energy_weight),
+                training=Training(
+                    epochs=epochs, final_energy_weight=energy_weight, weight_decay=weight_decay
+                ),
                 **{"cutoff_A": settings.committee.cutoff_A, **options},
             )
         result.save(path)
         write_json(report, result.numbers())
         path.with_suffix(".training").unlink(missing_ok=True)
         return result.numbers()
+
+
+def describe_activity(folder: Path) -> list[str]:
+    """Return sentences on a run that is active in a folder, and on its unfinished calculations."""
+    sentences = ["a run is active in this folder"] if is_active(folder) else []
+    places = [folder / CALCULATIONS, *folder.glob(f"search/{CALCULATIONS}-*")]
+    if unfinished := [x for place in places for x in find_unfinished(place)]:
+        age_s, oldest = max(unfinished)
+        sentences.append(
+            f"DFT calculations without a result yet: {len(unfinished)}; the oldest is {oldest}, "
+            f"started or submitted {_duration_words(max(age_s, 1))} ago"
+        )
+    return sentences
+
+
+def is_active(folder: Path) -> bool:
+    """Return whether a loop is running in a folder."""
+    return _is_locked(folder / LOCK)
 
 
 def end_of(file: InputFile[Any]) -> float:

@@ -26,11 +26,11 @@ from ..toml_input import InputFile
 from ._alloy import Alloy, alloy_of
 from ._crystal import barostat_of, is_crystal_of, read_cell
 from ._observable import resolved_observable
+from ._reference import make_reference
 from ._runs.by_phases import first_obstacle
 from ._runs.snapshots import CRYSTAL
 from .cells import k_points, large_cell, scaled, small_cells
 from .input import _TRANSITION, MELTING_POINT, LearnFile, _warn_of_unused_keys
-from .labels import _code_of
 
 RUN_ATOMS, BOX_ATOMS = 64, 500  # smallest numbers in runs of a crystal, and beside its melt
 _MELT_ATOMS = 16  # smallest number in a cell of a melt
@@ -206,7 +206,7 @@ def check_programs(file: LearnFile) -> None:
     _warn_of_unused_keys(file)
     _warn_of_long_step(file)
     try:
-        _code_of(file).check(file.folder / "dft" / "name")
+        make_reference(file).code.check(file.folder / "dft" / "name")
     except QuorumError as error:
         raise file.error("dft", str(error)) from error
     if run.engine == "i-pi" and not installed_version("ipi"):

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Callable
 from typing import Any
 
 import numpy as np
 
-from .._dft import moments
 from .._dft.inputs import K_POINTS, MOMENTS, mesh_of, stated
 from .._dft.labeller import NeedsPerson
+from .._dft.trial import time_calculation
 from .._material.symmetry import symmetry_of
 from .._reasons import without_advice
 from .._remedies import worded
@@ -20,7 +19,7 @@ from ..errors import QuorumError, few
 from ..files import STOPPED
 from ..lammps import plugin
 from ._goals import goal_of
-from ._loop import MET, PERSON
+from ._loop import MET, PERSON, describe_activity, is_active
 from ._plan import Plan, check_programs, make_plan
 from ._state.folder import Folder
 from ._state.rounds import Value, model_of, read_rounds
@@ -30,7 +29,6 @@ from .input import _REMEDIES, LearnFile
 from .loop import _N_CHECKED, _least_calculations
 
 Tell = Callable[[str], None]
-_TRIAL = "trial"  # name of the calculation of --dft
 
 
 def status(file: LearnFile, tell: Tell) -> int:
@@ -39,7 +37,8 @@ def status(file: LearnFile, tell: Tell) -> int:
     rounds = read_rounds(file, folder.rounds.dft)
     for number in range(len(rounds.rounds)):
         tell("\n".join(rounds.lines(number)))
-    tell(folder.sentence())
+    next_step = [] if is_active(file.folder) else [folder.sentence()]
+    tell("\n".join([*describe_activity(file.folder), *next_step]))
     return MET if folder.is_done else STOPPED
 
 
@@ -96,7 +95,7 @@ def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
     goal = goal_of(plan, folder)
     if plan.second:
         tell(f"second crystal: {_cell(plan.second)}; DFT: {_calculations(plan.second)}")
-    for line in goal.method_lines:
+    for line in [*goal.method_lines, *goal.describe_reference()]:
         tell(line)
     settings = labeller.read_settings()
     names = ", ".join(settings.scripts | settings.data) or "no file"
@@ -156,25 +155,7 @@ def _calculations(plan: Plan) -> str:
 
 
 def _try_dft(folder: Folder, plan: Plan, tell: Tell) -> float:
-    """Calculate a cell with displaced atoms, as most are; returns its seconds.
-
-    The result is not kept with the others, so that the settings may still change.
-    """
+    """Calculate a cell with displaced atoms, as most are; returns its seconds."""
     rng = np.random.default_rng(0)
     cell = plan.alloy.arranged(plan.cells[0], rng) if plan.alloy else plan.cells[0]
-    atoms = near_structures(cell, 3, rng)[-1]
-    trial = folder.labeller.store.calculations / _TRIAL
-    tell(f"one calculation runs in {trial}")
-    began = time.monotonic()
-    result = folder.labeller.calculate(atoms, _TRIAL)
-    seconds = time.monotonic() - began
-    if reason := moments.other_state(result, []):
-        raise NeedsPerson(f"{trial}: {reason}")
-    parts = [f"{result.get_potential_energy() / len(result):.4f} eV per atom", "forces"]
-    parts.append("stress" if "stress" in result.calc.results else "no stress")
-    if (values := moments.moments_of(result)) is not None:
-        parts.append(f"moments from {values.min():.2f} to {values.max():.2f} μB")
-    elif MOMENTS in stated(result):
-        parts.append("no magnetic moments, so that a collapsed state would pass")
-    tell(f"it took {_duration_words(seconds)}: {', '.join(parts)}")
-    return seconds
+    return time_calculation(folder.labeller, near_structures(cell, 3, rng)[-1], tell).seconds

@@ -7,13 +7,12 @@ from collections.abc import Callable, Sequence
 
 from ase import Atoms
 
-from .._dft.inputs import name_of
-from .._dft.store import NAME
 from .._limits import SINGLE_POINTS
-from ..verification._inner import Sample
+from ..verification._inner import BatchPlan, Sample, fill_samples
 from ._goals import Goal
 from ._goals.study import Study
 from ._state.verified import Record, n_points_of
+from .labels import Labels
 
 _HELD_OUT = 4  # one in so many single points judges later fits, and the others are fitted to
 
@@ -28,45 +27,41 @@ def measure(goal: Goal, study: Study, record: Record) -> list[Atoms]:
         The results for the first run.
     """
     dft, samples = goal.settings.dft, [sample for sample, _ in study.samples]
-    n, results = n_points_of(dft), list[Atoms]()
-    n_paid = (dft.calculations - record.n_before) // len(samples)
+    n = n_points_of(dft)
+    n_paid = (dft.calculations - record.n_before) // len(samples) - goal.n_extra
     n_most = min(SINGLE_POINTS, n_paid, *(len(sample.choice) for sample in samples))
     while True:
         goal.folder.tell(f"  DFT of {n} frames of {samples[0].n_atoms} atoms from each small run")
-        results += fill(study.samples, goal.for_dft, goal.folder.labels._compute_all, n)
+        fill(study.samples, goal.for_dft, goal.folder.labels, n, goal.batch_plan)
         record.corrections = study.corrections()
         record.n_single_points = sum(len(sample.points) for sample in samples)
         record.n_atoms = samples[0].n_atoms
         record.force_error = max(sample.difference().force_error for sample in samples)
         n_needed = _n_needed(goal, record, n)
         if not n < n_needed <= n_most:
-            return results
+            return [*samples[0].results.values()]
         n = min(n_most, 2 * n, max(n + 5, int(n_needed)))
 
 
 def fill(
     samples: Sequence[tuple[Sample, str]],
     for_dft: Callable[[Atoms, str], Atoms],
-    compute: Callable[[Sequence[Atoms]], list[Atoms]],
+    labels: Labels,
     n: int,
-) -> list[Atoms]:
-    """Give n single points to each sample, of some kind; returns the new results of the first."""
-    first = []
-    while wanted := [(x, kind, *pair) for x, kind in samples for pair in x.wanted(n)]:
-        structures = []
-        for sample, kind, row, frame in wanted:
-            structures.append(atoms := for_dft(frame, kind))
-            is_held_out = sample.choice.index(row) % _HELD_OUT == 0
-            atoms.info |= {"config_type": kind, "held_out": is_held_out}
-        results = {x.info[NAME]: x for x in compute(structures)}
-        for (sample, _, row, _), atoms in zip(wanted, structures, strict=True):
-            if (result := results.get(name_of(atoms))) is None:
-                sample.fail(row, name_of(atoms))
-                continue
-            sample.add(row, result)
-            if sample is samples[0][0]:
-                first.append(result)
-    return first
+    plan: BatchPlan,
+) -> None:
+    """Give n single points to each sample, whose structures are of the kind beside it."""
+    kinds = {id(sample): kind for sample, kind in samples}
+
+    def prepare(sample: Sample, row: int, frame: Atoms) -> Atoms:
+        kind = kinds[id(sample)]
+        atoms = for_dft(frame, kind)
+        atoms.info |= {"config_type": kind, "held_out": sample.choice.index(row) % _HELD_OUT == 0}
+        return atoms
+
+    for sample, _ in samples:
+        sample.ordered_below_K = labels._labeller.reference.ordered_below_K
+    fill_samples([sample for sample, _ in samples], n, plan, prepare, labels._compute_all)
 
 
 def _n_needed(goal: Goal, record: Record, n: int) -> float:

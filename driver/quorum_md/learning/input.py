@@ -149,6 +149,8 @@ class Dft:
     reuse_process: bool = False
     # of each run of the verification, at least: 20 if left out; 0: a check by three structures
     single_points: int | None = None
+    # Curie or Néel temperature of a magnetic material; transitions above it are doubtful
+    ordered_below_K: float = 0.0
 
     def __post_init__(self) -> None:
         expect(bool(self.command) != bool(self.calculator), "command", self.command, "one of "
@@ -165,6 +167,7 @@ class Dft:
         for name in ("atoms", "at_once", "calculations"):
             at_least(name, getattr(self, name))
         at_least("check_atoms", self.check_atoms, 0)
+        expect(self.ordered_below_K >= 0, "ordered_below_K", self.ordered_below_K, "0 K or more")
         good = not self.single_points or USUAL_POINTS <= self.single_points <= _limits.SINGLE_POINTS
         expected = f"{USUAL_POINTS} to {_limits.SINGLE_POINTS}, or 0 for no verification"
         expect(good, "single_points", self.single_points, expected)

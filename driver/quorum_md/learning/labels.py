@@ -12,13 +12,14 @@ import numpy as np
 from ase import Atoms
 
 from .._dft import inputs, store
-from .._dft.code import Code
 from .._dft.jobs import Job
 from .._dft.labeller import Budget, Labeller, NeedsPerson, OtherSettings, OutOfTime
+from .._dft.reference import Reference
 from ..errors import warn
 from ..files import sha256_of
 from ..toml_input import InputFile
 from ._crystal import as_input, read_cell
+from ._reference import make_reference
 from .input import LearnFile
 
 __all__ = ["K_POINTS", "LABELS", "Labels", "NeedsPerson", "OutOfTime"]
@@ -37,6 +38,7 @@ class Labels:
         executor: Executor | None,
         end: float,
         tell: Callable[[str], None] = warn,
+        _reference: Reference | None = None,
     ) -> None:
         self.file, self.executor, self.end = file, executor, end
         dft, self._store = file.settings.dft, store.Store(file.folder)
@@ -47,15 +49,12 @@ class Labels:
         structures, as_given = self._structures()
         named = (Path(file.path).name, *structures, dft.results)
         self._labeller = Labeller(
-            _code_of(file),
+            _reference or make_reference(file, executor),
             self._store,
             Budget(dft.calculations, end),
-            dft.at_once,
-            executor,
             [file.place(name) for name in named if name],
             tell,
             as_given,
-            dft.stress,
         )
 
     def _structures(self) -> tuple[list[str], Callable[[Atoms], Atoms | None]]:
@@ -89,14 +88,20 @@ class Labels:
         Those beyond the budget, and `extra` calculations, are left out. Raises `OutOfTime` at the
         time limit, and `NeedsPerson` if too many fail or units cannot be right.
         """
+        return self._label(structures, extra, 0)
+
+    def _label(self, structures: Sequence[Atoms], extra: int, n_spare: int) -> list[Atoms]:
         try:
-            return self._labeller.label(structures, extra)
+            return self._labeller.label(structures, extra, n_spare)
         except OtherSettings as error:
             raise self.file.error("dft", f"{error} in [output]") from error
 
-    def _compute_all(self, structures: Sequence[Atoms]) -> list[Atoms]:
-        """Results of structures; raises `OutOfTime` if the budget ends before all are tried."""
-        results = self.compute(structures)
+    def _compute_all(self, structures: Sequence[Atoms], n_spare: int = 0) -> list[Atoms]:
+        """Results of structures; raises `OutOfTime` if the budget ends before all are tried.
+
+        Up to `n_spare` failed calculations are not repeated.
+        """
+        results = self._label(structures, 0, n_spare)
         if self._labeller.missing(structures):
             raise OutOfTime
         return results
@@ -115,13 +120,6 @@ class Labels:
         changed += [name for name in newer if name not in before]
         record.settings = replace(now, scripts=now.scripts | dict.fromkeys(changed, "former"))
         record.digests = [record.settings.digest]
-
-
-def _code_of(file: InputFile[Any]) -> Code:
-    """The DFT code that learn.toml names."""
-    dft = file.settings.dft
-    options = dft.keep_wave_functions, dft.reuse_process and bool(dft.calculator)
-    return Code(file.root, dft.command, dft.calculator, dft.python, *options)
 
 
 def _earlier_results(file: InputFile[Any]) -> list[Atoms]:
@@ -145,7 +143,9 @@ def is_held_out(atoms: Atoms) -> bool:
 def settings_of(file: LearnFile) -> dict[str, str]:
     """The command of DFT, its k-points, and the SHA-256 of each file that the command names."""
     dft = file.settings.dft
-    paths = {word: file.place(word) for word in _code_of(file).given_words if len(word) < 256}
+    paths = {
+        word: file.place(word) for word in make_reference(file).code.given_words if len(word) < 256
+    }
     digests = {word: sha256_of(path) for word, path in paths.items() if path.is_file()}
     mesh = " ".join(map(str, dft.k_points))
     return {"command": dft.command or dft.calculator, "k_points": mesh} | digests

@@ -34,9 +34,9 @@ from ._diagram import run_diagram
 from ._goals import Goal, Wanted, goal_of
 from ._goals.goal import HELD_OUT, N_FIRST, N_NEAR
 from ._goals.study import NotCovered, Study
+from ._loop import LOCK, Loop, end_of, largest_spread_eV
 from ._loop import MET as MET
 from ._loop import PERSON as PERSON
-from ._loop import Loop, end_of, largest_spread_eV
 from ._plan import Plan, check_programs, make_plan
 from ._runs.snapshots import HALTED, MELT, STRAINED_MELT, Conditions
 from ._state.folder import Folder
@@ -77,7 +77,7 @@ def learn(
         check_programs(file)
     with writing(file.folder, CONTINUE):
         file.folder.mkdir(parents=True, exist_ok=True)
-    with lock(file.folder / ".lock"):
+    with lock(file.folder / LOCK):
         return _Loop(file, plan, executor, tell).run()
 
 
@@ -135,6 +135,8 @@ class _Loop(Loop):
             return self._verify(record)
         if state.is_done:  # by an earlier check, as the budget lacks a verification
             return []
+        if record and (doubts := record.doubts_on_reference):
+            raise NeedsPerson(f"{self.file.folder}: the value is doubtful, as {doubts[0]}")
         if state.is_stuck:
             raise NeedsPerson(self.folder.sentence())
         if state.awaits_budget:
@@ -150,7 +152,7 @@ class _Loop(Loop):
         """Make ready for rounds: the engine, earlier results, and the volume of the crystal."""
         self._prepare(self.settings.run.engine == "lammps")
         self.tell(f"{self.settings.average._aim}; {self.goal.plan.runs_in_words}")
-        for line in self.goal.method_lines:
+        for line in [*self.goal.method_lines, *self.goal.describe_reference()]:
             self.tell(line)
         self.goal.relax()
 
@@ -282,7 +284,7 @@ class _Loop(Loop):
 
     def _fit(self, path: Path, number: int, most_epochs: float = math.inf) -> dict[str, Any]:
         """Fit a committee with the choices of the goal; returns the report of the fit."""
-        frames, goal = self.labels.frames, self.goal
+        frames, goal = self.folder.labeller.training_frames, self.goal
         held_out = [k for k, atoms in enumerate(frames) if goal.is_judge(atoms)]
         # frames of halted runs teach most; they judge the fit only as long as others are too few
         usual = [k for k in held_out if frames[k].info.get("config_type") != HALTED]
@@ -351,8 +353,8 @@ class _Loop(Loop):
         record.stage = ENDED
         state.save()
         lines = state.last_lines(entry)
-        if state.is_contradicted(entry):
-            lines.append("  DFT contradicts the committee; the next fit gets these single points")
+        if state.is_contradicted(entry) and not record.doubts_on_reference:
+            lines.append("  DFT contradicts the committee; another round follows")
         return lines
 
     def _noisy(self, entry: Round) -> list[Value]:

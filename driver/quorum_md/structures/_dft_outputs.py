@@ -30,7 +30,7 @@ from ._convergence import (
     format_of,
     steps_of,
 )
-from ._dft_settings import SETTINGS_KEY, settings_in
+from ._dft_settings import SETTINGS_KEY, find_gpaw_log, settings_in
 
 if TYPE_CHECKING:  # some commands do not need ASE
     from ase import Atoms
@@ -88,15 +88,19 @@ def read_dft_output(plain: str, kind: str, path: PathLike) -> list[Atoms]:
     return _complete(frames)
 
 
-def check_calculation(result: Atoms, files: Iterable[Path], since_s: float) -> None:
+def check_calculation(result: Atoms, files: Iterable[Path], since_s: float) -> Path | None:
     """Compare a result with the newest output of DFT among some files; see `check_newest_output`.
 
     Of a hybrid functional in pw.x, ASE takes the energy from before the exact exchange is added.
     Such a result gets the final energy.
+
+    Returns:
+        That output, or a log of GPAW; None if there is neither.
     """
+    files = [*files]
     path = check_newest_output(files, since_s)
     if path is None or not any("EXX-fraction" in line for line in lines_of(path, "an output")):
-        return
+        return path or find_gpaw_log(files, since_s)
     first = next(line for line in lines_of(path, "an output") if line.startswith("!"))
     first_eV = float(first.split()[-2]) * HARTREE_EV / 2
     final_eV = read_dft_output(str(path), "espresso-out", path)[-1].get_potential_energy()
@@ -104,6 +108,7 @@ def check_calculation(result: Atoms, files: Iterable[Path], since_s: float) -> N
     for name in ("energy", "free_energy"):
         if math.isclose(results.get(name, math.inf), first_eV, rel_tol=_SAME):
             results[name] = final_eV
+    return path
 
 
 def has_result(atoms: Atoms) -> bool:

@@ -6,7 +6,8 @@ The k-points are not among them, as they differ with the cell.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from .._reasons import Kind, Reason
@@ -40,12 +41,18 @@ _PATTERNS = {
         "ecutwfc": r"kinetic-energy cutoff += +(?P<value>[\d.]+)",
         "ecutrho": r"charge density cutoff += +(?P<value>[\d.]+)",
         "the functional": r"Exchange-correlation *=[^(]*\((?P<value>(?: *\d+){4})",
-        "the smearing": r"k points= *\d+ +(?P<value>\S+ smearing, width.*)",
+        "the smearing": r"k points= *\d+ +(?P<value>\S+ smearing, width.*|\(tetra.*)",
         "the pseudopotential": r"for +(?P<of>\w+) +read from file:\s+(?:.*/)?(?P<value>\S+)",
     },
     "aims-output": {
         "the functional": r"XC: (?:Using )?(?P<value>.+)",
         "the smearing": r"Occupation type: (?P<value>.+)",
+    },
+    "gpaw": {
+        "the cutoff in eV": r"(?:Cutoff energy|ecut): +(?P<value>[\d.]+)",
+        "the functional": r"(?:Using the |\bxc[:=] ?'?)(?P<value>[A-Za-z][\w-]+)(?: Exch|'|\n)",
+        "the smearing": r"(?P<value>(?:Fermi-Dirac|Marzari-Vanderbilt|Methfessel-Paxton)"
+        r"\W+width[=:] *[\d.]+)",
     },
     "cp2k": {
         "the cutoff in hartree": r"QS\| Density cutoff \[a.u.\]: +(?P<value>[\d.]+)",
@@ -60,8 +67,8 @@ _PATTERNS = {
 
 
 def settings_in(header: str, kind: str) -> str:
-    """The value of `SETTINGS_KEY` for an output in one of `FORMATS` that begins with this text."""
-    settings = {"the code": FORMATS[kind].code}
+    """The value of `SETTINGS_KEY` for the header of an output of GPAW, or in one of `FORMATS`."""
+    settings = {"the code": "GPAW" if kind == "gpaw" else FORMATS[kind].code}
     for name, pattern in _PATTERNS[kind].items():
         for match in re.finditer(pattern, header):
             value = re.sub(r"\d*\.\d+(?!\S)", lambda x: f"{float(x[0]):.4g}", match["value"])
@@ -70,13 +77,34 @@ def settings_in(header: str, kind: str) -> str:
     return "; ".join(f"{name}: {value}" for name, value in settings.items())
 
 
-def mixed_settings(frames: Sequence[Atoms], files: Sequence[str]) -> list[Reason]:
-    """A reason for each setting that differs among structures; `files` has the file of each."""
+def parse_settings(atoms: Atoms) -> dict[str, str]:
+    """Return the settings that `SETTINGS_KEY` of a structure states, by their names."""
+    parts = (part.partition(": ") for part in str(atoms.info.get(SETTINGS_KEY, "")).split("; "))
+    return {name: value for name, _, value in parts if name}
+
+
+def find_gpaw_log(files: Iterable[Path], since_s: float) -> Path | None:
+    """Find a log of GPAW among some files, unless it is from before the time `since_s`."""
+    for path in sorted(files):
+        if path.is_file() and path.stat().st_mtime >= since_s:
+            with open(path, "rb") as file:
+                if re.search(rb"(?im)^\W*gpaw[:-]", file.read(2000)):
+                    return path
+    return None
+
+
+def mixed_settings(
+    frames: Sequence[Atoms], files: Sequence[str], ignored: Collection[str] = ()
+) -> list[Reason]:
+    """A reason for each setting that differs among structures, unless its name is `ignored`.
+
+    `files` has the file of each structure.
+    """
     found: dict[str, dict[str, list[str]]] = {}  # files of the structures, by setting and value
     for atoms, file in zip(frames, files, strict=True):
-        for part in str(atoms.info.get(SETTINGS_KEY, "")).split("; "):
-            name, _, value = part.partition(": ")
-            found.setdefault(name, {}).setdefault(value, []).append(file)
+        for name, value in parse_settings(atoms).items():
+            if name not in ignored:
+                found.setdefault(name, {}).setdefault(value, []).append(file)
     if len(found.get("the code", ())) > 1:  # all else follows from it
         found = {"the code": found["the code"]}
     reasons = []

@@ -24,6 +24,13 @@ from ..phases import Transition, TriplePoint
 from ..phases._inner import PRESSURE, TEMPERATURE, Balance, State, responses_of, title_of
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA, thermal_energy_eV
 from ._phase_cells import Place, SmallCells
+from ._reference_terms import (
+    Terms,
+    estimate_k_point_error,
+    estimate_mesh_remainder,
+    judge_electrons,
+    sum_electronic_coefficients,
+)
 from ._sample import Sample
 from ._shifts import Shift
 from ._small_run import Judged, added, error_of_size, per_atom
@@ -172,6 +179,7 @@ class Moved(NamedTuple):
 
     of_driving: PlainResult  # its value in the model, with the error and verdict of the new state
     judged: Judged
+    k_point_error: float
 
 
 def moved(
@@ -185,9 +193,14 @@ def moved(
         factors = _factors(response, boundary.nodes, weights, cells)
         return added([shifts[x].times(factor) for x, factor in factors.items()], is_one_run=False)
 
+    def list_terms(response: Balance) -> Terms:
+        factors = _factors(response, boundary.nodes, boundary.weights, cells)
+        return [(samples[place], factor) for place, factor in factors.items()]
+
     axes, responses = boundary.axes, boundary.responses
     linear = np.array([summed(x, boundary.weights).shift.value[0] for x in responses])
-    step, gains, doubts = _root(boundary, linear)
+    electronic = np.array([sum_electronic_coefficients(list_terms(x)) for x in responses])
+    step, gains, doubts = _root(boundary, linear, electronic)
     found = []
     for axis, of_model, row, own in zip(axes, boundary.of_model, gains, responses, strict=True):
         response = Balance(
@@ -196,30 +209,44 @@ def moved(
         (_, parts, run_error), of_cells = summed(response, boundary.weights)
         errors = [run_error[0], summed(response, boundary.doubtful).shift.value[0]]
         errors.append(step[axis] * _error_of_slope(boundary, force_error, step))
-        factors = _factors(own, boundary.nodes, boundary.weights, cells)
         kelvin = float(boundary.weights @ np.array(boundary.nodes)[:, TEMPERATURE])
         size_error, of_size = error_of_size(
-            [(samples[x], factors[x]) for x in factors], n, kelvin if axis == TEMPERATURE else None
+            list_terms(own), n, kelvin if axis == TEMPERATURE else None
         )
-        errors.append(size_error)
+        terms = list_terms(response)
+        errors += [size_error, estimate_mesh_remainder(terms)]
         there = response.moved(step)
         of_driving = there.result(of_model.origin, of_model.mean)
         shift = Shift(step[[axis]], parts, np.array([math.hypot(*errors)]))
         of_step = _doubts_on_step(boundary, step, of_driving, cells)
-        found.append(Moved(of_driving, Judged(shift, [*of_cells, *of_size, *doubts, *of_step])))
+        whole_error = math.hypot(*errors, shift.point_error[0], of_driving.sampling_error)
+        of_electrons = judge_electrons(terms, whole_error, of_model.unit)
+        judged = Judged(shift, [*of_cells, *of_size, *doubts, *of_step, *of_electrons])
+        found.append(Moved(of_driving, judged, estimate_k_point_error(terms)))
     return found
 
 
-def _root(boundary: Boundary, linear: Array) -> tuple[Array, Array, list[Reason]]:
+def _root(
+    boundary: Boundary, linear: Array, electronic: Array
+) -> tuple[Array, Array, list[Reason]]:
     """The step (3,) to where the shifted sums vanish, by Newton's method; the derivatives of its
-    numbers by the `linear` shifts; and a doubt if there is no such state."""
+    numbers by the `linear` shifts; and a doubt if there is no such state.
+
+    Away from the temperature of the cells, the shifts change as `electronic` times T².
+    """
     axes, step = boundary.axes, np.zeros(3)
     offsets = linear - [x.value[0] for x in boundary.responses]
     kelvin = boundary.nodes[0][TEMPERATURE]
+    cells_K = boundary.weights @ np.array(boundary.nodes)[:, TEMPERATURE]
+    model_K = boundary.responses[0].parts[0][1].states[0, 0, TEMPERATURE]
     for _ in range(_MOST_STEPS):
         there = [x.moved(step) for x in boundary.responses]
-        gains = -np.linalg.pinv([[x.slope(axis)[0] for axis in axes] for x in there])
-        change = gains @ (offsets + [x.value[0] for x in there])
+        there_K = model_K + step[TEMPERATURE]
+        slopes = np.array([[x.slope(axis)[0] for axis in axes] for x in there])
+        slopes += np.outer(2 * electronic * there_K, np.equal(axes, TEMPERATURE))
+        gains = -np.linalg.pinv(slopes)
+        of_electrons = electronic * (there_K**2 - cells_K**2)
+        change = gains @ (offsets + of_electrons + [x.value[0] for x in there])
         step[axes] += change
         lowest_K = min(x.states[..., 0].min() for _, x in boundary.responses[0].parts)
         if not (np.linalg.det(gains) > 0 and -lowest_K < step[TEMPERATURE] < 3 * kelvin):

@@ -9,16 +9,19 @@ from typing import Any, NamedTuple
 
 from ase import Atoms
 
+from .._dft.electrons import RECORDED_KEYS, WIDTH_SETTINGS, read_smearing, record_output
+from .._dft.inputs import PURPOSE, USED_K_POINTS
 from .._dft.jobs import INPUT
 from ..errors import QuorumError, few, warn
 from ..structures._convergence import format_of_file
 from ..structures._dft_outputs import failure_of, has_result
-from ..structures._dft_settings import mixed_settings
+from ..structures._dft_settings import SETTINGS_KEY, mixed_settings
 from ..structures._dpdata import dpdata_format
 from ..structures.labels import _has_energy, take_results
 from ..structures.read import _read_without_options
 from ._sample import Sample
 
+_OF_DFT = (*RECORDED_KEYS, PURPOSE, USED_K_POINTS)  # keys in `info` that describe a calculation
 _OF_RESULTS = (".extxyz", ".xyz", ".traj")  # in a folder, these count if they have energies
 
 
@@ -55,6 +58,10 @@ def take(samples: Sequence[Sample], results: Any) -> str:
         except QuorumError as error:
             unread[file] = error
             continue
+        output = Path(file) if len(frames) == 1 and format_of_file(file) else None
+        for atoms in frames:
+            if output or SETTINGS_KEY not in atoms.info:
+                record_output(atoms, output)
         _label(file, frames)
         given += _judged(file, frames)
     if unread and not given:
@@ -150,13 +157,21 @@ def _distribute(samples: Sequence[Sample], given: Sequence[_Given]) -> None:
     good = [x for x, places in pairs if any(places) and not x.failure]
     if unknown := [x for x, places in pairs if not any(places) and not x.failure]:
         _refuse_or_warn(samples[0], unknown, len(good))
-    doubts = mixed_settings([x.atoms for x in good], [x.file for x in good])
+    is_thermal = all(
+        (smearing := read_smearing(result.atoms)) and smearing.is_thermal(sample.kT_eV)
+        for result, places in pairs
+        for sample, place in zip(samples, places, strict=True)
+        if place and not result.failure
+    )
+    ignored = WIDTH_SETTINGS if is_thermal else ()  # cells may differ in their temperature
+    doubts = mixed_settings([x.atoms for x in good], [x.file for x in good], ignored)
     for sample in samples:
         sample.doubts += doubts
     for own, places in pairs:
         keys = [(x, place) for x, place in zip(samples, places, strict=True) if place]
         if not own.failure:
             for sample, (key, result) in keys:
+                result.info |= {x: own.atoms.info[x] for x in _OF_DFT if x in own.atoms.info}
                 _add_once(sample, key, result, own.name)
         elif not any(sample.single(key) for sample, (key, _) in keys):
             warn(f"{own.name}: is left out, as {own.failure}")

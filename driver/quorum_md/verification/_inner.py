@@ -1,6 +1,7 @@
 """All that other packages may use of `quorum verify`, beside the names that users get."""
 
 from ._averages import Study, scaled_miss, study_of
+from ._batches import BatchPlan, fill_samples
 from ._boundaries import alone, boundaries_of
 from ._cells import (
     MELT_EDGES,
@@ -18,7 +19,7 @@ from ._pin_cells import samples_of
 from ._results import _FORCE_ERROR_DOUBTFUL as MOST_FORCE_ERROR
 from ._results import USUAL_POINTS
 from ._sample import Sample
-from ._single_points import check_request, is_code, with_mesh, write_inputs
+from ._single_points import check_request, is_code, write_inputs
 from ._small_run import Judged, SmallRun, added
 from ._table import ends_of_tie_lines, shifts_in_model_errors, table_of
 from ._tie_cells import is_like, places_of_tie_lines
@@ -27,6 +28,7 @@ from ._transitions import DiagramStudy, NoCells, other_points, small_cells
 
 __all__ = [
     "MOST_FORCE_ERROR",
+    "BatchPlan",
     "DiagramStudy",
     "Judged",
     "MELT_EDGES",
@@ -47,6 +49,7 @@ __all__ = [
     "check_request",
     "ends_of_tie_lines",
     "figure",
+    "fill_samples",
     "filled",
     "folder_of_cells",
     "is_code",
@@ -63,7 +66,6 @@ __all__ = [
     "study_of",
     "swaps_of",
     "table_of",
-    "with_mesh",
     "with_volume",
     "write_inputs",
 ]

@@ -3,6 +3,7 @@
 δT_m = (δG_melt − δG_crystal) / ΔS, all per atom
 """
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -20,6 +21,13 @@ from ..pinning._inner import JOB, read_pin
 from ..tables import PathLike
 from ._cells import MOST_RUNS, folder_of_cells
 from ._pin_cells import samples_of, small_crystal
+from ._reference_terms import (
+    Terms,
+    estimate_k_point_error,
+    estimate_mesh_remainder,
+    judge_electrons,
+    sum_electronic_coefficients,
+)
 from ._results import (
     Verification,
     Verified,
@@ -85,7 +93,7 @@ def verify_melting_point(
     check_request(dft, n, error, most)
     phases = _phases(pin, n_atoms, folder, tell)
     judge = partial(verification_of, phases.samples, partial(_results, phases))
-    return verified(phases.samples, judge, dft, n, error, most, tell)
+    return verified(phases.samples, judge, dft, n, error, most, tell, is_transition=True)
 
 
 def _phases(
@@ -106,21 +114,35 @@ def _results(phases: _Phases, n: int | None) -> dict[str, Verified]:
     melting = phases.melting
     origin = replace(melting.origin, name="melting_point")
     shift, doubts = shift_of_melting_point(melting, phases.samples, n)
-    return {origin.name: corrected(melting, melting, shift, doubts, origin)}
+    result = corrected(melting, melting, shift, doubts, origin)
+    k_point_error_K = estimate_k_point_error(_list_terms(melting, phases.samples))
+    return {origin.name: replace(result, k_point_error=k_point_error_K)}
+
+
+def _list_terms(melting: MeltingPoint, samples: Sequence[Sample]) -> Terms:
+    return [(x, sign / melting.slope_eV_K) for x, sign in zip(samples, (-1, 1), strict=True)]
 
 
 def shift_of_melting_point(
     melting: MeltingPoint, samples: Sequence[Sample], n: int | None = None
 ) -> Judged:
     """DFT less the model in K, from samples of the crystal and the melt."""
-    terms = [(x, sign / melting.slope_eV_K) for x, sign in zip(samples, (-1, 1), strict=True)]
-    shifts = [per_atom(sample, n).times(factor) for sample, factor in terms]
+    terms = _list_terms(melting, samples)
+    # the electrons add to the entropy of fusion
+    cells_K = samples[0].temperature_K
+    electronic_slope = 2 * cells_K * sum_electronic_coefficients(terms)
+    gain = 1 / (1 - electronic_slope)
+    shifts = [per_atom(sample, n).times(gain * factor) for sample, factor in terms]
     (value_K, parts_K, run_error_K), doubts = added(shifts, is_one_run=False)
+    value_K = value_K + gain * electronic_slope * (melting.mean - cells_K)
     # the entropy of fusion has its own error, and that of DFT differs as the forces do
     force_error = max(sample.difference(n).force_error for sample in samples)
     of_slope_K = value_K * np.hypot(melting.slope_error_eV_K / melting.slope_eV_K, force_error / 2)
     size_error_K, of_size = error_of_size(terms, n, melting.mean)
     errors_K = np.sqrt(run_error_K**2 + of_slope_K**2 + size_error_K**2)
+    errors_K = np.hypot(errors_K, estimate_mesh_remainder(terms))
+    whole_error_K = math.hypot(errors_K[0], *parts_K.ravel(), melting.sampling_error)
+    doubts += judge_electrons(terms, whole_error_K, "K")
     if abs(value_K[0]) > SHIFT_DOUBTFUL * melting.mean:
         reason = Reason(
             Kind.FAR_FROM_DFT,

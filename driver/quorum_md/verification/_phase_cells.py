@@ -174,7 +174,7 @@ class SmallCells:
             * (zlib.crc32(f"{folder.parent.name}/{folder.name}".encode()) % 100_000),
         )
         sample = sample_of(self._force_field(phase, block), cell, self.tell, PATIENT_RUNS)
-        return replace(sample, is_of_diagram=True)
+        return replace(sample, is_of_diagram=True, phase=phase.name)
 
     def _force_field(self, phase: Phase, block: Block) -> ForceField:
         """The potential with one mass for all atoms, as in the large runs."""

@@ -15,8 +15,8 @@ from ..averages._origin import Origin
 from ..averages._result import PlainResult, Result
 from ..averages.verdict import MOST_OF_ALL
 from ..errors import few
-from ..units import BOLTZMANN_EV_K
 from ._difference import Difference
+from ._reference_terms import describe_cells, write_notes
 from ._sample import Sample
 from ._shifts import Shift
 
@@ -43,16 +43,19 @@ class Verified(PlainResult):
         run_error: the error that a longer run, or a better model, reduces.
         of_model: the result of the model, with the committee's model error if there is one.
         shift: `mean` less the result of the potential that drove the run.
+        k_point_error: the part of `run_error` that more k-points reduce; NaN if not measured.
     """
 
     single_point_error: Any
     run_error: Any
     of_model: Result
     shift: Any
+    k_point_error: float = math.nan
 
     def numbers(self) -> dict[str, Any]:
         """The keys of every result in JSON, and these."""
-        own = {name: getattr(self, name) for name in ("single_point_error", "run_error", "shift")}
+        names = "single_point_error", "run_error", "shift", "k_point_error"
+        own = {name: getattr(self, name) for name in names}
         shape = {"paired": False, "axes": self.origin.axes, "names": self.origin.parts}
         return super().numbers() | own | shape | {"of_model": self.of_model.numbers()}
 
@@ -188,6 +191,8 @@ class Verification:
     _binaries: Sequence[Binary] = field(default=(), repr=False)  # T–x diagrams of model and DFT
     # the phase of each sample of a diagram: its place in the diagram's figure, and its name
     _phases: Mapping[str, tuple[int, str]] = field(default_factory=dict, repr=False)
+    # the settings of DFT in each small cell, for JSON
+    _cells: Sequence[dict[str, Any]] = field(default=(), repr=False)
 
     def report(self) -> dict[str, Any]:
         """The content of `quorum verify --json`, which has the form of `quorum reweight`."""
@@ -195,7 +200,8 @@ class Verification:
         inputs = {name: getattr(self, name) for name in names}
         observables = [result.numbers() for result in self.results.values()]
         lines = {"tie_lines": [x.numbers() for x in self.tie_lines]} if self._binaries else {}
-        return dict(as_json({"inputs": inputs, "observables": observables, **lines}))
+        cells = {"cells": self._cells} if self._cells else {}
+        return dict(as_json({"inputs": inputs, "observables": observables, **lines, **cells}))
 
     def __str__(self) -> str:
         return "; ".join(f"{name} = {result}" for name, result in self.results.items())
@@ -243,15 +249,17 @@ def verification_of(
 ) -> Verification:
     """A verification by small cells. `results` uses the first n single points of each, or all."""
     differences = {sample.name: sample.difference() for sample in samples}
-    kelvins = [sample.kT_eV / BOLTZMANN_EV_K for sample in samples]
+    kelvins = [sample.temperature_K for sample in samples]
+    notes = [note for x in samples for note in notes_on(x, differences[x.name])]
     return Verification(
         results(None),
         kelvins[0] if np.allclose(kelvins, kelvins[0]) else math.nan,
         min(len(difference.rows) for difference in differences.values()),
         max(difference.force_error for difference in differences.values()),
-        [*dict.fromkeys(note for x in samples for note in notes_on(x, differences[x.name]))],
+        [*dict.fromkeys(notes), *write_notes(samples)],
         _differences=differences,
         _with_first=results,
+        _cells=describe_cells(samples),
     )
 
 

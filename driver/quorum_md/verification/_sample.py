@@ -7,13 +7,14 @@ from functools import cached_property
 import numpy as np
 from ase import Atoms
 
-from .._dft.inputs import bare
+from .._dft.inputs import ELECTRONIC_TEMPERATURE, FINER_MESH, PURPOSE, bare
 from .._reasons import Reason
 from ..arrays import Array, Integers
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError, progress
 from ..runs.run import Run
 from ..structures.labels import digest_of
+from ..units import BOLTZMANN_EV_K
 from ._difference import Difference, Forces, Point, difference_of
 from ._features import Features
 from ._frames import RunFrames
@@ -41,6 +42,15 @@ class Sample:
     # calculations without a result, by name: the row of their frame, or None if it is not known
     failed: dict[str, int | None] = field(default_factory=dict)
     doubts: list[Reason] = field(default_factory=list)  # against its results as a whole
+    results: dict[int, Atoms] = field(default_factory=dict)  # of DFT, by key
+    finer_results: dict[int, Atoms] = field(default_factory=dict)  # on a finer mesh of k-points
+    tests_mesh: bool = False  # the error of its k-points is to be measured
+    ordered_below_K: float = 0.0  # as in `Reference`
+    phase: str = ""  # of a cell of a diagram
+
+    @property
+    def temperature_K(self) -> float:
+        return self.kT_eV / BOLTZMANN_EV_K
 
     @property
     def n_atoms(self) -> int:
@@ -113,6 +123,7 @@ class Sample:
     def _for_dft(self, key: int) -> Atoms:
         atoms = self._structure(key)
         state = {name: x for name, x in atoms.info.items() if name != "step"}  # charge and spin
+        state.setdefault(ELECTRONIC_TEMPERATURE, round(self.temperature_K, 1))
         return bare(atoms, config_type=CONFIG_TYPE, step=atoms.info["step"], **state)
 
     def _is_fitted_to(self, atoms: Atoms) -> bool:
@@ -127,7 +138,11 @@ class Sample:
                 f"{self.name}: the model was fitted to the frame at step {step}, "
                 "so that it errs less there than elsewhere; let -o write other frames"
             )
-        self._take(key, result)
+        if result.info.get(PURPOSE) == FINER_MESH:
+            self.finer_results[key] = result
+        else:
+            self.results[key] = result
+            self._take(key, result)
 
     def fail(self, key: int, name: str) -> None:
         """Note that the calculation `name` has no result. The next frame takes its place."""
@@ -143,8 +158,7 @@ class Sample:
     def _point(self, row: int, result: Atoms, model_eV: float, own: ModelResult | None) -> Point:
         """A result less the model, which has this energy and perhaps forces."""
         results = result.calc.results
-        # the free energy belongs to the forces
-        energy_eV = float(results.get("free_energy", results["energy"])) - model_eV
+        energy_eV = read_free_energy_eV(result) - model_eV
         if own is None:
             return Point(row, energy_eV)
         virial_eV, forces = np.nan, None
@@ -183,6 +197,12 @@ class Sample:
                 rows.append(np.mean([self._features.values(x) for x in self._ring(row)], axis=0))
                 bar.update()
         return np.column_stack([rows, self.energies_eV])
+
+
+def read_free_energy_eV(result: Atoms) -> float:
+    """Return the energy of a result whose derivatives are its forces."""
+    results = result.calc.results
+    return float(results.get("free_energy", results["energy"]))
 
 
 def at_frames(frames: RunFrames, parts: Sequence[tuple[Integers, Array]]) -> Array:

@@ -2,11 +2,11 @@
 
 import math
 import os
-import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,27 +14,25 @@ import numpy as np
 from ase import Atoms
 
 from .. import _limits
-from .._dft.calculate import calculate
 from .._dft.code import Code
-from .._dft.inputs import K_MESH, K_POINTS, for_dft, name_of
+from .._dft.in_process import InProcessLabeller
+from .._dft.inputs import FINER_MESH, K_MESH, PURPOSE, name_of, with_mesh
 from .._dft.jobs import INPUT
-from .._dft.labeller import Labeller, fails_too_often
+from .._dft.labeller import Labeller
+from .._dft.reference import Reference
 from .._dft.store import NAME, Store
 from .._limits import at_most
 from ..checks import at_least, expect
-from ..errors import QuorumError, progress, warn
+from ..errors import QuorumError, warn
 from ..files import CONTINUE, lock, writing
 from ..structures._convergence import converged_steps, format_of_file
-from ..structures._dft_outputs import check_calculation
 from ..structures._write import write_frames
 from ..structures.read import read_frames
 from ..tables import PathLike
+from ._batches import BatchPlan, Compute, fill_samples
 from ._files import files_among, take
 from ._results import FEWEST_POINTS, USUAL_POINTS, Verification
 from ._sample import Sample
-
-_Compute = Callable[[Sequence[Atoms]], list[Atoms | None]]  # None for a calculation that fails
-_TICK_S = 0.02  # the times of files come from a coarse clock
 
 
 @dataclass(frozen=True)
@@ -75,6 +73,11 @@ class Dft:
         if is_command and self.reuse_process:
             raise QuorumError("--reuse-process: is for FILE.py:FUNCTION, not a command; remove it")
 
+    def _make_reference(self) -> Reference:
+        return Reference(
+            self._code(), k_mesh=self.k_points, at_once=self.at_once, executor=self.executor
+        )
+
     def _code(self) -> Code:
         if "{input}" in self.code:
             return Code(Path.cwd(), command=self.code, is_of_options=True)
@@ -97,14 +100,6 @@ def check_mesh(mesh: Sequence[int]) -> None:
     good = len(mesh) in (0, 3) and all(n > 0 for n in mesh)
     expect(good, "--k-points", mesh, "three numbers, as in 2 2 2")
     at_most("--k-points", math.prod(mesh), _limits.K_POINTS, "points")
-
-
-def with_mesh(atoms: Atoms, mesh: Sequence[int]) -> Atoms:
-    """A structure as DFT gets it, with the k-points of a mesh that has Γ."""
-    if mesh:
-        points = np.array([*np.ndindex(*mesh)]) / mesh
-        atoms.info[K_POINTS] = points - np.round(points - 1e-6)
-    return for_dft(atoms)
 
 
 def check_request(
@@ -176,9 +171,11 @@ def verified(
     error: float | None,
     most: int,
     tell: Callable[[str], None] | None,
+    is_transition: bool = False,
 ) -> Verification:
     """Give samples their single points, and return what `judge` makes of them.
 
+    The error of the k-points is measured for a transition, if a `Dft` gives them.
     The other arguments are those of `verify`, after `check_request`.
     """
     dft = Dft(dft) if isinstance(dft, str) and is_code(dft) else dft
@@ -188,26 +185,33 @@ def verified(
         if n > verification.n_single_points and (n > USUAL_POINTS or has_failures):
             warn(f"-n: --dft has fewer than {n} results; add -o to write the missing frames")
         return verification
+    reference = dft._make_reference() if isinstance(dft, Dft) else Reference(calculator=dft)
+    # -n is the exact number of single points, so there are no spare ones
+    plan = BatchPlan(tests_mesh=is_transition and bool(reference.k_mesh))
+
+    def prepare(sample: Sample, key: int, frame: Atoms) -> Atoms:
+        return reference.prepare(frame, frame.info)
+
+    def run(compute: Compute, labels: str) -> Verification:
+        fill = partial(fill_samples, samples, plan=plan, prepare=prepare, compute=compute)
+        return _computed(samples, judge, fill, labels, n, error, most, tell)
+
     if not isinstance(dft, Dft):
-        return _computed(samples, judge, _in_this_process(dft), "", n, error, most, tell)
-    code, folder = dft._code(), Path(dft.folder).resolve()
+        in_process = InProcessLabeller(reference)
+        return run(lambda structures, _: in_process.label(structures), "")
+    folder = Path(dft.folder).resolve()
     with writing(folder, CONTINUE):
         folder.mkdir(parents=True, exist_ok=True)
     with lock(folder / ".lock"):
         store = Store(folder)
-        labeller = Labeller(
-            code, store, at_once=dft.at_once, executor=dft.executor, tell=tell or warn
-        )
+        labeller = Labeller(reference, store, tell=tell or warn)
 
-        def compute(structures: Sequence[Atoms]) -> list[Atoms | None]:
-            structures = [with_mesh(atoms, dft.k_points) for atoms in structures]
-            _check_same_mesh(store, structures)
-            results = {atoms.info[NAME]: atoms for atoms in labeller.label(structures)}
-            return [results.get(name_of(atoms)) for atoms in structures]
+        def compute(structures: Sequence[Atoms], n_spare: int) -> list[Atoms]:
+            _check_same_mesh(store, [x for x in structures if x.info[PURPOSE] != FINER_MESH])
+            return labeller.label(structures, n_spare=n_spare)
 
-        labels = str(Path(dft.folder) / store.path.name)
         with closing(labeller):
-            return _computed(samples, judge, compute, labels, n, error, most, tell)
+            return run(compute, str(Path(dft.folder) / store.path.name))
 
 
 def _check_same_mesh(store: Store, structures: Sequence[Atoms]) -> None:
@@ -231,42 +235,10 @@ def _check_mesh(mesh: Sequence[int], kept: Sequence[int], folder: Path) -> None:
         )
 
 
-def _in_this_process(source: Any) -> _Compute:
-    """Results by an ASE calculator, or by a function of the atoms that returns one."""
-    have_failed: list[bool] = []
-
-    def result_of(atoms: Atoms) -> Atoms | None:
-        calculator = source if hasattr(source, "get_potential_energy") else source(atoms)
-        begin_s = time.time() - _TICK_S
-        try:
-            result = calculate(atoms, calculator)
-            check_calculation(
-                result, Path(getattr(calculator, "directory", ".")).glob("*"), begin_s
-            )
-        except Exception as error:  # each code has exceptions of its own
-            have_failed.append(True)
-            if fails_too_often(sum(have_failed), len(have_failed), not all(have_failed)):
-                raise
-            warn(f"{name_of(atoms)}, of step {atoms.info['step']}: is left out, as {error}")
-            return None
-        have_failed.append(False)
-        return result
-
-    def compute(structures: Sequence[Atoms]) -> list[Atoms | None]:
-        results: list[Atoms | None] = []
-        with progress(len(structures), "DFT", "structures") as bar:
-            for atoms in structures:
-                results.append(result_of(atoms))
-                bar.update()
-        return results
-
-    return compute
-
-
 def _computed(
     samples: Sequence[Sample],
     judge: Callable[[], Verification],
-    compute: _Compute,
+    fill: Callable[[int], None],
     labels: str,
     n: int,
     error: float | None,
@@ -275,13 +247,7 @@ def _computed(
 ) -> Verification:
     """Compute n single points of each sample, and more as long as these can meet `error`."""
     while True:
-        while wanted := [(sample, *pair) for sample in samples for pair in sample.wanted(n)]:
-            results = compute([atoms for _, _, atoms in wanted])
-            for (sample, key, atoms), result in zip(wanted, results, strict=True):
-                if result is None:
-                    sample.fail(key, name_of(atoms))
-                else:
-                    sample.add(key, result)
+        fill(n)
         verification = _judged(samples, judge, labels)._with_aim(error)
         limit = min(most, 2 * n, *(len(sample.choice) for sample in samples))
         if not n < verification.n_needed < math.inf or n >= limit:

@@ -12,6 +12,7 @@ from ..runs.run import Run
 from ..tables import PathLike
 from ..units import EV_A3_GPA
 from . import _averages
+from ._reference_terms import judge_settings, measure_mesh
 from ._results import doubts_on, doubts_on_choice
 from ._sample import Sample
 from ._shifts import Shift, shift_of_average, shift_of_free_energy
@@ -46,7 +47,11 @@ def per_atom(sample: Sample, n: int | None = None) -> Judged:
     difference = sample.difference(n)
     shift = shift_of_free_energy(difference, sample.kT_eV)
     doubts = doubts_on(sample, difference, shift) + doubts_on_choice(sample)
-    return Judged(shift, doubts).times(1 / sample.n_atoms)
+    shift = Judged(shift, []).times(1 / sample.n_atoms).shift
+    if mesh := measure_mesh(sample):
+        run_error_eV = np.hypot(shift.run_error, mesh.error_eV)
+        shift = Shift(shift.value + mesh.value_eV, shift.parts, run_error_eV)
+    return Judged(shift, doubts + judge_settings(sample))
 
 
 def error_of_size(

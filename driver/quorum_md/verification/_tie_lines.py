@@ -18,10 +18,25 @@ from .._reasons import Kind, Reason
 from ..arrays import Array
 from ..averages._result import PlainResult
 from ..phases import TieLine, Transition
-from ..phases._inner import Balance, Binary, FreeEnergy, Polynomials, Surface, fitted, responses_of
+from ..phases._inner import (
+    Balance,
+    Binary,
+    FreeEnergy,
+    Polynomials,
+    Surface,
+    fitted,
+    responses_of,
+    states_of,
+)
 from ..units import BOLTZMANN_EV_K
 from ._boundaries import ENTROPY_K
 from ._phase_cells import Place, SmallCells
+from ._reference_terms import (
+    estimate_k_point_error,
+    estimate_mesh_remainder,
+    judge_electrons,
+    sum_electronic_coefficients,
+)
 from ._results import Verified, corrected
 from ._sample import Sample
 from ._shifts import Shift
@@ -32,6 +47,7 @@ from ._tie_cells import is_like
 # which the data choose one; in k the entropy that all phases share. Each further degree falls so.
 _LINEAR_KT, _CURVED_KT, _SHARED_ENTROPY_K, _FALL = 10.0, (0.1, 0.3, 1.0), 0.5, 0.3
 _UNKNOWN: dict[str, Any] = {"mean": math.nan, "sampling_error": math.nan, "verdict": "invalid"}
+_ELECTRONIC_RIDGE = 0.01
 _DEGREES = 2, 2, 5  # along T, P and x
 _OF_FLUCTUATIONS = (
     1 / 3
@@ -52,6 +68,10 @@ class ShiftedPhases:
         self._force_error = max(x.difference(n).force_error for x in samples.values())
         states = np.array([cells.state_of(place) for place in samples])
         values_eV = np.array([x.shift.value[0] for x in self._shifts])
+        self._samples = [*samples.values()]
+        self._electronic = {x: self._fit_electrons(x, states) for x in diagram.phases}
+        for k, place in enumerate(samples):
+            values_eV[k] -= self._basis(states[k]) @ self._electronic[place.phase]
         # DFT has other zeros of energy for both elements, which move no boundary
         zeros = np.vander(states[:, 2], 2)
         values_eV -= zeros @ np.linalg.lstsq(zeros, values_eV, rcond=None)[0]
@@ -66,6 +86,25 @@ class ShiftedPhases:
         heats_eV, slope = heats_and_slope([*samples.values()], n, of_volumes=False)
         self._of_heat_eV = slope * (np.array([cells.enthalpy_eV(x) for x in samples]) - heats_eV)
         self._n_atoms = min(sample.n_atoms for sample in samples.values())
+
+    def _fit_electrons(self, name: str, states: Array) -> Array:
+        """Return the coefficients (p,) of the electronic free energy c(P, x) T² of a phase.
+
+        `states` are those of all samples. A phase without one gets the fit to all.
+        """
+        rows = [k for k, x in enumerate(self._samples) if x.phase == name] or range(len(states))
+        measured = [sum_electronic_coefficients([(self._samples[k], 1.0)]) for k in rows]
+        orders = self._basis.orders
+        is_used = (orders[:, 0] == 0) & (orders.sum(axis=1) <= 2)
+        # the ridge keeps c constant along what the cells do not span
+        ridge = np.diag(_ELECTRONIC_RIDGE * orders[is_used].sum(axis=1) ** 2)
+        design = self._basis(states[rows])[:, is_used]
+        weights = np.linalg.solve(design.T @ design + ridge, design.T @ measured)
+        grid = states_of(*np.meshgrid(*np.linspace(self._basis.lows, self._basis.highs, 7).T))
+        grid = grid.reshape(-1, 3)
+        on_grid = self._basis(grid)
+        values_eV = on_grid[:, is_used] @ weights * grid[:, 0] ** 2
+        return np.asarray(np.linalg.lstsq(on_grid, values_eV, rcond=None)[0])
 
     def _terms(self, name: str, values: Array) -> Array:
         """The polynomials (p,) as terms of the fit: the shared ones, then those of each phase."""
@@ -88,6 +127,9 @@ class ShiftedPhases:
     def free_energies(self) -> list[FreeEnergy]:
         """The model's free energies plus their shifts. Their errors are those of the runs."""
         shared, *own = self._fit.coefficients.reshape(1 + len(self._diagram.phases), -1)
+        own = [
+            c + self._electronic[name] for c, name in zip(own, self._diagram.phases, strict=True)
+        ]
         exact = np.zeros((len(shared), 1))
         return [
             replace(
@@ -149,6 +191,10 @@ class ShiftedDiagram(ShiftedPhases):
         # N atoms of a fixed composition have more unlike neighbours than many, by the part 1/N
         of_mixing = max(share, 1 / self._n_atoms) * np.nan_to_num(shift)
         error = math.hypot(run_error[0], between_cells, factors @ self._of_heat_eV, of_mixing)
+        cell_terms = [*zip(self._samples, factors, strict=True)]
+        error = math.hypot(error, estimate_mesh_remainder(cell_terms))
+        whole_error = math.hypot(error, *parts.ravel(), shifted.sampling_error)
+        doubts += judge_electrons(cell_terms, whole_error, shifted.unit)
         for phase, _ in response.parts:
             if phase.name not in self._measured:
                 reason = Reason(
@@ -159,4 +205,5 @@ class ShiftedDiagram(ShiftedPhases):
                 )
                 doubts.append(reason)
         errors = Shift(np.zeros(1), parts, np.array([error]))
-        return replace(corrected(of_model, shifted, errors, doubts, shifted.origin), shift=shift)
+        result = corrected(of_model, shifted, errors, doubts, shifted.origin)
+        return replace(result, shift=shift, k_point_error=estimate_k_point_error(cell_terms))

@@ -79,7 +79,8 @@ def verify_transitions(
     dft = Dft(dft, folder) if isinstance(dft, str) and is_code(dft) else dft
     check_request(dft, n, error, most)
     study = _study(phases, folder_of_cells(folder, n_atoms), n_atoms, n, tie_lines, tell)
-    return verified([*study.samples.values()], study.judged, dft, n, error, most, tell)
+    samples = [*study.samples.values()]
+    return verified(samples, study.judged, dft, n, error, most, tell, is_transition=True)
 
 
 def small_cells(path: PathLike, folder: Path, n_atoms: int, tell: Tell) -> SmallCells:
@@ -190,7 +191,8 @@ class DiagramStudy:
         for boundary, numbers in zip(self.boundaries, self.moved(n), strict=True):
             for name, of_model, own in zip(boundary.names, boundary.of_model, numbers, strict=True):
                 origin = replace(of_model.origin, name=name)
-                results[name] = corrected(of_model, own.of_driving, *own.judged, origin)
+                result = corrected(of_model, own.of_driving, *own.judged, origin)
+                results[name] = replace(result, k_point_error=own.k_point_error)
         if self._has_tie_lines and self._critical:
             shifted = ShiftedDiagram(self.cells, self.samples, n)
             for k, point in enumerate(self._critical):

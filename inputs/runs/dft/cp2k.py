@@ -17,7 +17,7 @@ INPUT = """&FORCE_EVAL
       ADDED_MOS {n_added}
       &SMEAR ON
         METHOD FERMI_DIRAC
-        ELECTRONIC_TEMPERATURE [K] 1000
+        ELECTRONIC_TEMPERATURE [K] {temperature_K}
       &END SMEAR
       &MIXING
         METHOD BROYDEN_MIXING
@@ -76,6 +76,8 @@ def calculator(atoms):
     moments = atoms.get_initial_magnetic_moments()
     kinds = dict(zip(kinds_of(atoms), zip(atoms.symbols, moments, strict=True), strict=True))
     text = INPUT.format(
+        # the electrons are at the temperature that quorum asks for: their free energy counts
+        temperature_K=atoms.info.get("electronic_temperature_K", 1000.0),
         n_added=4 * len(atoms),
         # a list for meshes too: CP2K's own mesh with an even number of points lacks Γ
         k_points="\n".join(f"KPOINT {a} {b} {c} {w}" for a, b, c, w in atoms.info["k_weighted"]),

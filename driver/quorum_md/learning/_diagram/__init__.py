@@ -1,5 +1,5 @@
 """A phase diagram as the goal of the loop: phases.toml with [dft] in place of [potential]."""
 
-from .loop import run_diagram
+from .start import run_diagram
 
 __all__ = ["run_diagram"]

@@ -4,38 +4,35 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from typing import NamedTuple
 
 import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
-from ..._dft.inputs import bare, name_of
+from ..._dft.inputs import name_of
 from ..._dft.jobs import OUTPUT, STAMP
+from ..._dft.reference import Reference
 from ..._dft.store import NAME
 from ..._material.cells import sites_of
 from ...errors import QuorumError
 from ...phases._inner import Phase, System
-from ...units import EV_A3_GPA
-from ...verification._inner import Start, filled, shuffled, small_starts, with_mesh, with_volume
+from ...verification._inner import Start, small_starts, with_volume
 from .._first_melts import (
     Distances,
     has_order,
     mixed_melts,
-    neighbour_distances_A,
     packed_melts,
     with_collisions,
 )
-from .._volume import check_cutoff, lowest_enthalpy
-from ..cells import disordered, near_structures, scaled
-from ..labels import Labels, NeedsPerson
-from .input import TeacherTable
+from ..cells import disordered, near_structures
+from ..labels import Labels
+from .statics import USUAL_ATOMS, Static, arranged
 
-# `config_type` is the name of the phase for a frame of a run; others have one of these after it
-PERFECT, FIRST, MIXED, HALTED = ":perfect", ":first", ":mixed", ":halted"
+# `config_type` is the name of the phase for a frame of a run; others have one of these after it,
+# or `PERFECT`
+FIRST, MIXED, HALTED = ":first", ":mixed", ":halted"
 COLLIDING = ":colliding"
-USUAL_ATOMS, _QUICK_ATOMS, _QUICK_S = 32, 64, 3.0
-_STEP, _MOST_STEPS = 1.025, 16  # factor on the lengths of perfect crystals, and its largest power
+_QUICK_ATOMS, _QUICK_S = 64, 3.0
 _N_NEAR = 4  # cells whose atoms are displaced step by step, by which units are checked
 _N_FIRST = {False: 6, True: 10}  # structures of a phase, by `is_melt`; a solution has twice as many
 N_MIXED = 6  # structures of a melt without its chemical order
@@ -43,24 +40,14 @@ _REDRAWN = 0.5  # part of the sites of an alloy whose element is drawn at random
 _REACH = 2.0  # on the displacements of `disordered`, which makes those of a hot crystal
 
 
-class Static(NamedTuple):
-    """A perfect crystal of one composition at its least enthalpy."""
-
-    phase: Phase
-    fraction: float
-    volumes_A3: list[float]  # per atom, at the lowest and the highest pressure
-    bulk_energy_eV: float  # bulk modulus times volume, per atom
-    distances_A: Distances  # at the lowest pressure
-
-
 class DiagramLabels(Labels):
     """The results of DFT for a phases.toml."""
 
     only_kept = False  # nothing is calculated, not even to compare changed settings
 
-    def _compute_all(self, structures: Sequence[Atoms]) -> list[Atoms]:
+    def _compute_all(self, structures: Sequence[Atoms], n_spare: int = 0) -> list[Atoms]:
         if not self.only_kept:
-            return super()._compute_all(structures)
+            return super()._compute_all(structures, n_spare)
         kept = {atoms.info[NAME]: atoms for atoms in self.frames}
         if self._labeller.missing(structures):
             path = self._store.path
@@ -70,99 +57,18 @@ class DiagramLabels(Labels):
     def _structures(self) -> tuple[list[str], Callable[[Atoms], Atoms | None]]:
         settings = self.file.settings
         files = [*(x.file for x in settings.phases.values()), *settings.search.files]
-        return files, lambda atoms: for_dft(settings.dft, atoms, atoms, "")
-
-
-def for_dft(dft: TeacherTable, atoms: Atoms, cell: Atoms, kind: str) -> Atoms:
-    """A structure of some kind with its magnetic moments, and the k-points of a cell."""
-    atoms = bare(atoms, config_type=kind) if kind else bare(atoms)
-    if dft.magnetic_moments:
-        atoms.set_initial_magnetic_moments([dft.magnetic_moments.get(x, 0) for x in atoms.symbols])
-    counts = dft.k_length_A * np.linalg.norm(cell.cell.reciprocal(), axis=1)
-    return with_mesh(atoms, np.ceil(counts - 1e-6).astype(int).tolist() if dft.k_length_A else ())
-
-
-def static_crystals(system: System, labels: Labels) -> list[Static]:
-    """Each crystal, and both ends of a solution; raises `NeedsPerson` if DFT seems wrong."""
-    starts = small_starts(system, USUAL_ATOMS, is_tight=True)
-    return [
-        _static(phase, x, starts[phase.name], system, labels)
-        for phase in system.phases
-        if not phase.is_melt
-        for x in sorted({*phase.fractions})
-    ]
-
-
-def arranged(phase: Phase, start: Start, fraction: float, rng: Generator) -> Atoms:
-    """The sites of a small cell, which the elements of a solution or an alloy take at random."""
-    atoms = filled(phase, start, fraction)
-    return shuffled(atoms, [phase.axis] if phase.is_solution else start.mixed, rng)
-
-
-def _static(phase: Phase, fraction: float, start: Start, system: System, labels: Labels) -> Static:
-    is_mixed = phase.alloy or (phase.is_solution and 0 < fraction < 1)
-    sites = start if is_mixed else Start(phase.unit, "")
-    cell = arranged(phase, sites, fraction, np.random.default_rng(0))
-    results, volumes_A3 = dict[int, Atoms](), []
-    for pressure_GPa in system.pressures_GPa:
-        volumes_A3.append(_walk(cell, phase.name, pressure_GPa, results, labels))
-    near = sorted(results.values(), key=lambda x: abs(np.log(x.get_volume() / volumes_A3[0])))[:5]
-    check_cutoff(near, volumes_A3[0], labels)
-    offsets_A3 = [x.get_volume() - volumes_A3[0] for x in near]
-    curvature = 2 * np.polyfit(offsets_A3, [x.get_potential_energy() for x in near], 2)[0]
-    cell = with_volume(cell, volumes_A3[0] / len(cell), is_melt=False)
-    return Static(
-        phase,
-        fraction,
-        [x / len(cell) for x in volumes_A3],
-        float(abs(curvature)) * volumes_A3[0] ** 2 / len(cell),
-        neighbour_distances_A(cell),
-    )
-
-
-def _walk(
-    cell: Atoms, name: str, pressure_GPa: float, results: dict[int, Atoms], labels: Labels
-) -> float:
-    """The volume of least enthalpy, by steps downhill until two results lie on each side of it.
-
-    `results` has those of each power of `_STEP` that has been calculated.
-    """
-    dft, pressure_eV_A3, lowest = labels.file.settings.dft, pressure_GPa / EV_A3_GPA, 0
-
-    def calculate(steps: Sequence[int]) -> None:
-        wanted = [for_dft(dft, scaled(cell, _STEP**k), cell, name + PERFECT) for k in steps]
-        if len(found := labels._compute_all(wanted)) < len(wanted):
-            raise NeedsPerson(
-                f"{labels.folder}: a perfect crystal of {name} has no result; fix what failed.txt "
-                "says, remove that folder, and start again"
-            )
-        results.update(zip(steps, found, strict=True))
-
-    def enthalpy_eV(step: int) -> float:
-        atoms = results[step]
-        return float(atoms.get_potential_energy() + pressure_eV_A3 * atoms.get_volume())
-
-    for reach in ((0, 2, -2), (0, 1, -1, 2, -2)):
-        while abs(lowest) <= _MOST_STEPS:
-            calculate(steps := [lowest + k for k in reach])
-            if lowest == (lowest := min(steps, key=enthalpy_eV)):
-                break
-        else:
-            labels._labeller.reject()
-            raise NeedsPerson(
-                f"{labels.file.folder}: DFT gives {name} no volume of lowest energy up to lengths "
-                f"of {_STEP**lowest - 1:+.0%}; check the cell and its units, or give lattice_A"
-            )
-    return lowest_enthalpy([results[k] for k in steps], pressure_eV_A3)[0]
+        return files, lambda atoms: self._labeller.reference.prepare(atoms, {})
 
 
 class Cells:
     """The small cells of the phases of a diagram, with `n_atoms` atoms or a few more."""
 
     def __init__(
-        self, system: System, dft: TeacherTable, statics: Sequence[Static], n_atoms: int
+        self, system: System, reference: Reference, statics: Sequence[Static], n_atoms: int
     ) -> None:
-        self.system, self.dft, self.statics = system, dft, statics
+        self.system = system
+        self.reference = reference
+        self.statics = statics
         self.starts = small_starts(system, n_atoms, is_tight=True)
 
     def volume_A3(self, phase: Phase, fraction: float, pressure_GPa: float) -> float:
@@ -190,7 +96,8 @@ class Cells:
         """A structure as DFT gets it. All of one phase have the same k-points."""
         phase = next(x for x in self.system.phases if x.name == kind.partition(":")[0])
         state = float(np.mean(phase.fractions)), self.system.pressures_GPa[1]
-        return for_dft(self.dft, atoms, self.sites(phase, *state, np.random.default_rng(0)), kind)
+        cell = self.sites(phase, *state, np.random.default_rng(0))
+        return self.reference.prepare(atoms, {"config_type": kind}, cell, phase.name)
 
     def states(self, phase: Phase, n: int, rng: Generator) -> Iterator[tuple[float, float]]:
         """Fractions and pressures across the range of a phase, with more at its ends."""

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 _FORCE_PART, _ENERGY_KT = 0.15, 0.04  # errors of forces, and of energies per atom, that are good
 _NEIGHBOURS, _LONGER = 40, 1.2  # within a longer cutoff; its least factor on the former one
+_OVERFITTED = 1.4  # held-out over fitted force error
 _WEIGHTS = {MIXED: 0.02, HALTED: 0.3, COLLIDING: 0.5}
 
 
@@ -61,6 +62,23 @@ def fits_of(
             in_kT = error_eV / thermal_energy_eV(float(np.mean(kelvins)))
             fits[name] = Fit(force_part(own, potential), 1e3 * error_eV, in_kT)
     return fits
+
+
+def measure_worst_force_error(
+    potential: Potential, frames: Sequence[Atoms], names: Sequence[str]
+) -> float:
+    """Return the largest relative force error among these phases, in frames of their runs."""
+    return max((x.force_part for x in fits_of(potential, frames, names).values()), default=0.0)
+
+
+def is_overfitted(
+    potential: Potential, training: Sequence[Atoms], held_out: Sequence[Atoms], names: Sequence[str]
+) -> bool:
+    """Return whether the held-out forces are not good enough, and far worse than fitted ones."""
+    error = measure_worst_force_error(potential, held_out, names)
+    return error > _FORCE_PART and error > _OVERFITTED * measure_worst_force_error(
+        potential, training, names
+    )
 
 
 def longer_cutoff_A(cutoff_A: float, volume_per_atom_A3: float) -> float:

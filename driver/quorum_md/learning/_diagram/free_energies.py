@@ -30,8 +30,8 @@ from ...phases._inner import (
 from .._runs.by_phases import FILE, OF_COMMITTEE
 from .._runs.melting import _time_limit
 from ..labels import OutOfTime
-from .cells import Static
 from .input import DiagramFile, text_for_committee
+from .statics import Static
 
 _RUNS = "runs"
 # default error of the verified values: of a temperature, also in a T–x diagram; of the pressures

@@ -56,7 +56,7 @@ class TeacherTable:
     check_atoms: int = 0  # the same for the verification; by default as many, or more if needed
     # a cell gets a mesh with Γ of this length over each of its widths; by default no k-points
     k_length_A: float = 0.0
-    # initial moment of each magnetic element in μB, as in { Fe = 2.3 }
+    # initial moment of each magnetic element in μB, as in { Fe = 2.3 }; a file keeps its own
     magnetic_moments: dict[str, float] = field(default_factory=dict, hash=False)
     at_once: int = 1  # calculations that run in parallel
     # budget of calculations; by default 150 for each phase and 600 for a solution, and twice as
@@ -65,11 +65,20 @@ class TeacherTable:
     results: FilePath = ""  # file of earlier results with the same settings, which count
     stress: bool = True  # fit to the stress too, if DFT gives it
     keep_wave_functions: bool = False  # else they are removed after each calculation
-    reuse_process: bool = True  # load the file of `calculator` once, not for each structure
+    # load the file of `calculator` once, not for each structure; by default unless it gets k-points
+    reuse_process: bool | None = None
     single_points: int = USUAL_POINTS  # of each cell of the verification, at least
+    # Curie or Néel temperature of a magnetic material; transitions above it are doubtful
+    ordered_below_K: float = 0.0
 
     def __post_init__(self) -> None:
-        Dft(self.command, self.calculator, at_once=self.at_once)  # raises for these keys
+        # raises for these keys
+        Dft(
+            self.command,
+            self.calculator,
+            at_once=self.at_once,
+            ordered_below_K=self.ordered_below_K,
+        )
         for key in ("atoms", "check_atoms"):
             n_atoms = getattr(self, key)
             expect(not n_atoms or n_atoms >= LEAST_ATOMS, key, n_atoms, f"{LEAST_ATOMS} or more")
@@ -97,6 +106,7 @@ class SearchTable:
     formula: str = ""  # one composition, "MgO"; or all of two elements, "Ni-Al"
     files: tuple[FilePath, ...] = ()  # further candidates, one cell each, in any format of ASE
     above_hull_meV: float = 20.0  # largest static enthalpy per atom of a phase above the hull
+    leave_out: tuple[str, ...] = ()  # names of candidates that are not to be relaxed
 
     def __post_init__(self) -> None:
         if self.formula or self.files:

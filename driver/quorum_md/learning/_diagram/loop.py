@@ -3,7 +3,7 @@
 A round fits a committee to all results. While its errors on held-out structures are large, short
 runs of small cells give the next round more. Then come its free energies, and single points that
 correct them. These have not been fitted to; if they show that the committee is too far from DFT,
-the next round is fitted to them, and is verified by new ones.
+the next round gets more data, and is verified by new ones.
 
     phases/diagram.json           what each round found
     phases/labels.extxyz          all DFT results; dft/ has the calculations
@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from concurrent.futures import Executor
+from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -23,46 +23,70 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from ase import Atoms
 
+from ..._dft.reference import LEAST_TRAINING_K, Reference
 from ..._model_notes import fitted_cutoff_A
-from ..._reasons import problem_in
+from ..._reasons import Kind, Reason, problem_in
 from ...checks import _duration_words
-from ...files import CONTINUE, STOPPED, lock, write_atomically, writing
+from ...files import CONTINUE, write_atomically, writing
 from ...models import load_potential
 from ...models.compiled import _needs_kspace
-from ...phases._inner import TABLES, Landscape, nearest_rung_K, read_landscape, write_tables
+from ...phases._inner import (
+    TABLES,
+    Landscape,
+    guess_of_melting_K,
+    nearest_rung_K,
+    read_landscape,
+    write_tables,
+)
 from ...structures._write import write_frames
 from ...structures.read import read_frames
-from ...verification._inner import MOST_FORCE_ERROR, UselessCells
+from ...verification._inner import MOST_FORCE_ERROR, BatchPlan, UselessCells
 from .._first_melts import has_order
 from .._goals.goal import MELT_ENERGY_WEIGHT, MELT_SIZES
 from .._goals.transition import KNOWN
-from .._loop import MET, PERSON, Loop, end_of, largest_spread_eV
+from .._loop import Loop, largest_spread_eV
+from .._reference import describe_coverage
 from .._runs.by_phases import FILE
 from .._state.folder import set_aside
 from .._state.rounds import model_of
 from ..input import CommitteeTable
-from ..labels import NeedsPerson, OutOfTime
+from ..labels import OutOfTime
 from .cells import (
     COLLIDING,
     HALTED,
     MIXED,
-    PERFECT,
-    USUAL_ATOMS,
     Cells,
     DiagramLabels,
-    Static,
     atoms_by_time,
     n_first_of,
-    static_crystals,
     stiffness_eV_A2,
 )
-from .fits import excess_of, fits_of, force_part, judges, longer_cutoff_A, weighted
+from .fits import (
+    excess_of,
+    fits_of,
+    force_part,
+    is_overfitted,
+    judges,
+    longer_cutoff_A,
+    measure_worst_force_error,
+    weighted,
+)
 from .free_energies import FreeEnergies, NoDiagram, goals_of, stable_transitions
-from .input import read_diagram, system_for, with_phases
-from .programs import check_programs
+from .input import system_for, with_phases
+from .moments import read_file_moments
 from .runs import ShortRuns, n_runs_of
-from .search import Search, searched
-from .state import ENDED, NEEDS_DATA, READY, DiagramRounds, Round, check_same_dft, find_start
+from .search import Search
+from .state import (
+    ENDED,
+    NEEDS_DATA,
+    READY,
+    DiagramRounds,
+    Round,
+    find_changed_dft,
+    find_start,
+    ignores_file_moments,
+)
+from .statics import PERFECT, USUAL_ATOMS, Static, check_shapes, static_crystals, submit_volumes
 from .verified import VerifiedDiagram
 from .words import lines_of, sentence_on, value_lines
 
@@ -81,57 +105,41 @@ _EPOCHS = 0.4, 0.6  # parts of `epochs` for the first fit, and for all before th
 _BY_CHARGES = 0.6  # factor on the error of the forces for which charges are worth their time
 _BY_CUTOFF, _LAST_TRIAL = 0.75, 3  # the same for a longer cutoff; the last round that tries one
 _OF_STATIC, _OF_UNITS = 7, 4  # calculations for the volume of a crystal, and for the units
+_OF_SHAPES = 2  # calculations for the test of the k-points by two cells of a crystal
+_SPARE_PART = (
+    0.12  # of the structures of a round, that may be lost without a second wait in a queue
+)
+_STRONG_DECAY = 0.3  # weight decay of a committee that overfits with the usual one
 _CELLS_OF_SOLUTION = 10  # small cells of the verification, as a rule
 _MORE_POINTS = 3  # factor on the single points beyond which another fit is the better way
 _MORE_ATOMS = 1.6  # factor on the atoms of small cells that leave their phase
 _AFTER_FAILURES = "try another seed in [run], or a longer cutoff_A in [committee]"
 
 
-def run_diagram(path: str, executor: Executor | None, tell: Tell) -> int:
-    """Run a phases.toml with [dft] to its end; returns the exit code, as `learn` does."""
-    return opened_and_run(path, executor, tell)[0]
-
-
-def opened_and_run(
-    path: str, executor: Executor | None, tell: Tell
-) -> tuple[int, DiagramLoop | None]:
-    """As `run_diagram`, and the loop unless its search has been stopped."""
-    file = read_diagram(path)
-    check_programs(file)
-    check_same_dft(file)
-    with writing(file.folder, CONTINUE):
-        file.folder.mkdir(parents=True, exist_ok=True)
-    end = end_of(file)
-    with lock(file.folder / ".lock"):
-        try:
-            search = searched(file, executor, end, tell)
-        except OutOfTime:
-            tell(f"stopped in the search for crystals; resume with `quorum phases {path}`")
-            return STOPPED, None
-        except NeedsPerson as error:
-            tell(f"needs manual action: {error}")
-            return PERSON, None
-        loop = DiagramLoop(search, executor, tell, end)
-        code = loop.run()
-        return (loop.code_of_end if code == MET else code), loop
-
-
 class DiagramLoop(Loop):
     """The loop for a phases.toml whose phases are all known."""
 
     def __init__(
-        self, search: Search, executor: Executor | None, tell: Tell, end: float = math.inf
+        self, search: Search, reference: Reference, tell: Tell, end: float = math.inf
     ) -> None:
         self.search, file = search, with_phases(search.file, search.phases)
         super().__init__(file, tell, end)
         self.settings, self.system = file.settings, system_for(file)
         self.state = DiagramRounds(file, self.system)
-        self._labels = DiagramLabels(file, executor, end, tell)
+        if not ignores_file_moments(file):
+            reference = read_file_moments(file).add_to(reference)
+        self._labels = DiagramLabels(file, reference.executor, end, tell, reference)
+        self._is_regularised = False  # of the fit that is being made
         self._verified: dict[int, VerifiedDiagram] = {}  # by the number of the round
 
     @property
     def labels(self) -> DiagramLabels:
         return self._labels
+
+    @property
+    def reference(self) -> Reference:
+        """The reference method, with the magnetic moments of the phases."""
+        return self.labels._labeller.reference
 
     @property
     def is_done(self) -> bool:
@@ -143,11 +151,15 @@ class DiagramLoop(Loop):
         return int(bool(self.state.last.problem))
 
     def _take_over(self) -> None:
-        if self.labels._store.record.is_rejected and self.labels._labeller.changes():
+        is_rejected = self.labels._store.record.is_rejected and self.labels._labeller.changes()
+        # other k-points or moments are allowed while only perfect crystals have results
+        if is_rejected or (find_changed_dft(self.file) and self.labels.frames):
             kept = [self.labels._store.path, self.labels.folder]
             former = set_aside(self.file.folder, kept, self.state.path)
-            self.tell(f"the input has changed: the rejected results are now in {former}")
-            self._labels = DiagramLabels(self.file, self.labels.executor, self.end, self.tell)
+            self.tell(f"the input has changed: the results so far are now in {former}")
+            self._labels = DiagramLabels(
+                self.file, self.labels.executor, self.end, self.tell, self.reference
+            )
         self.labels.compute([])
         if sentence := self.state.take_over([self.file.folder / name for name in TABLES]):
             self.tell(sentence)
@@ -158,14 +170,25 @@ class DiagramLoop(Loop):
     @property
     def n_usual(self) -> int:
         """About as many calculations as two rounds and a verification take."""
-        system, n_all = self.system, _OF_UNITS
+        return int(round(sum(self.count_calculations()), -1))
+
+    def count_calculations(self) -> tuple[int, int, int]:
+        """Return those of `n_usual`: perfect crystals, small cells, and cells on a finer mesh."""
+        system = self.system
+        plan = BatchPlan.choose(self.reference, bool(self.reference.k_length_A))
         n_pressures = len({*system.pressures_GPa})
+        n_static = _OF_SHAPES
+        n_small = _OF_UNITS
+        n_finer = 0
         for phase in system.phases:
             n_cells = _CELLS_OF_SOLUTION if phase.is_solution else 2 * n_pressures - 1
-            n_all += 0 if phase.is_melt else _OF_STATIC * len({*phase.fractions}) * n_pressures
-            n_all += n_first_of(phase) + n_cells * self.settings.dft.single_points
-            n_all += 2 * n_runs_of(phase, system.pressures_GPa, self.state.is_quick)
-        return int(round(n_all, -1))
+            n_static += 0 if phase.is_melt else _OF_STATIC * len({*phase.fractions}) * n_pressures
+            n_small += n_first_of(phase) + n_cells * (
+                self.settings.dft.single_points + plan.n_spare
+            )
+            n_small += 2 * n_runs_of(phase, system.pressures_GPa, self.state.is_quick)
+            n_finer += n_cells * plan.n_finer
+        return n_static, n_small, n_finer
 
     @cached_property
     def statics(self) -> list[Static]:
@@ -175,24 +198,48 @@ class DiagramLoop(Loop):
     def cells(self, n_atoms: int = 0) -> Cells:
         """The small cells with some number of atoms; by default those for the fits."""
         dft = self.settings.dft
-        return Cells(self.system, dft, self.statics, n_atoms or dft.atoms or self.state.n_atoms)
+        return Cells(
+            self.system, self.reference, self.statics, n_atoms or dft.atoms or self.state.n_atoms
+        )
 
     def _begin(self) -> None:
         self._prepare(needs_lammps=True)
+        for sentence in describe_coverage(self.reference):
+            self.tell(sentence)
         if not self.state.n_atoms:
             names = ", ".join(self.settings.phases)
             self.tell(f"DFT of the perfect crystals, for the diagram of {names}")
-            cells = self.cells(self.settings.dft.atoms or USUAL_ATOMS)
-            results = self.labels._compute_all(cells.near_structures(self._rng(0)))
-            n_atoms, seconds = atoms_by_time(results, self.labels)
-            self.state.n_atoms, self.state.is_quick = n_atoms, n_atoms > USUAL_ATOMS
-            self.state.save()
-            if results and math.isfinite(seconds):
-                sizes = sorted({len(x.atoms) for x in self.cells().starts.values()})
-                self.tell(
-                    f"a calculation of {len(results[0])} atoms takes {_duration_words(seconds)}; "
-                    f"the cells have {' or '.join(map(str, sizes))}"
-                )
+            submit_volumes(self.system, self.labels)
+            check_shapes(self.system, self.labels)
+        guesses_K = [guess_of_melting_K(x.bulk_energy_eV) for x in self.statics]
+        kelvin = round(float(np.mean(self.settings.state.temperatures_K or guesses_K)), -1)
+        self.labels._labeller.reference = replace(
+            self.reference, electronic_temperature_K=max(LEAST_TRAINING_K, kelvin)
+        )
+        if not self.state.n_atoms:
+            self._choose_size()
+
+    def _choose_size(self) -> None:
+        """Choose the size of the small cells by the time of a few calculations.
+
+        A code with k-points in a queue is slow in any case, and gets these with the first round.
+        """
+        results = []
+        if not (self.reference.is_queued and self.reference.k_length_A):
+            results = self.labels._compute_all(self._build_near_structures())
+        n_atoms, seconds = atoms_by_time(results, self.labels)
+        self.state.n_atoms = n_atoms
+        self.state.is_quick = n_atoms > USUAL_ATOMS
+        self.state.save()
+        if results and math.isfinite(seconds):
+            sizes = sorted({len(x.atoms) for x in self.cells().starts.values()})
+            self.tell(
+                f"a calculation of {len(results[0])} atoms takes {_duration_words(seconds)}; "
+                f"the cells have {' or '.join(map(str, sizes))}"
+            )
+
+    def _build_near_structures(self) -> list[Atoms]:
+        return self.cells(self.settings.dft.atoms or USUAL_ATOMS).near_structures(self._rng(0))
 
     def _step(self) -> list[str]:
         state = self.state
@@ -214,7 +261,7 @@ class DiagramLoop(Loop):
         elements = {*self.system.file.settings.potential.elements}
         return [
             x
-            for x in self.labels.frames
+            for x in self.labels._labeller.training_frames
             if {*x.symbols} <= elements and not x.info.get("config_type", "").endswith(PERFECT)
         ]
 
@@ -227,11 +274,13 @@ class DiagramLoop(Loop):
         return ShortRuns(self.cells(), model, *limits, self.settings.run.ranks, self._in_time)
 
     def _wanted(self, number: int) -> list[Atoms]:
-        """The new structures of a round. After a verification dear DFT has given enough."""
+        """The new structures of a round. After a verification costly DFT has given enough,
+        unless those single points have another electronic temperature than the training data."""
         state, rng = self.state, self._rng(number)
         if number == 1:
-            return [*self.cells().first_structures(rng), *self.cells().mixed_structures(rng)]
-        if state.last.n_points and not state.is_quick:
+            near = [] if self._frames() else self._build_near_structures()
+            return [*near, *self.cells().first_structures(rng), *self.cells().mixed_structures(rng)]
+        if state.last.n_points and not state.is_quick and self._fits_single_points:
             return []
         range_K = state.last.range_K
         if state.last.found_K and not (self.system.axis or np.ptp(self.system.pressures_GPa)):
@@ -243,6 +292,11 @@ class DiagramLoop(Loop):
             atoms.info["round"] = number
         has_failed = state.last.has_diagram and not state.last.n_points
         return structures + (self.cells().mixed_structures(rng, COLLIDING) if has_failed else [])
+
+    @property
+    def _fits_single_points(self) -> bool:
+        """False if the single points of a verification have their own electronic temperature."""
+        return not self.labels._labeller.follows_electronic_temperature
 
     def _wanted_in(self, number: int) -> list[Atoms]:
         """The structures that a round has asked for."""
@@ -261,7 +315,9 @@ class DiagramLoop(Loop):
         wanted = self._wanted_in(number)
         if self.labels._labeller.missing(wanted):
             self.tell(f"  DFT of {len(wanted)} structures")
-        self.labels._compute_all(wanted)
+        n_spare = int(_SPARE_PART * len(wanted)) if self.reference.is_queued else 0
+        self.labels._compute_all(wanted, n_spare)
+        self._is_regularised = bool(state.rounds) and state.last.is_regularised
         potential = self._fitted(model, number)
         guesses_K, range_K = self._temperatures(number, potential)
         n_halted = sum(x.info["config_type"].endswith(HALTED) for x in wanted)
@@ -269,6 +325,7 @@ class DiagramLoop(Loop):
         held_out = [x for x in self._frames() if judges(x, number)]
         fits = fits_of(potential, held_out, [*self.settings.phases])
         entry = Round(self.labels.n_done, range_K, guesses_K, fits, halted_part)
+        entry.is_regularised = self._is_regularised
         entry.found_K = state.last.found_K if state.rounds else []
         entry.check_atoms = state.last.check_atoms if state.rounds else 0
         entry.stage = READY if self._is_ready(entry) else NEEDS_DATA
@@ -301,7 +358,8 @@ class DiagramLoop(Loop):
     def _fitted(self, model: Path, number: int) -> Potential:
         """The committee of a round.
 
-        The first round tries a compound with charges too, and the next ones a longer cutoff.
+        The first round tries a compound with charges too, and the next ones a stronger weight
+        decay and a longer cutoff.
         """
         frames, settings = [*map(weighted, self._frames())], self.settings
         part = 1.0 if any(x.has_diagram for x in self.state.rounds) else _EPOCHS[number > 1]
@@ -310,6 +368,7 @@ class DiagramLoop(Loop):
 
         def fit(path: Path, weight: float | None, **options: Any) -> Potential:
             options.setdefault("cutoff_A", self._cutoff_A(number - 1))
+            options.setdefault("weight_decay", _STRONG_DECAY if self._is_regularised else None)
             self._fit_to(training, held_out, path, number, epochs, weight, **options)
             return load_potential(path)
 
@@ -319,6 +378,7 @@ class DiagramLoop(Loop):
             has_charges = number > 1 and _needs_kspace(model_of(self.file.folder, 1))
             options: dict[str, Any] = {"charges": has_charges, **MELT_SIZES}
             of_melt = partial(fit, weight=MELT_ENERGY_WEIGHT, **options)
+            self._try_strong_decay(of_melt, model, training, held_out)
             return self._with_best_cutoff(of_melt, model, number, held_out)
         paths = [model.with_name(name) for name in ("neutral.pt", "charged.pt")]
         neutral, charged = (
@@ -333,14 +393,38 @@ class DiagramLoop(Loop):
         )
         return load_potential(model)
 
+    def _try_strong_decay(
+        self,
+        fit: Callable[..., Potential],
+        model: Path,
+        training: list[Atoms],
+        held_out: list[Atoms],
+    ) -> None:
+        """Fit a committee, and replace it by one with a stronger weight decay if it overfits."""
+        usual = fit(model)
+        path = model.with_name("regularised.pt")
+        names = [*self.settings.phases]
+        if self._is_regularised or not (
+            path.exists() or is_overfitted(usual, training, held_out, names)
+        ):
+            return
+        before = measure_worst_force_error(usual, held_out, names)
+        after = measure_worst_force_error(fit(path, weight_decay=_STRONG_DECAY), held_out, names)
+        self._is_regularised = after <= before
+        if after < before:
+            write_atomically(model, path.read_bytes())
+            self.tell(
+                f"  a stronger weight decay lowers the held-out force error from {before:.1%} to "
+                f"{after:.1%}"
+            )
+
     def _with_best_cutoff(
         self, fit: Callable[..., Potential], model: Path, number: int, held_out: list[Atoms]
     ) -> Potential:
         """Fit a committee, and again with a longer cutoff if that may bring a verification near."""
 
         def worst(potential: Potential) -> float:
-            fits = fits_of(potential, held_out, [*self.settings.phases])
-            return max((x.force_part for x in fits.values()), default=0.0)
+            return measure_worst_force_error(potential, held_out, [*self.settings.phases])
 
         first, cutoff_A = fit(model), self._cutoff_A(number)
         longer_A = longer_cutoff_A(cutoff_A, min(x.volumes_A3[0] for x in self.statics))
@@ -395,7 +479,12 @@ class DiagramLoop(Loop):
             2 * n_runs_of(x, self.system.pressures_GPa, self.state.is_quick) for x in phases
         )
         is_last = self.labels.n_left < n_round + 2 * self.settings.dft.single_points
-        if is_last or len(poor) >= _MOST_POOR or rounds[-1].n_points:
+        if is_last or len(poor) >= _MOST_POOR:
+            return True
+        is_too_far = any(x.force_part > MOST_FORCE_ERROR for x in entry.fits.values())
+        if is_too_far and not self._fits_single_points:  # a verification would be wasted
+            return False
+        if rounds[-1].n_points:
             return True
         moved = np.divide(entry.range_K, rounds[-1].range_K)
         melts = {x.name for x in phases if x.is_melt}
@@ -472,12 +561,19 @@ class DiagramLoop(Loop):
         """Single points until the goals are met, or another fit is the cheaper way to them."""
         dft, goals = self.settings.dft, goals_of(self.file, diagram)
         verified, n = self._small_runs(diagram, entry), dft.single_points
+        plan = BatchPlan.choose(self.reference, tests_mesh=True)
+        entry.n_spare, entry.tests_mesh = plan
+        finer = f", {plan.n_finer} of them also on a finer mesh" if dft.k_length_A else ""
         while True:
-            self.tell(f"  DFT of {n} frames from each of {verified.n_cells} small cells")
-            verified.measure(n, self.labels._compute_all)
+            n_frames = n + plan.n_spare
+            self.tell(
+                f"  DFT of {n_frames} frames from each of {verified.n_cells} small cells{finer}"
+            )
+            verified.measure(n, self.labels, plan)
             self.tell("  thermodynamic perturbation from the committee to DFT")
             n_needed = 1.1 * verified.n_needed(goals)
             n_most = (dft._budget - entry.n_calculations) // verified.n_cells
+            n_most -= plan.count_extra(bool(dft.k_length_A))
             n_most = min(n_most, _MORE_POINTS * dft.single_points)
             is_ok = all(x.verdict == "ok" for x in verified.verification.results.values())
             if verified.excess(goals) <= 1 or not (is_ok and n < n_needed <= n_most):
@@ -506,9 +602,16 @@ class DiagramLoop(Loop):
         """The diagram of a round with its small cells, which are run unless they are there."""
         place = model_of(self.file.folder, number).resolve().with_name(f"verify-{n_atoms}")
         frames = [x for k in range(2, number + 1) for x in self._wanted_in(k)]
-        return VerifiedDiagram(
+        verified = VerifiedDiagram(
             diagram, self.cells(n_atoms), frames, place, lambda _: self._in_time()
         )
+        verified.doubt(self.search.doubts)
+        if ignores_file_moments(self.file):
+            fact = "the DFT results of this folder lack the magnetic moments of the crystals' files"
+            verified.doubt(
+                [Reason(Kind.MAGNETIC_DISORDER, fact, "give another folder in [output]")]
+            )
+        return verified
 
     def result(self) -> VerifiedDiagram | None:
         """The verified diagram, from the files; it needs no calculation."""
@@ -521,6 +624,7 @@ class DiagramLoop(Loop):
             self.tell(f"evaluating the stored runs and DFT results of round {number}")
             diagram = read_landscape(str(folder / FILE))
             self._verified[number] = self.verified_diagram(diagram, entry.check_atoms, number)
-            self._verified[number].measure(entry.n_points, self.labels._compute_all)
+            plan = BatchPlan(entry.n_spare, entry.tests_mesh)
+            self._verified[number].measure(entry.n_points, self.labels, plan)
             self.labels.only_kept = False
         return self._verified[number]

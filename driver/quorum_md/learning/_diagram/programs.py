@@ -5,8 +5,8 @@ from __future__ import annotations
 from ...errors import QuorumError
 from ...mpi import _n_started
 from .._plan import check_engine_and_folder, check_mpi
+from .._reference import make_reference
 from .._runs.by_phases import _has_fix_gjf
-from ..labels import _code_of
 from .input import DiagramFile
 from .state import find_start
 
@@ -19,7 +19,7 @@ def check_programs(file: DiagramFile) -> None:
             f"own ranks; leave out the launcher, and give ranks = {n_started} in [run]"
         )
     try:
-        _code_of(file).check(file.folder / "dft" / "name")
+        make_reference(file).code.check(file.folder / "dft" / "name")
     except QuorumError as error:
         raise file.error("dft", str(error)) from error
     check_engine_and_folder(file, needs_lammps=True)

@@ -18,15 +18,20 @@ from ...files import STOPPED
 from ...phases._inner import draw_committee, kelvins_of_json, write_values
 from ...phases._inner import figure as figure_of_diagram
 from ...phases._inner import numbers as numbers_of_diagram
+from ...toml_input import _check_all_keys
 from ...verification._inner import is_like, small_starts, table_of
+from .._loop import PERSON, describe_activity, is_active
+from .._reference import describe_coverage, make_reference
 from .._state.rounds import model_of
-from ..labels import _code_of
-from .cells import USUAL_ATOMS
-from .input import read_diagram
+from ..labels import NeedsPerson
+from .cost import estimate_cost
+from .input import DiagramFile, DiagramInput, read_diagram
 from .loop import DiagramLoop
+from .moments import read_file_moments
 from .programs import check_programs
-from .search import candidates_of, kept_search
+from .search import candidates_of, kept_search, list_pressures_GPa
 from .state import check_same_dft
+from .statics import USUAL_ATOMS
 from .verified import VerifiedDiagram
 from .words import lines_of
 
@@ -44,27 +49,47 @@ def opened(path: str) -> DiagramLoop:
         raise QuorumError(
             f"{path}: its search for crystals has not ended; run `quorum phases {path}`"
         )
-    return DiagramLoop(search, None, lambda _: None)
+    return DiagramLoop(search, make_reference(file), lambda _: None)
 
 
-def check(path: str, tell: Tell) -> int:
-    """Check all that can be known before a calculation; returns the exit code."""
+def check(path: str, tell: Tell, with_dft: bool = False) -> int:
+    """Check all that can be known before a calculation, or after one; returns the exit code."""
+    _check_all_keys(path, DiagramInput)
     file = read_diagram(path)
+    code = _check_input(file, tell)
+    try:
+        if with_dft:
+            estimate_cost(file, tell)
+    except NeedsPerson as error:
+        tell(f"needs manual action: {error}")
+        return PERSON
+    return code
+
+
+def _check_input(file: DiagramFile, tell: Tell) -> int:
     check_programs(file)
     check_same_dft(file)
     try:
-        _code_of(file).check_import()
+        make_reference(file).code.check_import()
     except QuorumError as error:
         raise file.error("dft", str(error)) from error
     if kept_search(file) is None:
-        names = [x.name for x in candidates_of(file)]
-        text = f"DFT will relax {len(names)} crystals, some 10 times each: {', '.join(names)}"
+        reference = read_file_moments(file).add_to(make_reference(file))
+        for sentence in describe_coverage(reference):
+            tell(sentence)
+        names = [
+            x.name for x in candidates_of(file) if x.name not in file.settings.search.leave_out
+        ]
+        n_steps = 10 * len(list_pressures_GPa(file))
+        text = (
+            f"DFT will relax {len(names)} crystals, some {n_steps} times each: {', '.join(names)}"
+        )
         tell(textwrap.fill(text, 98, subsequent_indent="  "))
         tell("the cells and the budget follow from the crystals that it finds")
         if any(file.folder.glob("round-*")):
             tell(f"if these are other crystals, the rounds in {file.folder} are set aside")
         return 0
-    loop = opened(path)
+    loop = opened(file.path)
     system, dft, state = loop.system, loop.settings.dft, loop.state
     starts = small_starts(system, dft.atoms or state.n_atoms or USUAL_ATOMS, is_tight=True)
     rows = [[x.name, str(x.n_atoms), str(len(starts[x.name].atoms))] for x in system.phases]
@@ -73,7 +98,7 @@ def check(path: str, tell: Tell) -> int:
         tell("the cells get twice as many atoms if a calculation is quick")
     if not dft.k_length_A:
         tell("no k-points are given to DFT; for a code that needs them, add k_length_A in [dft]")
-    for sentence in _outdated(loop):
+    for sentence in [*describe_coverage(loop.reference), *_outdated(loop)]:
         tell(sentence)
     tell(
         f"budget: {loop.labels.n_done} of {dft.calculations} calculations are done; a diagram "
@@ -84,7 +109,7 @@ def check(path: str, tell: Tell) -> int:
 
 def _outdated(loop: DiagramLoop) -> list[str]:
     """Sentences on the changes of the input that the next start will act on."""
-    sentences = []
+    sentences: list[str] = [*loop.search.doubts]
     if loop.state.changes:
         sentences.append(f"{loop.state.changes}; the next start sets them aside")
     if loop.labels.frames and (changes := loop.labels._labeller.changes()):
@@ -95,15 +120,24 @@ def _outdated(loop: DiagramLoop) -> list[str]:
 
 def status(path: str, tell: Tell) -> int:
     """Show the search, all rounds, and what is next; returns the exit code."""
-    if kept_search(read_diagram(path)) is None:
-        tell(f"not reached yet: the search for crystals has not ended; run `quorum phases {path}`")
+    file = read_diagram(path)
+    activity = describe_activity(file.folder)
+    is_running = is_active(file.folder)
+    if kept_search(file) is None:
+        advice = "" if is_running else f"; run `quorum phases {path}`"
+        tell(
+            "\n".join(
+                [*activity, f"not reached yet: the search for crystals has not ended{advice}"]
+            )
+        )
         return STOPPED
     loop = opened(path)
     if loop.search.relaxed:
         tell("\n".join(loop.search.lines()))
     for number, entry in enumerate(loop.state.rounds, 1):
         tell("\n".join([*lines_of(loop.state, number), *entry.lines]))
-    tell("\n".join([*_outdated(loop), loop.sentence()]))
+    last = f"{loop.labels.n_done} DFT calculations are done" if is_running else loop.sentence()
+    tell("\n".join([*_outdated(loop), *activity, last]))
     return loop.code_of_end if loop.is_done and not _outdated(loop) else STOPPED
 
 
@@ -163,9 +197,11 @@ def numbers(loop: DiagramLoop, verified: VerifiedDiagram) -> dict[str, Any]:
         "reached": not shortfalls,
         "n_calculations": loop.labels.n_done,
         "n_rounds": len(loop.state.rounds),
-        "n_single_points": verified.n_points * verified.n_cells,
+        "n_single_points": verified.n_single_points,
         "force_error": verified.verification.force_error,
         "model": str(model_of(loop.file.folder, loop.state.n_verified)),
+        "reference": loop.reference.name,
+        "cells": verified.verification._cells,
         "candidates": loop.search.numbers(),
     }
 

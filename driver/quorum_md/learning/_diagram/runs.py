@@ -24,7 +24,8 @@ from ...structures.trajectory import Trajectory
 from ...verification._inner import swaps_of, with_volume
 from .._goals.goal import lenient
 from .._runs.snapshots import MELT, Conditions
-from .cells import FIRST, HALTED, Cells, Static, with_elements_of
+from .cells import FIRST, HALTED, Cells, with_elements_of
+from .statics import Static
 
 _STEPS, _STRIDE, _ANGLE, _MASS_DA = 1400, 20, 0.2, 40.0  # averages do not depend on the masses
 _TAKEN = 0.6, 1.0  # parts of a run after which a frame goes to DFT

@@ -6,57 +6,45 @@ phases/search/NAME.extxyz   each relaxed cell; dft-…/ has the calculations
 
 from __future__ import annotations
 
+import json
 import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from concurrent.futures import Executor
 from contextlib import closing
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 from ase import Atoms
-from ase.build import make_supercell
-from ase.calculators.singlepoint import SinglePointCalculator
-from ase.filters import FrechetCellFilter
-from ase.optimize import BFGS
 
+from ..._dft.inputs import name_of
 from ..._dft.labeller import Budget, Labeller
+from ..._dft.reference import Reference
 from ..._dft.store import Store
 from ..._formats import Format
 from ..._material.cells import read_cell, sites_of
-from ..._material.symmetry import primitive_of, symmetry_of
-from ..._reasons import Problem
+from ..._material.symmetry import symmetry_of
+from ..._reasons import Kind, Problem, Reason
 from ..._text_table import aligned
-from ...errors import QuorumError
+from ...errors import QuorumError, few
 from ...files import _fingerprint, write_json
 from ...phases._inner import PhaseTable
 from ...structures._write import write_frames
 from ...structures.labels import digest_of
-from ...units import EV_A3_GPA
-from ..labels import NeedsPerson, _code_of
-from .cells import PERFECT, for_dft
+from ..labels import NeedsPerson
 from .input import DiagramFile
+from .moments import read_magnetic_cell
 from .prototypes import elements_in, fits, prototypes_of
+from .relaxation import Candidate, Relaxation, measure_above_hull_eV, relax_all
 
-FOLDER, FILE, FORMAT = "search", "search.json", Format("quorum-md search", 1)
-_MOST_STEPS, _FORCE_EV_A = 40, 0.01
-# after so many steps a candidate is given up if it lies further above the hull than this, and than
-# so many times its last gain
-_EARLY_STEPS, _HOPELESS_EV, _GAINS_TO_COME = 6, 0.2, 10
+FOLDER, FILE, FORMAT = "search", "search.json", Format("quorum-md search", 2)
+_N_PRESSURES = 5  # at which the crystals are relaxed, across a range
+_N_BETWEEN = 8  # steps from one of these to the next, at which the hull is interpolated
 _SAME_MEV = 1.5  # two relaxed crystals of one space group and composition are the same within this
 _ON_HULL_MEV = 1e-6  # rounding
 _OF_ONE_SITE = ("fcc", "bcc", "hcp", "diamond", "sc")  # lattices that can be solutions
 _TERMINAL = 0.35  # a solution that does not span the diagram reaches so far
-
-
-class Candidate(NamedTuple):
-    """A crystal before it is relaxed."""
-
-    name: str
-    prototype: str  # "" for a file of the user
-    atoms: Atoms
 
 
 @dataclass
@@ -69,9 +57,10 @@ class Relaxed:
     fraction: float  # of the second of two elements; 0 for one composition
     space_group: str = ""
     lattice_A: float = 0.0
-    enthalpy_eV: float | None = None  # per atom; None if DFT has failed
+    enthalpy_eV: float | None = None  # per atom; None if it has no result
     above_hull_meV: float | None = None
     remark: str = ""  # why it is no phase, whatever its enthalpy
+    pressure_GPa: float = 0.0  # of the relaxation that is nearest to the hull
 
 
 @dataclass
@@ -81,6 +70,22 @@ class Search:
     file: DiagramFile
     relaxed: list[Relaxed] = field(default_factory=list)
     settings: str = ""  # a digest of those of DFT
+    pressures_GPa: list[float] = field(default_factory=list)  # of its relaxations
+
+    @property
+    def doubts(self) -> list[Reason]:
+        """The reason why a stored search does not answer the run file, if there is one."""
+        left_out = {*self.file.settings.search.leave_out}
+        lacking = {x.name for x in self.relaxed if x.enthalpy_eV is None}
+        if lacking - left_out:
+            fact = f"the search has no result for {few(sorted(lacking - left_out))}"
+        elif (left_out - lacking) & {x.name for x in self.relaxed}:
+            fact = "leave_out has changed since the search"
+        elif self.relaxed and self.pressures_GPa != list_pressures_GPa(self.file):
+            fact = "the search has not covered this range of pressures"
+        else:
+            return []
+        return [Reason(Kind.INCOMPLETE_SEARCH, fact, f"run `quorum phases {self.file.path}` again")]
 
     @property
     def chosen(self) -> list[Relaxed]:
@@ -130,6 +135,10 @@ class Search:
         for x in self.relaxed:
             above = "–" if x.above_hull_meV is None else f"{x.above_hull_meV:.0f}"
             rows.append([x.name, x.space_group, above, x.remark or "a phase" * (x in chosen)])
+        if len(self.pressures_GPa) > 1:
+            column = ["near / GPa", *(f"{x.pressure_GPa:.3g}" for x in self.relaxed)]
+            for row, cell in zip(rows, column, strict=True):
+                row.insert(3, cell)
         lines = aligned(rows, n_left=2)
         return [lines[0].removesuffix("verdict").rstrip(), *lines[1:]]
 
@@ -144,7 +153,7 @@ def candidates_of(file: DiagramFile) -> list[Candidate]:
     counts, found = elements_in(table.formula), []
     for name in table.files:
         try:
-            atoms = sites_of(read_cell(file, name))
+            atoms = read_magnetic_cell(file, name) or sites_of(read_cell(file, name))
         except QuorumError as error:
             raise file.error("search", f"files: {error}") from error
         if not fits(atoms, counts):
@@ -163,7 +172,19 @@ def candidates_of(file: DiagramFile) -> list[Candidate]:
         seen[x.name.lower()] += 1
         if (number := seen[x.name.lower()]) > 1:
             found[k] = x._replace(name=f"{x.name}-{number}")
+    names = [x.name for x in found]
+    if unknown := [name for name in table.leave_out if name not in names]:
+        fact = f'got "{unknown[0]}", expected some of {", ".join(names)}'
+        raise file.error("search", Problem(fact, "correct it", "leave_out"))
+    if {*names} == {*table.leave_out}:
+        raise file.error("search", Problem("leaves no candidate", "keep one", "leave_out"))
     return found
+
+
+def list_pressures_GPa(file: DiagramFile) -> list[float]:
+    """Return the pressures at which the search of a run file relaxes its candidates."""
+    ends_GPa = file.settings.state.pressure_GPa
+    return sorted({*np.linspace(ends_GPa[0], ends_GPa[-1], _N_PRESSURES).round(6).tolist()})
 
 
 def _formula_of(atoms: Atoms, order: Mapping[str, int]) -> str:
@@ -182,132 +203,148 @@ def kept_search(file: DiagramFile) -> Search | None:
     if not file.settings.search.formula:
         return Search(file)
     path, advice = file.folder / FOLDER / FILE, "remove it"
-    identity = _identity(file, candidates_of(file))
-    if not path.exists() or (content := FORMAT.read(path, advice)).get("of") != identity:
+    candidates = candidates_of(file)
+    if not path.exists():
         return None
+    content = FORMAT.read(path, advice)
+    lowest_GPa = list_pressures_GPa(file)[0]  # version 1 has searched only there
     try:
-        return Search(file, [Relaxed(**x) for x in content["crystals"]], content["settings"])
+        relaxed = [Relaxed(**{"pressure_GPa": lowest_GPa} | x) for x in content["crystals"]]
+        search = Search(
+            file, relaxed, content["settings"], content.get("pressures_GPa", [lowest_GPa])
+        )
     except (KeyError, TypeError) as error:
         raise QuorumError(f"{path}: is damaged; {advice}") from error
+    # a prototype that a later release has added does not void the search
+    names = {x.name for x in relaxed}
+    candidates = [x for x in candidates if x.name in names or not x.prototype]
+    return search if content.get("of") == _identity(file, candidates) else None
 
 
 def searched(
-    file: DiagramFile, executor: Executor | None, end: float, tell: Callable[[str], None]
+    file: DiagramFile, reference: Reference, end: float, tell: Callable[[str], None]
 ) -> Search:
     """The search of a run file, which is made unless it has ended before.
 
     Other settings of DFT repeat it, unless they have results of the loop to be compared with.
+    Raises `NeedsPerson` if DFT keeps failing for a crystal that may be near the hull.
     """
-    search, dft, store = kept_search(file), file.settings.dft, Store(file.folder)
+    search = kept_search(file)
+    if search and search.doubts:
+        tell(f"{search.doubts[0].fact}, so it continues")
+        search = None
+    store = Store(file.folder)
     if search and (not search.relaxed or (store.frames and not store.record.is_rejected)):
         return search
-    store = Store(folder := file.folder / FOLDER)
+    folder = file.folder / FOLDER
     ignored = [file.folder, file.place(Path(file.path).name)]
-    labeller = Labeller(
-        _code_of(file), store, Budget(end=end), dft.at_once, executor, ignored, tell
-    )
-    of_dft = labeller.read_settings().digest, dft.k_length_A, dft.magnetic_moments
-    settings, candidates = _fingerprint(of_dft, 10), candidates_of(file)
+    labeller = Labeller(reference, Store(folder), Budget(end=end), ignored, tell)
+    of_dft = labeller.read_settings().digest, reference.k_length_A, reference.magnetic_moments
+    settings = _fingerprint(of_dft, 10)
     if search and search.settings == settings:
         return search
-    store.calculations = folder / f"dft-{settings}"
-    tell(f"DFT relaxes {len(candidates)} crystals of {file.settings.search.formula}")
-    relaxations = [_Relaxation(file, x) for x in candidates]
+    labeller.store.calculations = folder / f"dft-{settings}"
+    candidates = candidates_of(file)
     with closing(labeller):
-        _relax_all(relaxations, labeller)
-    search = Search(file, _judged(relaxations), settings)
-    for x in (x for x in relaxations if x.result.enthalpy_eV is not None):
-        write_frames(folder / f"{x.result.name}.extxyz", [x.conventional()])
-    content = {"of": _identity(file, candidates), "settings": settings}
-    write_json(
-        folder / FILE, FORMAT.stamped(content | {"crystals": [*map(asdict, search.relaxed)]})
-    )
+        search = Search(
+            file, _relax(file, candidates, labeller), settings, list_pressures_GPa(file)
+        )
+    content = {
+        "of": _identity(file, candidates),
+        "settings": settings,
+        "pressures_GPa": search.pressures_GPa,
+        "crystals": [*map(asdict, search.relaxed)],
+    }
+    write_json(folder / FILE, FORMAT.stamped(content))
     tell("\n".join(search.lines()))
     return search
 
 
-class _Relaxation:
-    """The primitive cell of a candidate on its way to least enthalpy."""
-
-    def __init__(self, file: DiagramFile, candidate: Candidate) -> None:
-        given, counts = candidate.atoms, elements_in(file.settings.search.formula)
-        self.atoms = primitive_of(given)
-        self._repeats = np.rint(given.cell.array @ np.linalg.inv(self.atoms.cell.array))
-        self._first, self._dft = self.atoms.copy(), file.settings.dft
-        self._pressure_eV_A3 = file.settings.state.pressure_GPa[0] / EV_A3_GPA
-        self._filter = FrechetCellFilter(self.atoms, scalar_pressure=self._pressure_eV_A3)
-        self._optimizer = BFGS(self._filter, logfile=None, maxstep=0.05 * len(self.atoms), alpha=20)
-        fraction = 0.0 if any(counts.values()) else given.symbols.count([*counts][1]) / len(given)
-        self.result = Relaxed(*candidate[:2], _formula_of(given, counts), fraction)
-        self.gain_eV, self.is_running = math.inf, True
-
-    def wanted(self) -> Atoms:
-        """The next structure for DFT."""
-        return for_dft(self._dft, self.atoms, self._first, self.result.name + PERFECT)
-
-    def take(self, labelled: Atoms | str, is_last: bool) -> None:
-        """Take the result of that structure, and move on unless it is at rest."""
-        if isinstance(labelled, str):
-            self.result.enthalpy_eV, self.result.remark = None, f"DFT has failed: {labelled}"
-            self.is_running = False
-            return
-        if "stress" not in labelled.calc.results:
-            raise NeedsPerson(
-                "DFT gives no stress, which [search] needs; name the crystals instead"
-            )
-        atoms, before_eV = self.atoms, self.result.enthalpy_eV
-        atoms.calc = SinglePointCalculator(atoms, **labelled.calc.results)
-        work_eV = self._pressure_eV_A3 * atoms.get_volume()
-        self.result.enthalpy_eV = now_eV = (labelled.get_potential_energy() + work_eV) / len(atoms)
-        self.gain_eV = math.inf if before_eV is None else abs(before_eV - now_eV)
-        self.is_running = np.abs(self._filter.get_forces()).max() > _FORCE_EV_A and not is_last
-        if self.is_running:
-            self._optimizer.step()
-
-    def conventional(self) -> Atoms:
-        """The relaxed crystal in the cell in which it was given."""
-        return make_supercell(sites_of(self.atoms), self._repeats)
+def _relax(file: DiagramFile, candidates: Sequence[Candidate], labeller: Labeller) -> list[Relaxed]:
+    """Relax the candidates and write their cells; returns them with rising x and enthalpy."""
+    table = file.settings.search
+    counts = elements_in(table.formula)
+    pressures_GPa = list_pressures_GPa(file)
+    results: dict[str, Relaxed] = {}
+    series: list[list[Relaxation]] = []  # of each candidate, with rising pressure
+    for candidate in candidates:
+        name, prototype, atoms = candidate
+        fraction = 0.0 if any(counts.values()) else atoms.symbols.count([*counts][1]) / len(atoms)
+        results[name] = Relaxed(name, prototype, _formula_of(atoms, counts), fraction)
+        if name in table.leave_out:
+            results[name].remark = "left out"
+        else:
+            series.append([Relaxation(candidate, fraction, x) for x in pressures_GPa])
+    where = ", ".join(f"{x:.3g}" for x in pressures_GPa)
+    labeller.tell(f"DFT relaxes {len(series)} crystals of {table.formula} at {where} GPa")
+    relaxations = [x for own in series for x in own]
+    relax_all(relaxations, labeller)
+    _check_failures(relaxations, labeller, table.above_hull_meV / 1e3)
+    for relaxation, above_eV in _find_nearest_to_hull(series):
+        result = results[relaxation.candidate.name]
+        cell = relaxation.build_cell()
+        result.enthalpy_eV = relaxation.enthalpy_eV
+        result.pressure_GPa = relaxation.pressure_GPa
+        result.above_hull_meV = 1e3 * above_eV
+        result.space_group = symmetry_of(cell, 0.03).symbol
+        result.lattice_A = round(float(cell.cell.lengths()[0]), 3)
+        result.remark = "DFT has failed, far above the hull" if relaxation.failure else ""
+        write_frames(labeller.store.folder / f"{result.name}.extxyz", [cell])
+    _mark_duplicates([x for x in results.values() if not x.remark])
+    return sorted(
+        results.values(),
+        key=lambda x: (x.fraction, math.inf if x.above_hull_meV is None else x.above_hull_meV),
+    )
 
 
-def _relax_all(relaxations: Sequence[_Relaxation], labeller: Labeller) -> None:
-    """Relax all candidates step by step, so that their calculations can run side by side."""
-    for step in range(1, _MOST_STEPS + 1):
-        running = [x for x in relaxations if x.is_running]
-        results = labeller.calculate_aside([x.wanted() for x in running])
-        for own, result in zip(running, results, strict=True):
-            own.take(result, step == _MOST_STEPS)
-        if not (known := [x for x in relaxations if x.result.enthalpy_eV is not None]):
-            remark = relaxations[0].result.remark
-            raise NeedsPerson(f"{labeller.store.calculations}: {remark}; fix it, and start again")
-        for own, above_eV in zip(known, _above_hull_eV([x.result for x in known]), strict=True):
-            if step >= _EARLY_STEPS and above_eV > _HOPELESS_EV + _GAINS_TO_COME * own.gain_eV:
-                own.is_running = False
+def _check_failures(
+    relaxations: Sequence[Relaxation], labeller: Labeller, margin_eV: float
+) -> None:
+    """Raise `NeedsPerson` if a crystal has failed that may come within `margin_eV` of the hull.
 
-
-def _above_hull_eV(crystals: Sequence[Relaxed]) -> list[float]:
-    """The enthalpy of each crystal above the lowest mixture of two others."""
-    x, h = np.array([(c.fraction, c.enthalpy_eV) for c in crystals]).T
-    hull_eV = np.array([h[x == own].min() for own in x])
-    for low, high in zip(*np.nonzero(x[:, None] < x), strict=True):
-        chord_eV = np.interp(x, x[[low, high]], h[[low, high]], np.inf, np.inf)
-        hull_eV = np.minimum(hull_eV, chord_eV)
-    return [*map(float, h - hull_eV)]
-
-
-def _judged(relaxations: Sequence[_Relaxation]) -> list[Relaxed]:
-    """The results with rising x and enthalpy.
-
-    Of two that have become the same, the first stays, with the lower distance from the hull.
+    The next start then repeats its calculation.
     """
-    known = [x for x in relaxations if x.result.enthalpy_eV is not None]
-    for k, above_eV in enumerate(_above_hull_eV([x.result for x in known])):
-        own, cell = known[k].result, known[k].conventional()
-        own.above_hull_meV, own.space_group = 1e3 * above_eV, symmetry_of(cell, 0.03).symbol
-        own.lattice_A = round(float(cell.cell.lengths()[0]), 3)
-        for other in (x.result for x in known[:k] if not x.result.remark):
-            is_near = abs((other.above_hull_meV or 0.0) - own.above_hull_meV) < _SAME_MEV
-            if is_near and (other.fraction, other.space_group) == (own.fraction, own.space_group):
+    failed = [x for x in relaxations if x.failure and not x.is_hopeless(margin_eV)]
+    if not failed:
+        return
+    calculations = [name_of(x.prepare_step(labeller.reference)) for x in failed]
+    for name in calculations:
+        labeller.store.forget(name)
+    labeller.store.forget_failures()
+    names = [*dict.fromkeys(x.candidate.name for x in failed)]
+    advice = "fix it, and start again"
+    if len(failed) < len(relaxations):
+        advice += f", or if you can rule that out, add {json.dumps(names)} to leave_out in [search]"
+    raise NeedsPerson(
+        f"{labeller.store.calculations / calculations[0]}: DFT has failed for {few(names)}, which "
+        f"may be stable: {failed[0].failure}; {advice}"
+    )
+
+
+def _find_nearest_to_hull(series: Sequence[Sequence[Relaxation]]) -> list[tuple[Relaxation, float]]:
+    """Return each candidate's least distance from the hull in eV, after the relaxation next to it.
+
+    Enthalpies are interpolated, so that a crystal which is stable between two pressures is found.
+    """
+    nodes = np.arange(len(series[0]))
+    places = np.linspace(0, nodes[-1], nodes[-1] * _N_BETWEEN + 1)
+    enthalpies_eV = [np.interp(places, nodes, [x.enthalpy_eV for x in own]) for own in series]
+    fractions = [own[0].fraction for own in series]
+    above_eV = [measure_above_hull_eV(fractions, x) for x in np.transpose(enthalpies_eV)]
+    nearest = []
+    for own, distances_eV in zip(series, np.transpose(above_eV), strict=True):
+        # the lowest such pressure, so that twins get the same one
+        first = np.argmax(distances_eV < distances_eV.min() + _SAME_MEV / 1e3)
+        nearest.append((own[math.ceil(places[first])], float(distances_eV.min())))
+    return nearest
+
+
+def _mark_duplicates(crystals: Sequence[Relaxed]) -> None:
+    """Keep the first of two crystals that have become the same, with their lower distance."""
+    for k, own in enumerate(crystals):
+        for other in (x for x in crystals[:k] if not x.remark):
+            distances_meV = own.above_hull_meV or 0.0, other.above_hull_meV or 0.0
+            first, second = ((x.fraction, x.space_group, x.pressure_GPa) for x in (own, other))
+            if first == second and np.ptp(distances_meV) < _SAME_MEV:
                 own.remark = f"the same as {other.name}"
-                other.above_hull_meV = min(other.above_hull_meV or 0.0, own.above_hull_meV)
-    results = [x.result for x in relaxations]
-    return sorted(results, key=lambda x: (x.fraction, x.above_hull_meV is None, x.above_hull_meV))
+                other.above_hull_meV = min(distances_meV)

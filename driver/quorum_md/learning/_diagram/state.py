@@ -3,7 +3,7 @@
 | kept            | depends on                            | if that changes                     |
 |-----------------|---------------------------------------|-------------------------------------|
 | results of DFT  | its files                             | one is computed again and compared  |
-|                 | k_length_A, magnetic_moments          | refused: another folder             |
+|                 | k_length_A, magnetic moments          | refused: another folder             |
 | rounds          | phases, range, sizes, seed, committee | set aside; new ones use all results |
 | verified values | [goal], single_points, check_atoms    | the last round goes on              |
 """
@@ -24,11 +24,20 @@ from ...phases._inner import System
 from .._state.folder import set_aside
 from .._state.formats import ROUNDS
 from .input import DiagramFile
+from .moments import FileMoments, read_file_moments
 
-FILE, FORMAT = "diagram.json", Format("quorum-md diagram rounds", 1)
+FILE, FORMAT = "diagram.json", Format("quorum-md diagram rounds", 2)
+_FILE_MOMENTS = "file_moments"
 _ADVICE = "put it back from a copy, or give another folder in [output]"
 # The step that follows a round: its free energies; new structures and another fit; nothing.
 READY, NEEDS_DATA, ENDED = "ready", "needs data", "ended"
+# The keys that the digest of a table always has. Any later key counts only if it is not at its
+# default, so that it does not set aside the rounds of earlier releases.
+_FIRST_KEYS = {
+    "state": ("temperatures_K", "pressure_GPa", "volume_A3", "nuclei"),
+    "run": ("atoms", "seed", "timestep_factor", "ranks"),
+    "committee": ("members", "cutoff_A", "epochs"),
+}
 
 
 @dataclass
@@ -59,6 +68,9 @@ class Round:
     verdict: str = ""  # of its verified diagram: "ok" if that lacks at most a smaller error
     asked: list[Any] = field(default_factory=list)  # the input by which it has ended
     lines: list[str] = field(default_factory=list)  # on its verified values
+    n_spare: int = 0  # frames of each small cell beyond `n_points`
+    tests_mesh: bool = False  # its verification has frames on a finer mesh, if it has k-points
+    is_regularised: bool = False  # its committee has the stronger weight decay
 
     @property
     def has_diagram(self) -> bool:
@@ -98,12 +110,16 @@ class DiagramRounds:
             self.rounds.append(Round(**entry | {"fits": fits}))
         if self.rounds and self.last.has_diagram and self.last.asked != self.asked:
             self.last.stage = READY
+        if self.rounds and self.last.stage == ENDED and self.last.n_points:
+            if self.file.settings.dft.k_length_A and not self.last.tests_mesh:  # of version 1
+                self.last.stage = READY
 
     @property
     def asked(self) -> list[Any]:
         """The keys of the input whose change lets the last round go on."""
         goal, dft = self.file.settings.goal, self.file.settings.dft
-        return [goal.error_K, goal.error_GPa, goal.most_steps, dft.single_points, dft.check_atoms]
+        keys = [goal.error_K, goal.error_GPa, goal.most_steps, dft.single_points, dft.check_atoms]
+        return [*keys, dft.ordered_below_K] if dft.ordered_below_K else keys
 
     @property
     def last(self) -> Round:
@@ -166,18 +182,42 @@ class DiagramRounds:
         write_json(self.path, FORMAT.stamped(content))
 
 
+def _read_stored(file: DiagramFile) -> dict[str, Any]:
+    return FORMAT.read(path, _ADVICE) if (path := file.folder / FILE).exists() else {}
+
+
+def ignores_file_moments(file: DiagramFile) -> bool:
+    """Return whether a folder began as version 1, whose results lack the moments of its files."""
+    stored = _read_stored(file)
+    is_former = stored.get("n_atoms") and _FILE_MOMENTS not in stored.get("dft", {})
+    return bool(is_former and read_file_moments(file))
+
+
 def _of_dft(file: DiagramFile) -> dict[str, Any]:
     dft = file.settings.dft
-    return {"k_length_A": dft.k_length_A, "magnetic_moments": dft.magnetic_moments}
+    keys = {"k_length_A": dft.k_length_A, "magnetic_moments": dft.magnetic_moments}
+    if ignores_file_moments(file):
+        return keys
+    return keys | {_FILE_MOMENTS: asdict(read_file_moments(file))}
+
+
+def find_changed_dft(file: DiagramFile) -> str:
+    """Return the name of the k-points or moments that are not those of a folder, or ""."""
+    stored = _read_stored(file).get("dft", {})
+    for key in ("k_length_A", "magnetic_moments"):
+        if key in stored and stored[key] != getattr(file.settings.dft, key):
+            return key
+    if _FILE_MOMENTS in stored:
+        if read_file_moments(file).contradicts(FileMoments(**stored[_FILE_MOMENTS])):
+            return "initial_magmoms of a crystal's file"
+    return ""
 
 
 def check_same_dft(file: DiagramFile) -> None:
     """Raise `QuorumError` if the results of a folder had other k-points or magnetic moments."""
-    stored = FORMAT.read(path, _ADVICE) if (path := file.folder / FILE).exists() else {}
-    for key, value in _of_dft(file).items() if stored.get("n_atoms") else ():
-        if stored.get("dft", {}).get(key, value) != value:
-            advice = "put it back, or give another folder in [output]"
-            raise file.error("dft", Problem("has changed since the first results", advice, key))
+    if _read_stored(file).get("n_atoms") and (key := find_changed_dft(file)):
+        advice = "put it back, or give another folder in [output]"
+        raise file.error("dft", Problem("has changed since the first results", advice, key))
 
 
 def _inputs(file: DiagramFile, system: System) -> dict[str, str]:
@@ -188,9 +228,9 @@ def _inputs(file: DiagramFile, system: System) -> dict[str, str]:
         "[phases]": [
             (x.name, x.identity(), x.fractions, x.residual_entropy_k) for x in system.phases
         ],
-        "[state]": asdict(settings.state),
-        "[run]": asdict(settings.run) | {"ranks": 0},
-        "[committee]": asdict(settings.committee),
+        "[state]": _list_values(settings, "state"),
+        "[run]": _list_values(settings, "run") | {"ranks": 0},
+        "[committee]": _list_values(settings, "committee"),
         "[potential]": [
             start and sha256_of(find_start(file)),
             system.file.settings.potential.masses_Da,
@@ -199,6 +239,15 @@ def _inputs(file: DiagramFile, system: System) -> dict[str, str]:
         "stress": settings.dft.stress,
     }
     return {key: _fingerprint(part, 12) for key, part in parts.items()}
+
+
+def _list_values(settings: Any, name: str) -> dict[str, Any]:
+    """Return the values of a table that count for its digest."""
+    table = getattr(settings, name)
+    values = asdict(table)
+    defaults = asdict(type(table)())
+    later = {key: value for key, value in values.items() if value != defaults[key]}
+    return {key: values[key] for key in _FIRST_KEYS[name]} | later
 
 
 def find_start(file: DiagramFile) -> Path:

@@ -12,11 +12,12 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
-from ..._reasons import OF_MEMBERS, Kind, as_reason, kind_of, verdict_of
+from ..._reasons import OF_MEMBERS, OF_REFERENCE, Kind, Reason, as_reason, kind_of, verdict_of
 from ...phases import TieLine, Transition
 from ...phases._inner import Landscape, missing_phases, title_of
 from ...verification import Verification, Verified
 from ...verification._inner import (
+    BatchPlan,
     DiagramStudy,
     ShiftedDiagram,
     ShiftedPhases,
@@ -26,6 +27,7 @@ from ...verification._inner import (
     places_of_tie_lines,
 )
 from .._verifying import fill
+from ..labels import Labels
 from .cells import Cells
 
 # doubts that a fit to the single points answers
@@ -59,14 +61,24 @@ class VerifiedDiagram:
         return len(self.study.samples)
 
     @property
+    def n_single_points(self) -> int:
+        """The number of single points of all cells, with the spare ones."""
+        return sum(len(sample.points) for sample in self.study.samples.values())
+
+    def doubt(self, reasons: Sequence[Reason]) -> None:
+        """Add reasons against all results."""
+        for sample in self.study.samples.values():
+            sample.doubts += reasons
+
+    @property
     def has_all_transitions(self) -> bool:
         """True if no transition is left out because its cells leave their phases."""
         return len(self.study.boundaries) == len(boundaries_of(self._small))
 
-    def measure(self, n: int, compute: Callable[[Sequence[Atoms]], list[Atoms]]) -> None:
+    def measure(self, n: int, labels: Labels, plan: BatchPlan) -> None:
         """Give each cell n single points."""
         samples = [(sample, place.phase) for place, sample in self.study.samples.items()]
-        fill(samples, self._cells.for_dft, compute, n)
+        fill(samples, self._cells.for_dft, labels, n, plan)
         self.n_points = n
         for name in ("verification", "_shifted", "of_dft"):
             vars(self).pop(name, None)
@@ -142,8 +154,10 @@ class VerifiedDiagram:
             return "DFT has other invariant points than the committee"
         for x in self._aimed:
             goal, of_runs = goals[x.unit], float(x.of_model.sampling_error)
-            is_beyond = x.verdict != "ok" and x.of_model.verdict == "ok" and abs(x.shift) > goal
-            if is_beyond or (x.sampling_error > goal and x.sampling_error > 1.3 * of_runs):
+            is_doubted = any(kind_of(reason) not in OF_REFERENCE for reason in x.reasons)
+            is_beyond = is_doubted and x.of_model.verdict == "ok" and abs(x.shift) > goal
+            is_noisy = x.sampling_error > max(goal, 1.3 * of_runs) and not _needs_k_points(x, goal)
+            if is_beyond or is_noisy:
                 return f"DFT moves {x.origin.name} by {x.shift:+.3g} {x.unit}"
         return ""
 
@@ -164,6 +178,11 @@ class VerifiedDiagram:
             advice = "give more atoms or a smaller timestep_factor in [run], or raise most_steps"
             if x.sampling_error > 1.3 * x.of_model.sampling_error:
                 advice = "raise single_points or check_atoms in [dft], or change [committee]"
+            if _needs_k_points(x, goals[x.unit]):
+                advice = (
+                    f"the k-points make {x.k_point_error:.2g} {x.unit} of it, so raise k_length_A "
+                    "in [dft], with another folder in [output]"
+                )
             error = f"{x.sampling_error:.2g} {x.unit}, not {goals[x.unit]:.2g}"
             sentences.append(f"{x.origin.name}: has the error {error}; {advice}")
         return sentences
@@ -183,14 +202,20 @@ class VerifiedDiagram:
         return [(title_of(x.of_model), x) for x in own]
 
 
+def _needs_k_points(result: Verified, goal: float) -> bool:
+    """Return whether the error of the k-points leaves no room for that of the runs in a goal."""
+    return bool(math.hypot(result.k_point_error, result.of_model.sampling_error) > goal)
+
+
 def _of_dft(result: Verified) -> Verified:
     """A result without the doubts on the committee's model error, which DFT has replaced.
 
-    Only the reasons against its runs keep their advice; the loop answers the others by itself.
+    Only the reasons against its runs or against DFT keep their advice; the loop answers the others.
     """
     reasons = [
         x
-        if x in result.of_model.reasons and kind_of(x) not in _OF_FIT
+        if kind_of(x) in OF_REFERENCE
+        or (x in result.of_model.reasons and kind_of(x) not in _OF_FIT)
         else as_reason(x).but(advice="")
         for x in result.reasons
         if kind_of(x) not in _NOT_OF_DFT

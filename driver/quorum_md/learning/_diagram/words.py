@@ -31,7 +31,7 @@ def lines_of(state: DiagramRounds, number: int) -> list[str]:
 def value_lines(verified: VerifiedDiagram) -> list[str]:
     """The verified values beside those of the committee."""
     found = verified.verification
-    n_points, results = verified.n_points * verified.n_cells, [*found.results.items()]
+    n_points, results = verified.n_single_points, [*found.results.items()]
     lines = [f"  verification: {n_points} single points; forces are off by {found.force_error:.0%}"]
     for name, x in results[:_MOST_TOLD]:
         value, error, _ = rounded(x.mean, x.sampling_error, float("nan"), 0.0)

@@ -17,8 +17,10 @@ from numpy.random import Generator
 
 from ..._dft.inputs import bare
 from ...units import thermal_energy_eV
+from ...verification._inner import BatchPlan
 from .._first_melts import neighbour_distances_A, packed_melts
 from .._plan import Plan
+from .._reference import describe_coverage
 from .._runs.snapshots import CRYSTAL, FROZEN, MELT, STRAINED_MELT, Conditions, snapshot
 from .._state.folder import Folder
 from .._state.rounds import Value
@@ -197,7 +199,24 @@ class Goal(ABC):
     def n_verifying(self) -> int:
         """Calculations of a verification, at least."""
         is_on = self.folder.rounds.verifies
-        return self.n_samples * n_points_of(self.settings.dft) if is_on else 0
+        return self.n_samples * (n_points_of(self.settings.dft) + self.n_extra) if is_on else 0
+
+    @property
+    def batch_plan(self) -> BatchPlan:
+        """The spare frames of the verification; a transition also tests its k-points."""
+        is_transition = bool(self.settings.average._transition)
+        return BatchPlan.choose(self.folder.labeller.reference, is_transition)
+
+    @property
+    def n_extra(self) -> int:
+        """Calculations of each small run beyond its single points."""
+        return self.batch_plan.count_extra(bool(self.settings.dft.k_points))
+
+    def describe_reference(self) -> list[str]:
+        """Return sentences on the electrons and the magnetism of a transition."""
+        if not self.settings.average._transition:
+            return []
+        return describe_coverage(self.folder.labeller.reference, self.plan.checked)
 
     @property
     def is_last_chance(self) -> bool:

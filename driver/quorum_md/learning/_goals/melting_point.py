@@ -77,7 +77,9 @@ class MeltingPoint(Transition):
         """The melting point if it is worth its runs, and else its model error from the data."""
         labels, given = self.folder.labels, (model, potential, state)
         pinning, free = self._pinning(*given), self._by_phases(*given)
-        value = early_melting_point(labels.frames, potential, state.temperature_K)
+        value = early_melting_point(
+            labels._labeller.training_frames, potential, state.temperature_K
+        )
         most = _NEXT_RUN if self._found_K() and not self.is_last_chance else _FIRST_RUN
         is_last = labels.n_left <= 0 or self.folder.rounds.is_flat_with([value], labels.n_done)
         has_begun = pinning.n_parts or free.n_parts

@@ -100,7 +100,8 @@ class Transition(Goal):
         """The shift by the held-out structures, which serves where no verification will."""
         if self.n_verifying:
             return math.nan, math.nan
-        return shift_by_dft(self.folder.labels.frames, potential, state.temperature_K, self.phases)
+        frames = self.folder.labeller.training_frames
+        return shift_by_dft(frames, potential, state.temperature_K, self.phases)
 
     def _by_phases(self, model: Path, potential: Potential, state: Conditions) -> PhasesRun:
         limits = self.folder.labels.end, self._shift_eV(potential, state)
@@ -142,7 +143,7 @@ class Transition(Goal):
             raise NotCovered(problem_in(error).fact) from error
 
         def corrections() -> list[Correction]:
-            (((there, (shift, doubts)),),) = study.moved()
+            (((there, (shift, doubts), _),),) = study.moved()
             there = with_brief_departures_allowed(there)
             if there.verdict not in ("ok", transition.verdict):  # at the temperature of DFT
                 doubts = [*doubts, *map(as_reason, there.reasons)]

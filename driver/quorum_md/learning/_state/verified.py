@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
-from ..._reasons import OF_MEMBERS, kind_of, without_advice
+from ..._reasons import OF_MEMBERS, OF_REFERENCE, kind_of, without_advice
 from ..._stored_reasons import with_reasons
 from ...averages import Result
 from ...averages.explain import rounded
@@ -33,7 +33,8 @@ def n_points_of(dft: Dft) -> int:
 
 def settings_of_verification(dft: Dft) -> list[int]:
     """The keys of [dft] whose change repeats the verification of the last round."""
-    return [dft.check_atoms or dft.atoms, n_points_of(dft)]
+    settings = [dft.check_atoms or dft.atoms, n_points_of(dft)]
+    return [*settings, round(dft.ordered_below_K)] if dft.ordered_below_K else settings
 
 
 @dataclass
@@ -67,6 +68,11 @@ class Record:
         self.corrections = [
             Correction(**with_reasons(x)) if isinstance(x, dict) else x for x in given
         ]
+
+    @property
+    def doubts_on_reference(self) -> list[str]:
+        """The reasons against the settings of DFT, which no further round answers."""
+        return [x for own in self.corrections for x in own.reasons if kind_of(x) in OF_REFERENCE]
 
     def of(self, value: Result, temperature_K: float) -> DftValue | None:
         """A value of the round at the level of DFT; None if it is not verified."""

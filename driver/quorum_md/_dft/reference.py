@@ -1,0 +1,107 @@
+"""The reference method: a DFT code or a foundation model, and all that its results depend on."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from concurrent.futures import Executor
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from ase import Atoms
+
+from .code import Code
+from .inputs import MOMENTS, bare, mesh_for_length, with_mesh
+from .naming import name_calculator
+from .settings import read_settings
+
+# Least electronic temperature of training data. Colder electrons need more k-points.
+LEAST_TRAINING_K = 1000.0
+_MANY_AT_ONCE = 8
+
+
+@dataclass(frozen=True)
+class Reference:
+    """The method whose results `learn`, `phases` and `verify` are to reproduce.
+
+    A `Labeller` runs its `code`, and applies the guards of `guards` and `moments` to the results.
+
+    Attributes:
+        code: a command, or the file of a calculator.
+        calculator: in place of `code`, an ASE calculator of this process, or a function of the
+            atoms that returns one.
+        k_mesh: a mesh with Γ for all structures.
+        k_length_A: in place of `k_mesh`, the least product of mesh and width along each edge.
+        electronic_temperature_K: temperature of the Fermi–Dirac occupations of training data.
+        magnetic_moments: initial moment of each element in μB, for structures that have none.
+        site_moments: in their place, the moments on the sites of a crystal's cell, by its name.
+        ordered_below_K: temperature up to which the user expects the magnetic order to persist.
+        stress: False if the stress is not to be used.
+        at_once: number of calculations that run in parallel.
+        executor: runs the calculations, in place of `at_once` threads.
+        submits_only: submit batch jobs, and do not wait for them.
+    """
+
+    code: Code = Code(Path())
+    calculator: Any = None
+    k_mesh: Sequence[int] = ()
+    k_length_A: float = 0.0
+    electronic_temperature_K: float = LEAST_TRAINING_K
+    magnetic_moments: Mapping[str, float] = field(default_factory=dict)
+    site_moments: Mapping[str, Sequence[Any]] = field(default_factory=dict)
+    ordered_below_K: float = 0.0
+    stress: bool = True
+    at_once: int = 1
+    executor: Executor | None = None
+    submits_only: bool = False
+
+    @property
+    def name(self) -> str:
+        """The calculator as its file makes it, or the command."""
+        if self.calculator is not None:
+            return str(getattr(self.calculator, "__name__", type(self.calculator).__name__))
+        return self.code.command or name_calculator(self.code)
+
+    @property
+    def is_queued(self) -> bool:
+        """True if a further batch takes more time than a few further calculations in a batch."""
+        uses_slurm = "sbatch" in map(os.path.basename, self.code.given_words)
+        return uses_slurm or self.at_once >= _MANY_AT_ONCE
+
+    def reads(self, key: str) -> bool:
+        """Return whether a script of the code names a key of `atoms.info`."""
+        return key.encode() in self._scripts
+
+    @cached_property
+    def _scripts(self) -> bytes:
+        root = self.code.root
+        names = read_settings(self.code, root / "output" / "dft" / "name").scripts
+        return re.sub(rb"(?m)^\s*#.*", b"", b"\n".join((root / x).read_bytes() for x in names))
+
+    def choose_mesh(self, cell: Atoms) -> list[int]:
+        """Return the mesh of k-points for a cell; it is empty if the method gets none."""
+        return mesh_for_length(cell, self.k_length_A) if self.k_length_A else [*self.k_mesh]
+
+    def prepare(
+        self, atoms: Atoms, info: Mapping[str, Any], cell: Atoms | None = None, phase: str = ""
+    ) -> Atoms:
+        """Return a structure as the method gets it, with magnetic moments and k-points.
+
+        Args:
+            atoms: the structure. Initial magnetic moments of its own are kept.
+            info: the entries of its `info`.
+            cell: the cell whose mesh it gets; by default its own.
+            phase: the name of its phase. The atoms of a crystal repeat the order of its cell.
+        """
+        prepared = bare(atoms, **info)
+        if phase in self.site_moments and not prepared.has(MOMENTS):
+            sites = np.array(self.site_moments[phase], float)
+            prepared.set_initial_magnetic_moments(sites[np.arange(len(atoms)) % len(sites)])
+        if self.magnetic_moments and not prepared.has(MOMENTS):
+            moments = [self.magnetic_moments.get(element, 0) for element in atoms.symbols]
+            prepared.set_initial_magnetic_moments(np.array(moments, float))
+        return with_mesh(prepared, self.choose_mesh(atoms if cell is None else cell))

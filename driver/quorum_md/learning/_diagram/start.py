@@ -1,0 +1,69 @@
+"""The start of a phases.toml with [dft]: its checks, its lock, the search and then the loop."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import Executor
+from dataclasses import replace
+
+from ..._dft.labeller import NeedsPerson, OutOfTime, Submitted
+from ...errors import QuorumError, few
+from ...files import CONTINUE, STOPPED, lock, write_atomically, writing
+from .._loop import LOCK, MET, PERSON, end_of
+from .._reference import make_reference
+from .input import read_diagram
+from .loop import DiagramLoop
+from .moments import read_file_moments
+from .programs import check_programs
+from .search import kept_search, searched
+from .state import check_same_dft
+
+Tell = Callable[[str], None]
+_QUEUED = "queued.txt"  # the numbers of the batch jobs that the last start has left to wait for
+
+
+def run_diagram(path: str, executor: Executor | None, tell: Tell) -> int:
+    """Run a phases.toml with [dft] to its end; returns the exit code, as `learn` does."""
+    return opened_and_run(path, executor, tell)[0]
+
+
+def opened_and_run(
+    path: str, executor: Executor | None, tell: Tell, submits_only: bool = False
+) -> tuple[int, DiagramLoop | None]:
+    """As `run_diagram`, and the loop unless it has not begun or waits for a queue.
+
+    With `submits_only`, it returns as soon as a batch of calculations is in the queue.
+    """
+    file = read_diagram(path)
+    if submits_only and not file.settings.dft.command:
+        raise QuorumError(
+            f"--submit: {path} has a calculator, expected a command that submits a job; give "
+            'command = "sbatch --wait dft.sh {input} {output}" in its place'
+        )
+    check_programs(file)
+    kept_search(file)  # raises for a fault in [search]
+    check_same_dft(file)
+    reference = replace(make_reference(file, executor), submits_only=submits_only)
+    for_search = read_file_moments(file).add_to(reference)
+    with writing(file.folder, CONTINUE):
+        file.folder.mkdir(parents=True, exist_ok=True)
+    end = end_of(file)
+    with lock(file.folder / LOCK):
+        (file.folder / _QUEUED).unlink(missing_ok=True)
+        try:
+            loop = DiagramLoop(searched(file, for_search, end, tell), reference, tell, end)
+            code = loop.run()
+        except Submitted as jobs:
+            write_atomically(file.folder / _QUEUED, "".join(f"{x}\n" for x in jobs.args))
+            tell(
+                f"in the queue: {len(jobs.args)} DFT jobs ({few(jobs.args)}); when they have "
+                f"ended, resume with `quorum phases {path} --submit`"
+            )
+            return STOPPED, None
+        except OutOfTime:
+            tell(f"stopped in the search for crystals; resume with `quorum phases {path}`")
+            return STOPPED, None
+        except NeedsPerson as error:
+            tell(f"needs manual action: {error}")
+            return PERSON, None
+        return (loop.code_of_end if code == MET else code), loop

@@ -1,0 +1,222 @@
+"""The part of a transition that depends on the settings of DFT: electrons, k-points and magnetism.
+
+A *term* is a sample and the derivative of a result by its free energy per atom.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+from ase import Atoms
+from scipy.special import ndtr, stdtrit
+
+from .._dft import electrons
+from .._dft.inputs import ELECTRONIC_TEMPERATURE, MESH_REFINEMENT, USED_K_POINTS
+from .._dft.moments import is_magnetic
+from .._reasons import Kind, Reason
+from ..errors import few
+from ..structures._dft_settings import SETTINGS_KEY, parse_settings
+from ._sample import Sample, read_free_energy_eV
+
+Terms = Sequence[tuple[Sample, float]]
+
+# The assumed change of the density of states per atom in a transition, where no output tells it.
+# On melting, it is about 0.1 per eV for aluminium, 0.2 for tungsten and 0.4 for silicon.
+_ASSUMED_STATES_PER_EV = 0.4
+# the error of the finer mesh over the measured change, if errors fall as 1 / (number of k-points)
+_REMAINDER = 1 / (MESH_REFINEMENT**3 - 1)
+_SAME_EV = 1e-7  # energies that agree within this come from the same k-points
+
+
+def _is_of_dft(result: Atoms) -> bool:
+    """Return whether a result is of a code with electrons, unlike one of a foundation model."""
+    return any(key in result.info for key in (SETTINGS_KEY, USED_K_POINTS, electrons.ENTROPY))
+
+
+# --- Electrons ------------------------------------------------------------------------------------
+
+
+def _has_thermal_electrons(sample: Sample) -> bool:
+    results = sample.results.values()
+    return bool(results) and all(electrons.has_thermal_electrons(x, sample.kT_eV) for x in results)
+
+
+def _mean_entropy_eV(sample: Sample) -> float:
+    """Return TS of the electrons per atom; 0 unless they are at the temperature of the sample."""
+    if not _has_thermal_electrons(sample):
+        return 0.0
+    entropies_eV = [result.info[electrons.ENTROPY] for result in sample.results.values()]
+    return float(np.mean(entropies_eV)) / sample.n_atoms
+
+
+def sum_electronic_coefficients(terms: Terms) -> float:
+    """Return c, where c T² is the part of a result that the electronic free energies give.
+
+    A committee has no electronic entropy S. By the Sommerfeld expansion, that free energy is −TS/2.
+    """
+    return -sum(factor * _mean_entropy_eV(x) / (2 * x.temperature_K**2) for x, factor in terms)
+
+
+def judge_electrons(terms: Terms, error: float, unit: str) -> list[Reason]:
+    """Return a doubt if electrons at the right temperature may move a result beyond its error."""
+    known = 0.0
+    unknown: dict[bool, float] = defaultdict(float)  # on each side of the transition
+    for sample, factor in terms:
+        results = [*filter(_is_of_dft, sample.results.values())]
+        if not results:
+            continue
+        missing_eV = np.mean([electrons.estimate_missing_eV(x, sample.kT_eV) for x in results])
+        if np.isnan(missing_eV):
+            assumed_eV = electrons.sommerfeld_free_energy_eV(_ASSUMED_STATES_PER_EV, sample.kT_eV)
+            unknown[factor > 0] += abs(factor * assumed_eV)
+        else:
+            known += factor * float(missing_eV)
+    estimate = abs(known) + max(unknown.values(), default=0.0)
+    if not estimate > error:
+        return []
+    size = f"{float(f'{estimate:.2g}'):g} {unit}".strip()
+    fact = (
+        f"DFT has {_name_smearings([x for x, _ in terms])}, and electrons at the temperature of "
+        f"the ions may move this by about {size}"
+    )
+    advice = (
+        f'use Fermi–Dirac occupations at atoms.info["{ELECTRONIC_TEMPERATURE}"], as the '
+        "templates do, in another folder"
+    )
+    return [Reason(Kind.ELECTRONIC_TEMPERATURE, fact, advice)]
+
+
+def _name_smearings(samples: Sequence[Sample]) -> str:
+    names = set()
+    for result in (x for sample in samples for x in sample.results.values()):
+        smearing = electrons.read_smearing(result)
+        name = str(smearing or "an unknown smearing")
+        if smearing and smearing.kind == electrons.FERMI_DIRAC:
+            name += "" if electrons.ENTROPY in result.info else " with an unknown entropy"
+        names.add(name)
+    return few(sorted(names))
+
+
+# --- k-points -------------------------------------------------------------------------------------
+
+
+class MeshCorrection(NamedTuple):
+    """The free energy per atom on the finer mesh minus that on the usual one."""
+
+    value_eV: float
+    error_eV: float
+
+
+def measure_mesh(sample: Sample) -> MeshCorrection | None:
+    """Compare the frames that have results on both meshes; None if they tell nothing."""
+    keys = sorted(sample.finer_results.keys() & sample.results.keys())
+    changes_eV = np.array([read_free_energy_eV(sample.finer_results[key]) for key in keys])
+    changes_eV -= [read_free_energy_eV(sample.results[key]) for key in keys]
+    if len(keys) < 2 or np.abs(changes_eV).max() < _SAME_EV:
+        return None
+    variance_eV2 = float(changes_eV.var(ddof=1))
+    student = float(stdtrit(len(keys) - 1, ndtr(1.0)))  # so few frames cover 68 % only with it
+    # the second cumulant has either sign, as the model may or may not have learnt the coarse mesh
+    second_order_eV = variance_eV2 / (2 * sample.kT_eV)
+    error_eV = math.hypot(student * math.sqrt(variance_eV2 / len(keys)), second_order_eV)
+    return MeshCorrection(float(changes_eV.mean()) / sample.n_atoms, error_eV / sample.n_atoms)
+
+
+def estimate_mesh_remainder(terms: Terms) -> float:
+    """Return the error that the finer mesh leaves in a result. The cells of a phase share it."""
+    by_phase: dict[str, float] = defaultdict(float)
+    for sample, factor in terms:
+        if correction := measure_mesh(sample):
+            by_phase[sample.phase or sample.name] += factor * correction.value_eV
+    return _REMAINDER * math.hypot(*by_phase.values())
+
+
+def estimate_k_point_error(terms: Terms) -> float:
+    """Return the whole error of a result from the k-points; NaN if it is not measured."""
+    errors = [factor * found.error_eV for x, factor in terms if (found := measure_mesh(x))]
+    return math.hypot(*errors, estimate_mesh_remainder(terms)) if errors else math.nan
+
+
+def judge_settings(sample: Sample) -> list[Reason]:
+    """Return doubts on a free energy that needs paramagnetism, or whose k-points are untested."""
+    doubts = []
+    results = sample.results.values()
+    if any(map(is_magnetic, results)) and sample.temperature_K > sample.ordered_below_K:
+        fact = "DFT keeps the magnetic moments in one order, and paramagnetism is not covered"
+        advice = (
+            "if all phases are ordered here, give their lowest Curie or Néel temperature as "
+            "ordered_below_K in [dft]"
+        )
+        doubts.append(Reason(Kind.MAGNETIC_DISORDER, fact, advice))
+    has_output = any(SETTINGS_KEY in result.info for result in results)
+    has_mesh = any(USED_K_POINTS in result.info for result in results)
+    has_failed = has_mesh and len(sample.finer_results.keys() & sample.results.keys()) < 2
+    if sample.tests_mesh and measure_mesh(sample) is None and (has_output or has_failed):
+        advice = "give them in [dft] and let DFT take them from atoms.info, in another folder"
+        if has_failed:
+            advice = "fix what failed.txt says in the folders dft/*-k, and remove these"
+        doubts.append(Reason(Kind.K_POINTS, "the error of the k-points is not measured", advice))
+    return doubts
+
+
+# --- Descriptions ---------------------------------------------------------------------------------
+
+
+def describe_cells(samples: Sequence[Sample]) -> list[dict[str, Any]]:
+    """Return the settings of DFT in each sample for JSON, with None for what is not known."""
+    described = []
+    for sample in samples:
+        result = next(iter(sample.results.values()), Atoms())
+        finer = next(iter(sample.finer_results.values()), Atoms())
+        settings = parse_settings(result)
+        smearing = electrons.read_smearing(result)
+        correction = measure_mesh(sample)
+        is_thermal = _has_thermal_electrons(sample)
+        entry = {
+            "name": sample.name,
+            "code": settings.get("the code"),
+            "settings": result.info.get(SETTINGS_KEY),
+            "smearing": smearing and smearing.kind,
+            "smearing_eV": smearing and smearing.width_eV,
+            "electronic_entropy_k": _mean_entropy_eV(sample) / sample.kT_eV if is_thermal else None,
+            "k_points": result.info.get(USED_K_POINTS),
+            "finer_k_points": finer.info.get(USED_K_POINTS),
+            "k_correction_meV": correction and 1e3 * correction.value_eV,
+            "k_correction_error_meV": correction and 1e3 * correction.error_eV,
+        }
+        described.append(entry)
+    return described
+
+
+def write_notes(samples: Sequence[Sample]) -> list[str]:
+    """Return sentences on the code, the electrons and the k-points of the single points."""
+    results = [x for sample in samples for x in sample.results.values() if _is_of_dft(x)]
+    if not results:
+        return ["the reference states no smearing, so no electronic free energy is added"]
+    notes = []
+    if settings := parse_settings(results[0]):
+        code = settings.pop("the code", "an unknown code")
+        parts = [f"{x} {y}" for x, y in settings.items() if x not in electrons.WIDTH_SETTINGS]
+        notes.append(", ".join([f"DFT is {code}", *parts]))
+    if all(map(_has_thermal_electrons, samples)):
+        notes.append(
+            "the electronic free energy is included, by Fermi–Dirac occupations at the "
+            "temperature of each cell"
+        )
+    else:
+        names = _name_smearings(samples)
+        notes.append(f"DFT has {names}, so the electronic free energy may be missing or wrong")
+    for cell in describe_cells(samples):
+        if cell["k_correction_meV"] is None:
+            notes.append("the error of the k-points is not measured")
+        else:
+            notes.append(
+                f"{cell['name']}: corrected from the k-points {cell['k_points']} to "
+                f"{cell['finer_k_points']} by {cell['k_correction_meV']:+.1f} ± "
+                f"{cell['k_correction_error_meV']:.1f} meV per atom"
+            )
+    return [*dict.fromkeys(notes)]
