@@ -102,7 +102,11 @@ def test_a_member_that_calibration_has_widened_is_written_without_that_factor(tm
     assemble([MetatomicPotential(find_model("nbmotaw3"))], wide, description="", alpha=2.5)
     (whole,) = load_potential(wide).evaluate(atoms, member_forces=True)
     deviation_eV_A = whole.member_forces_eV_A[3] - whole.forces_eV_A
-    for options, scale in (([], 0.2), (["--scale", "0.7"], 0.7), (["--scale", "1"], 1)):
+    for options, scale in (
+        (["--scale", "0.2"], 0.2),
+        (["--scale", "0.7"], 0.7),
+        (["--scale", "1"], 1),
+    ):
         one = tmp_path / f"{scale}.pt"
         assert main(["import", str(wide), "--member", "3", "-o", str(one), *options]) == 0
         assert (f"scaled by {scale};" in capsys.readouterr().out) == (scale < 1)
@@ -165,3 +169,16 @@ def test_a_change_of_the_last_layer_leaves_the_deviations_of_the_members(path, t
     assert main(["import", str(tuned), "--member", "2", "-o", str(tmp_path / "one.pt")]) == 0
     (own,) = load_potential(tmp_path / "one.pt").evaluate(atoms)
     assert np.std(own.forces_eV_A - expected[2]) < 0.02 * np.std(expected[2] - after.forces_eV_A)
+
+
+@pytest.mark.filterwarnings("ignore:.*zeros of energy", "ignore:.*single model")
+def test_a_wide_member_is_whole_by_default(path, tmp_path, capsys):
+    atoms = alloy()
+    wide = tmp_path / "wide.pt"
+    one = tmp_path / "one.pt"
+    assemble([MetatomicPotential(path)], wide, description="", alpha=30.0)
+    assert main(["import", str(wide), "--member", "1", "-o", str(one)]) == 0
+    assert "--scale 0.2" in capsys.readouterr().err
+    (whole,) = load_potential(wide).evaluate(atoms, member_forces=True)
+    miss_eV_A = load_potential(one).evaluate(atoms)[0].forces_eV_A - whole.member_forces_eV_A[1]
+    assert np.std(miss_eV_A) < 0.03 * np.std(whole.member_forces_eV_A[1] - whole.forces_eV_A)

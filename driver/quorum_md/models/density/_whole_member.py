@@ -24,16 +24,18 @@ _STEP = 0.03  # ε₁. The third order grows with its square, and rounding error
 
 
 def whole_member(
-    parameters: Mapping[str, Any], member: int, scale: float = 1.0
+    parameters: Mapping[str, Any], member: int, scale: float = 1.0, widening: float = 1.0
 ) -> tuple[DensityNet, torch.Tensor, torch.Tensor]:
     """Network, head (H,) and shifts in eV (S,) of a member, from the parameters of its kernel.
 
-    Its deviation from the mean is multiplied by `scale`.
+    Its deviation from the mean is multiplied by `scale`. If it is then `widening` times as large as
+    the fit made it, the step is as much smaller, which keeps both errors the same part of it.
     """
     changes = np.array(parameters["remainder_weights"][member], dtype=float)
     head = [parameters[name][:, member] for name in ("deviation_weight", "deviation_shift")]
     changes[-sum(map(len, head)) :] += np.concatenate(head)
-    steps = _STEP, -_STEP / (1 - _STEP)
+    forward = _STEP / widening
+    steps = forward, -forward / (1 - forward)
     share = (1 - steps[1]) / (steps[0] - steps[1])
     first, second = (with_changed_weights(parameters, step * scale * changes) for step in steps)
     weight = np.concatenate([share * first["mean_weight"], (1 - share) * second["mean_weight"]])

@@ -46,7 +46,7 @@ from ..._limits import MEMBERS, at_most
 from ..._model_notes import carried
 from ...arrays import Array
 from ...checks import expect
-from ...errors import QuorumError
+from ...errors import QuorumError, warn
 from ...neighbours import Neighbours
 from ..compiled import parameters_of, sizes_of
 from ..load import find_model
@@ -229,9 +229,9 @@ def single_member(path: str | Path, member: int, scale: float | None = None) -> 
     """One member of a file of `quorum fit`, as a potential that moves atoms by itself.
 
     Args:
-        scale: factor on its deviation from the mean, which `quorum transport` undoes. By default it
-            is 1, unless calibration has widened members of all weights by α > 1.5: then it is 0.2.
-            Below 1, the core repulsion reaches out to the shortest distances of the data.
+        scale: factor on its deviation from the mean, which `quorum transport` undoes. Below 1, the
+            core repulsion reaches out to the shortest distances of the data. By default it is 1,
+            with a warning if calibration has widened members of all weights by α > 1.5.
 
     Raises:
         QuorumError: any other file, no such member, a scale outside 0.1 to 1.
@@ -242,13 +242,20 @@ def single_member(path: str | Path, member: int, scale: float | None = None) -> 
         raise QuorumError(f"{path}: has the members 0 to {model.n_members - 1}, but no {member}")
     file, net = MetatomicPotential(find_model(path)), model.net
     is_whole = "remainder_weights" in (parameters := parameters_of(file) or {})
+    alpha = float(file.metadata.extra.get(ALPHA_KEY, 1.0))
     if scale is None:
-        alpha = float(file.metadata.extra.get(ALPHA_KEY, 1.0))
-        scale = _SAFE_SCALE if is_whole and alpha > _WIDENED else 1.0
+        scale = 1.0
+        if is_whole and alpha > _WIDENED:
+            warn(
+                f"{path}: calibration has widened the members by α = {alpha:.3g}, and above "
+                f"{_WIDENED} a run of one may be unstable; if it is, give --scale {_SAFE_SCALE}, "
+                "which only `quorum transport` undoes"
+            )
     weight = model.mean_weight + scale * model.deviation_weight[:, member]
     shift = model.mean_shift + scale * model.deviation_shift[:, member]
     if is_whole:
-        net, weight, shift = whole_member(parameters, member, scale)
+        widening = alpha * scale if alpha * scale > _WIDENED else 1.0
+        net, weight, shift = whole_member(parameters, member, scale, widening)
     alone = weight, shift, torch.zeros(len(weight), 1), torch.zeros(len(shift), 1)
     known, reach = (types, model.reference_eV, model.cutoff_A), model.reach
     if scale < 1 and (seen := file._data_range) is not None:  # the repulsion begins where data end
