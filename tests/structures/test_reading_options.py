@@ -1,4 +1,4 @@
-"""Each option of reading is used, agrees with the file, or is refused, in every format."""
+"""Each option of reading is used, agrees with the file, or gets a message, in every format."""
 
 from pathlib import Path
 
@@ -98,7 +98,8 @@ def test_every_option_in_every_format(name, read):
     if name in WITHOUT_CELL:
         assert with_option(cell=OTHER).cell.lengths().tolist() == OTHER
     else:
-        refused.append({"cell": OTHER})
+        with pytest.warns(QuorumWarning, match="cell: got 7 8 9"):
+            assert with_option(cell=OTHER).cell.lengths() == pytest.approx(OWN)
     if name in OF_TYPES:
         assert with_option(elements=["K", "Br"]).symbols.species() == {"K", "Br"}
     else:
@@ -149,7 +150,7 @@ def test_an_option_may_be_for_another_file_of_a_fit():
     assert [crystal.cell[0, 0], other.cell[0, 0]] == [5.6, 7]
     assert [x.pbc.any() for x in read(["a.extxyz", "no.pdb"], "--cell none")] == [True, False]
     assert [x[0].symbol for x in read(["a.extxyz", "a.cfg"], "--elements K Br")] == ["Na", "K"]
-    with pytest.raises(QuorumError, match="a.traj: cell: got 7 8 9"):
+    with pytest.warns(QuorumWarning, match="cell: got 7 8 9"):
         read(["a.traj", "a.extxyz"], "--cell 7 8 9")
 
 
@@ -236,3 +237,13 @@ def test_the_cell_of_one_unit_is_refused_for_a_larger_crystal(tmp_path, name):
     assert read_frames(tmp_path / name, cell=[7.04] * 3)[0].pbc.all()
     with pytest.raises(QuorumError, match="on the images of others"):
         read_frames(tmp_path / name, cell=[3.52] * 3)
+
+
+@pytest.mark.parametrize("name", ["a.extxyz", "a.traj"])
+def test_a_run_at_constant_pressure_keeps_its_cells_with_one_warning(name):
+    lengths_A = [5.6, 5.7, 5.8]
+    ase.io.write(name, [bulk("NaCl", "rocksalt", a=a_A, cubic=True) for a_A in lengths_A])
+    with pytest.warns(QuorumWarning) as warned:
+        frames = read_frames(name, cell=OWN)
+    assert [atoms.cell[0, 0] for atoms in frames] == pytest.approx(lengths_A)
+    assert len(warned) == 1

@@ -1,7 +1,7 @@
 """The options of reading, which are `elements`, `units` and `cell`, beside what a file says.
 
 An option is used, agrees with the file, or is for another file that is read with it. Any other
-option is refused.
+option is refused, except that a cell yields to that of the file, with a warning.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import numpy as np
 from .._remedies import Remedy
 from ..arrays import Array
 from ..elements import ISOTOPES_DA, element_of_mass
-from ..errors import QuorumError
+from ..errors import QuorumError, warn
 from ..text import PathLike
 from ..units import BOHR_A, HARTREE_EV, LAMMPS_UNITS
 from .foreign import _options_of, read_with_ase
@@ -45,6 +45,7 @@ class Stated:
     cell: Sequence[float] | None
     together: Sequence[PathLike] = ()  # all files that are read with these options
     _needed: dict[str, bool] = field(default_factory=dict)
+    _overruled: set[str] = field(default_factory=set)  # options that have had their warning
 
     def is_needed(self, option: str) -> bool:
         """Return whether another file lacks what an option states, or another frame its cell."""
@@ -78,14 +79,18 @@ class Stated:
             return pbc
         if not len(self.cell):
             return pbc if not pbc.any() or self.is_needed("cell") else np.zeros(3, dtype=bool)
+        if "cell" in self._overruled:
+            return pbc
         stated = cell_to_cellpar(_stated_cell(self.cell))
         for own in map(cell_to_cellpar, np.unique(cells_A, axis=0)):
             if not (pbc.any() and np.allclose(own, stated, _SAME)) and not self.is_needed("cell"):
                 found = _words(own) if pbc.any() else "atoms in vacuum"
-                raise QuorumError(
-                    f"{self.path}: cell: got {_words(stated)}, but the file has {found}; leave the "
-                    "option out, or correct the file"
+                self._overruled.add("cell")
+                warn(
+                    f"{self.path}: cell: got {_words(stated)}, which is not used, as the file has "
+                    f"{found}; leave the option out, or correct the file"
                 )
+                break
         return pbc
 
     def check_room(self, positions_A: Array) -> None:

@@ -104,11 +104,12 @@ def iter_frames(
         units: `units` of the LAMMPS script, likewise; "metal" or "atomic" for data of n2p2 and
             for xyz that states no unit.
         cell: cell for a file without one: three lengths in Å, lengths and angles, or nine numbers;
-            empty for atoms in vacuum, also if the file has a cell.
+            empty for atoms in vacuum, also if the file has a cell. Otherwise a file keeps its own
+            cell, with a warning if that differs.
 
     Raises:
         QuorumError: the file cannot be read, or its elements, units or cell are not known,
-            or an option contradicts it.
+            or `elements` or `units` contradicts it.
     """
     trajectory = Trajectory(path, elements=elements, units=units, cell=cell)
     trajectory = trajectory._with_masses(_masses or Masses())

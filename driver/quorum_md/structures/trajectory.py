@@ -53,7 +53,7 @@ class Trajectory:
         chunk_bytes: size of the text that is read at a time.
 
     Units, elements and masses that a dump lacks are taken from the log or script beside it. An
-    option that contradicts the file is refused.
+    option that contradicts the file is refused; a cell yields to the file's, with a warning.
 
     Attributes:
         notes: after reading, sentences on frames that were skipped, and on facts from other files.
