@@ -3,6 +3,7 @@
 import json
 from dataclasses import replace
 from functools import cache
+from itertools import product
 from pathlib import Path
 
 import numpy as np
@@ -20,6 +21,7 @@ from quorum_md.errors import QuorumError
 from quorum_md.magnetism import Couplings, magnons, read_couplings
 from quorum_md.magnetism._magnon_verdict import of_sum
 from quorum_md.magnetism._stiffness import LongWaves
+from quorum_md.magnetism._verdict import judge_order
 from quorum_md.neighbours import NeighborList
 
 CUBIC = Atoms("Fe", cell=[3, 3, 3], pbc=True)
@@ -417,3 +419,38 @@ def test_couplings_without_waves():
         magnons(coupled(dimer, 3, 10.0), moments_muB=2)
     with pytest.raises(QuorumError, match="finite groups"):
         magnons(coupled(dimer, 3, 10.0), moments_muB={"Fe": 2, "Co": 2})
+
+
+@pytest.mark.parametrize("n_atoms", [1, 2])
+@pytest.mark.parametrize("exchange_meV", [10.0, -10.0])
+def test_parallel_moments_of_a_file_state_a_ferromagnet(n_atoms, exchange_meV):
+    bare = coupled(CHAIN * (n_atoms, 1, 1), 3.1, exchange_meV)
+    of_file = replace(bare, moments_muB=np.array(2.0))
+    expected = {Kind.AMBIGUOUS_ORDER} if exchange_meV < 0 else set()
+    assert kinds(magnons(of_file).gap_meV) == {x.kind for x in judge_order(of_file)} == expected
+    assert magnons(bare, moments_muB=2).gap_meV.verdict == "ok" and not judge_order(bare)
+
+
+def test_the_path_of_a_cell_with_three_decimals():
+    iron = bulk("Fe", "bcc", a=2.848)
+    iron.rotate(25, (1, 2, 3), rotate_cell=True)
+    iron.cell = iron.cell.array.round(3)
+    found = magnons(coupled(iron, 2.6, 10.0), moments_muB=2)
+    assert found.energies_meV.mean[dict(found.points)["H"]] == pytest.approx([320])
+    strained = Atoms("Fe", cell=[3, 3, 3.003], pbc=True)  # keeps its own points too
+    found = magnons(coupled(strained, 3.1, 10.0), moments_muB=2, path="GZ")
+    assert found.energies_meV.mean[-1] == pytest.approx([80])
+
+
+def test_pairs_that_fill_a_box_of_cubic_cells_have_the_path_of_bcc():
+    iron = bulk("Fe", "bcc", a=3, cubic=True)
+    pairs = np.array([*product((0, 1), (0, 1), *[range(-2, 3)] * 3)])
+    distances_A = 3 * np.linalg.norm(pairs[:, 2:] + np.diff(pairs[:, :2]) / 2, axis=1)
+    pairs = pairs[distances_A > 0]
+    exchange_meV = 100 / distances_A[distances_A > 0] ** 3
+    tensors_eV = 1e-3 * exchange_meV[None, :, None, None] * np.eye(3)
+    found = magnons(Couplings(iron, pairs, tensors_eV), moments_muB=2, path="GH")
+    at_H_meV = 2 * exchange_meV[pairs[:, 0] != pairs[:, 1]].sum()
+    assert found.energies_meV.mean[-1] == pytest.approx([at_H_meV])
+    tensors_eV[0, ~pairs[:, :2].any(axis=1)] *= 1.1  # the two atoms differ
+    assert len(magnons(Couplings(iron, pairs, tensors_eV), moments_muB=2).atoms) == 2

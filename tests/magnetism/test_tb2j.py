@@ -49,3 +49,12 @@ def test_files_cut_short(tmp_path, last):
     path.write_text((FILES / "0.9.22-merged-k1.out").read_text().partition(last)[0] + last)
     with pytest.raises(QuorumError, match=r"not a complete exchange\.out"):
         read_couplings([str(path)])
+
+
+def test_advice_to_merge_is_no_merge(tmp_path):
+    path = tmp_path / "exchange.out"
+    advice = "Repeat with spins along x, y, z. And then use TB2J_merge.py to get all.\nCell ("
+    path.write_text((FILES / "0.9.22-one-direction.out").read_text().replace("Cell (", advice))
+    with pytest.warns(QuorumWarning, match="J alone is used"):
+        couplings = read_couplings([str(path)])
+    assert 1e3 * couplings.tensors_eV[0, 1] == pytest.approx(10 * np.eye(3))

@@ -10,6 +10,7 @@ from .spins import directions
 
 _SAME_SITE_A = 0.01
 _SAME = 1e-3  # of the largest coupling, anisotropy or moment: files have few digits
+_FULL = 0.9  # part of the pairs in a box of cells that a full list has; others are rounded to 0
 
 
 def primitive(couplings: Couplings) -> Couplings:
@@ -70,8 +71,20 @@ def _image(couplings: Couplings, step: Array) -> Integers | None:
     i, j = pairs.T[:2]
     moved = np.column_stack([image[i], image[j], pairs[:, 2:] + crossed[j] - crossed[i]])
     changes = [(x - x[:, image], x) for x in (couplings.anisotropy_eV, couplings.moments_muB)]
-    changes.append((_summed(np.vstack([pairs, moved]), np.hstack([tensors, -tensors]))[1], tensors))
+    both, differences = _summed(np.vstack([pairs, moved]), np.hstack([tensors, -tensors]))
+    if (reach := _reach_of_box(couplings)) is not None:  # beyond it, J is unknown and not 0
+        first, second = np.argsort(image)[both.T[:2]]
+        before = both[:, 2:] - crossed[second] + crossed[first]
+        differences[:, (np.maximum(abs(before), abs(both[:, 2:])) > reach).any(axis=1)] = 0
+    changes.append((differences, tensors))
     return image if all(abs(d).max() <= _SAME * abs(x).max() for d, x in changes) else None
+
+
+def _reach_of_box(couplings: Couplings) -> Integers | None:
+    """(3,) the farthest cell, if the pairs fill a box of cells as those of TB2J's k-mesh do."""
+    reach: Integers = np.abs(couplings.pairs[:, 2:]).max(axis=0)
+    is_full = len(couplings.pairs) >= _FULL * len(couplings.atoms) ** 2 * np.prod(2 * reach + 1)
+    return reach if is_full and reach.min() >= 2 else None
 
 
 def doubled(couplings: Couplings, flips: Integers) -> Couplings:

@@ -46,12 +46,18 @@ def of_members(unstable: list[int], n_members: int) -> list[str]:
     ]
 
 
-def of_order(moments_muB: Array, signs: Array, spins: Array, n_free: int) -> list[str]:
+def of_moments(moments_muB: Array, signs: Array) -> list[str]:
+    """A reason if the order `signs` (N,) is not that of the moments (N,), nor its reverse."""
+    if abs(signs @ np.sign(moments_muB)) == len(signs):
+        return []
+    fact = "the couplings favour another order than the signs of the moments state"
+    advice = "check their sign (positive: parallel), or compute them in the order that they favour"
+    return [Reason(Kind.AMBIGUOUS_ORDER, fact, advice)]
+
+
+def of_order(signs: Array, spins: Array, n_free: int) -> list[str]:
     """Reasons if the order `signs` (N,), relaxed to `spins` (N, 3), may not be the one meant."""
     reasons: list[str] = []
-    if moments_muB.min() < 0 < moments_muB.max() and abs(signs @ np.sign(moments_muB)) < len(signs):
-        fact = "the couplings favour another order than the signs of the moments state"
-        reasons.append(Reason(Kind.AMBIGUOUS_ORDER, fact, "check their sign (positive: parallel)"))
     if n_free > 1:
         fact = f"the exchange leaves {n_free} groups of spins free to turn against each other"
         advice = "give couplings of longer range, or a cell with one group"

@@ -20,7 +20,7 @@ from ..units import _EV_A_PJ_M
 from . import _magnon_verdict as verdict
 from ._cells import doubled, primitive
 from ._ground_state import along_easy_axis, collinear_order, relaxed, spiral_gain_eV
-from ._moments import Moments, with_moments
+from ._moments import Moments, has_moments, with_moments
 from ._spin_waves import SpinWaves
 from ._stiffness import LongWaves, extended_axes
 from ._zone_path import ZonePath, zone_path
@@ -127,7 +127,10 @@ def magnons(
     line = _line(small, path)
     spins, energies_eV, doubts = _dispersions(cell, signs, g_factor, line.waves_per_A)
     long = LongWaves(cell, signs, g_factor, complete)
-    doubts += verdict.of_order(mean.moments_muB[0], signs, spins, long.n_free)
+    # moments of one sign state an order only in a file; typed ones are mere sizes
+    if has_moments(couplings) or mean.moments_muB.min() < 0 < mean.moments_muB.max():
+        doubts += verdict.of_moments(mean.moments_muB[0], signs)
+    doubts += verdict.of_order(signs, spins, long.n_free)
     n_kinds = symmetry_of(small.atoms, _ALIKE_SITES_A).n_sites
     is_random = n_kinds > _MOST_KINDS or is_disordered(small.atoms)
     scatter = long.site_scatter * is_random

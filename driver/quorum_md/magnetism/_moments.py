@@ -16,6 +16,11 @@ _LEAST_MUB = 1e-3  # less than this is the rounding of a file
 _MOST_MUB = 100.0
 
 
+def has_moments(couplings: Couplings) -> bool:
+    """True if all atoms have a moment, whose signs are the order in which J was computed."""
+    return bool((np.abs(couplings.moments_muB) >= _LEAST_MUB).all())
+
+
 def with_moments(couplings: Couplings, moments_muB: Moments) -> Couplings:
     """Couplings in which every atom has a moment. Given ones take precedence over those of files.
 

@@ -2,10 +2,15 @@
 
 import numpy as np
 
+from .._limits import MAGNON_SPINS
 from .._reasons import Kind, Reason, verdict_of
 from ..averages.equilibration import transient
 from ..averages.timeseries import variance_of_mean
 from ..averages.verdict import INDEPENDENT_DOUBTFUL, INDEPENDENT_INVALID
+from ._ground_state import collinear_order
+from ._magnon_verdict import of_moments
+from ._moments import has_moments
+from .couplings import Couplings, _mean, _symmetrised
 from .spins import Sampled
 
 _MOST_SIZE_ERROR = 0.02  # of the Curie temperature; it was measured on lattices with less
@@ -45,3 +50,13 @@ def judge(large: Sampled, curie_K: float, size_error_K: float) -> tuple[str, lis
             )
         )
     return verdict_of(reasons), reasons
+
+
+def judge_order(couplings: Couplings) -> list[str]:
+    """A reason if the best collinear order contradicts the moments of the files."""
+    if not has_moments(couplings) or len(couplings.atoms) > MAGNON_SPINS:  # the search is dense
+        return []
+    mean = _symmetrised(_mean(couplings, range(couplings.n_members)))
+    flips, signs = collinear_order(mean)
+    in_next_cell = -signs if flips.any() else signs
+    return of_moments(np.tile(mean.moments_muB[0], 2), np.append(signs, in_next_cell))

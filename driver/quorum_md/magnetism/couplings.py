@@ -17,6 +17,7 @@ from ..arrays import Array, Integers
 from ..errors import QuorumError
 from ..neighbours import NeighborList, periodic_box
 from ..text import read_text
+from ._table_header import ENERGIES_MEV, check_members, convert_columns
 from .tb2j import _read_moments, _signed, read_tb2j
 
 if TYPE_CHECKING:
@@ -71,9 +72,9 @@ def read_couplings(
 
     Args:
         paths: files with one member or several each. A file is an ``exchange.out`` of TB2J; a table
-            with rows of a distance in Å and each member's coupling in meV; extended XYZ with
-            ``exchange`` in meV for the ``exchange_pairs`` i j a b c; or a model from `quorum fit
-            --property exchange`.
+            with rows of a distance in Å and each member's coupling in meV, or in the units of its
+            header; extended XYZ with ``exchange`` in meV for the ``exchange_pairs`` i j a b c; or a
+            model from `quorum fit --property exchange`.
         atoms: the cell that a table or a model is for.
         magnetic: elements whose atoms have spins; by default all that have couplings.
 
@@ -233,6 +234,8 @@ def _model(path: str, atoms: Atoms | None) -> Couplings:
 
 def _size_meV(path: str, unit: str) -> float:
     """Size of the unit that a file states for its couplings; 1 if it states none."""
+    if unit.lower() in ENERGIES_MEV:
+        return ENERGIES_MEV[unit.lower()]
     factor, converted = converted_like(symbol(unit, paired=False), "meV")
     if unit and converted != "meV":
         raise QuorumError(f"{path}: has couplings in {unit}, expected meV, eV or Ha; convert them")
@@ -284,8 +287,8 @@ def _table(path: str, text: str, atoms: Atoms | None, magnetic: Sequence[str]) -
         raise QuorumError(f"{path}: is a table of distances; give --structure, a file of the cell")
     if len(set(atoms.symbols)) > 1 and not magnetic:
         raise QuorumError(f"{path}: is for one kind of spin; say which with --magnetic")
-    distances_A = table[:, 0]
-    _check_reach(path, distances_A, atoms, table.shape[1] - 1)
+    distances_A, couplings_meV, unlabelled = convert_columns(path, text, table)
+    _check_reach(path, distances_A, atoms, couplings_meV.shape[1])
     finder = NeighborList(cutoff=float(distances_A.max()) + _SAME_DISTANCE_A, full_list=True)
     box = periodic_box(atoms)
     i, j, cells, distance = finder.compute(atoms.positions, box, atoms.pbc, "ijSd")
@@ -294,6 +297,11 @@ def _table(path: str, text: str, atoms: Atoms | None, magnetic: Sequence[str]) -
     near = np.abs(distance - distances_A[row]) < _SAME_DISTANCE_A
     unused = sorted(set(range(len(table))) - set(row[near].tolist()))
     if unused:
-        raise QuorumError(f"{path}: no atoms are {table[unused[0], 0]:g} Å apart in the structure")
+        raise QuorumError(
+            f"{path}: no atoms are {distances_A[unused[0]]:g} Å apart in the structure"
+        )
     pairs = np.column_stack([i, j, cells]).astype(np.int64)[near]
-    return _scalar(atoms, pairs, table[row[near], 1:].T)
+    has_spin = np.isin(atoms.symbols, magnetic or atoms.symbols)
+    n_pairs = np.bincount(row[near & has_spin[i] & has_spin[j]], minlength=len(table))
+    check_members(path, unlabelled, n_pairs / max(has_spin.sum(), 1))
+    return _scalar(atoms, pairs, couplings_meV[row[near]].T)

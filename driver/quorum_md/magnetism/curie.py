@@ -13,10 +13,11 @@ from scipy.optimize import brentq
 from .. import _limits
 from .._ladders import plan
 from .._limits import at_most
+from .._reasons import verdict_of
 from ..arrays import Array, Integers
 from ..averages._origin import Origin
 from ..errors import QuorumError, progress
-from ._verdict import judge
+from ._verdict import judge, judge_order
 from .couplings import Couplings, _mean, _with_easy_axis
 from .estimates import Estimate, Pooled, with_errors
 from .order import highest_K, refuse_disorder, repeats_for
@@ -97,8 +98,9 @@ def curie_temperature(
     curie = with_errors(runs.curie_K, n)
     first, second = runs.crossings_K(Pooled(runs.small), Pooled(runs.large))
     size_error = _SIZE_ERROR[runs.d] * abs(second - first)
-    verdict, reasons = judge(runs.large, float(curie.value), size_error)
-    judged: dict[str, Any] = {"verdict": verdict, "reasons": reasons}
+    _, reasons = judge(runs.large, float(curie.value), size_error)
+    reasons += judge_order(couplings)
+    judged: dict[str, Any] = {"verdict": verdict_of(reasons), "reasons": reasons}
     error_K, origin = np.hypot(curie.sampling_error, size_error), Origin("Curie temperature", "K")
     return Magnet(
         replace(curie, sampling_error=error_K, origin=origin, **judged),

@@ -21,6 +21,8 @@ _PAIR = re.compile(
     re.MULTILINE,
 )
 _NUMBERS = re.compile(r"-?\d+\.?\d*(?:[eE][-+]?\d+)?")
+# a command line; files of one direction name the program too, within a sentence that advises it
+_MERGE_COMMAND = re.compile(r"(^[ \t]*|[/\\])TB2J_merge(\.py)?\s", re.MULTILINE)
 _ROUNDING_MEV = 0.002  # rounding error of a sum of three numbers with three decimals
 
 
@@ -115,7 +117,7 @@ def _merged(head: str, anisotropic_meV: Array) -> bool:
     Files of TB2J_merge.py say so, except those of versions 0.9.0 to 0.9.12 and those rewritten by
     TB2J_edit. Since version 0.9.10 merged matrices are traceless; those of one direction are not.
     """
-    if "Merged from" in head or re.search(r"TB2J_merge(\.py)?\s", head):
+    if "Merged from" in head or _MERGE_COMMAND.search(head):
         return True
     trace = np.abs(np.einsum("paa->p", anisotropic_meV))
     return bool(trace.max() < _ROUNDING_MEV and np.abs(anisotropic_meV).max() > 5 * _ROUNDING_MEV)
