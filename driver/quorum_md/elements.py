@@ -10,6 +10,16 @@ from typing import Any
 from .errors import QuorumError
 
 ISOTOPES_DA = {"D": 2.014101778, "T": 3.016049281}  # isotopes of hydrogen
+_OF_IPI_DA = {  # i-PI's names of other particles; elsewhere such a number is that of a site
+    "H2": 2.016,
+    "Z": 1.382943,
+    "C13": 13.00335,
+    "C14": 14.003241,
+    "O17": 16.9991315,
+    "O18": 17.999161,
+    "Cl37": 36.96590259,
+    "Br81": 80.9163,
+}
 _LONGEST = 20  # characters of the longest formula whose capitals are guessed
 _URANIUM, _EINSTEINIUM = 92, 99  # the last elements that occur in nature, and that can be weighed
 # a symbol with a charge, site or number: Nb5+, Mo_a, Fe2, H*, but not Nb-Mo
@@ -131,6 +141,12 @@ def _natural_Da(name: str) -> float:
     with suppress(QuorumError):
         return mass_Da(name)
     return math.nan
+
+
+def _ipi_isotopes_Da(names: Sequence[str]) -> dict[str, float]:
+    """Masses of i-PI's isotopes among names; none if others, such as O1, show numbered sites."""
+    others = {name for name in names if not name.isalpha() or name in _OF_IPI_DA}
+    return {name: _OF_IPI_DA[name] for name in others} if others <= {*_OF_IPI_DA} else {}
 
 
 def _is_natural(masses_Da: Any, natural_Da: Any) -> Any:

@@ -13,6 +13,7 @@ import lammps_like
 from quorum_md.analysis import load_runs
 from quorum_md.analysis._trajectories import along_trajectories, with_masses
 from quorum_md.analysis.score import _frames
+from quorum_md.runs._ipi_masses import masses_of_input
 from quorum_md.runs.records import write_records
 from quorum_md.structures.read import read_frames
 from quorum_md.structures.trajectory import Trajectory
@@ -72,6 +73,50 @@ def test_masses_of_i_pi(start, expected, tmp_path):
     write_records("run.h5", [run])
     Path(name).unlink()
     assert masses_in(load_runs("run.h5")[0], "sim.pos_0.xyz") == pytest.approx(expected, abs=1e-3)
+
+
+def write_with_ipi(path, names):
+    from ipi.engine.atoms import Atoms as IpiAtoms
+    from ipi.engine.cell import Cell
+    from ipi.utils.io import print_file
+
+    atoms = IpiAtoms(len(names))
+    atoms.names = names
+    atoms.q = np.arange(3.0 * len(names))
+    words = {"title": "Step: 0 Bead: 0 ", "key": "positions", "dimension": "length"}
+    with open(path, "w") as file:
+        print_file(path[-3:], atoms, Cell(40 * np.eye(3)), file, **words, units="angstrom")
+
+
+@pytest.mark.filterwarnings("ignore:.*masses are from")
+@pytest.mark.parametrize("mode", ["xyz", "pdb"])
+def test_every_isotope_that_i_pi_names(mode):
+    from ipi.utils.units import Elements
+
+    names = [name for name in Elements.mass_list if not name.isalpha()] + ["D", "O"]
+    expected_Da = pytest.approx([Elements.mass_list[name] for name in names], abs=1e-3)
+    write_with_ipi(f"a.{mode}", names)
+    (atoms,) = read_frames(f"a.{mode}")
+    assert atoms.get_masses() == expected_Da and {"Cl", "Br"} < atoms.symbols.species()
+    Atoms(atoms.numbers, atoms.positions).write("elements.extxyz")
+    ipi_input("in.xml", f"<initialize nbeads='1'><file mode='{mode}'>a.{mode}</file></initialize>")
+    trajectory = Trajectory("elements.extxyz", every=1)._with_masses(masses_of_input("in.xml", ""))
+    assert trajectory.read().masses_Da[0] == expected_Da
+
+
+@pytest.mark.parametrize("mode", ["xyz", "pdb"])
+def test_numbered_sites_are_no_isotopes(mode):
+    write_with_ipi(f"a.{mode}", ["O18", "H1", "H2"])
+    assert read_frames(f"a.{mode}")[0].get_masses() == pytest.approx(LIGHT)
+
+
+@pytest.mark.parametrize("mode", ["xyz", "pdb"])
+def test_stated_masses_overrule_names_of_isotopes(mode):
+    write_with_ipi(f"a.{mode}", ["O18", "H", "H"])
+    start = f"<file mode='{mode}'>a.{mode}</file><masses mode='manual' units='dalton'>{MIXED}"
+    ipi_input("in.xml", f"<initialize nbeads='1'>{start}</masses></initialize>")
+    trajectory = Trajectory(f"a.{mode}")._with_masses(masses_of_input("in.xml", ""))
+    assert trajectory.read().masses_Da[0] == pytest.approx(MIXED)
 
 
 def test_density_of_heavy_water(tmp_path):

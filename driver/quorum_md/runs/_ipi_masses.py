@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
-from ..elements import _is_natural, _natural_Da
+from ..elements import _OF_IPI_DA, ISOTOPES_DA, _is_natural, _natural_Da
 from ..errors import QuorumError
 from ..structures._masses import Masses
 from ..tables import PathLike
@@ -14,17 +14,20 @@ from ..text import read_text
 from ..units import DALTON_ELECTRON_MASSES
 from .ipi_files import _last, _list, _numbers, _text, read_ipi_input, system_elements
 
-_OF_IPI_DA = {"H2": 2.016, "Z": 1.382943}  # i-PI's particles that are not elements
 _MOST_INPUTS = 50
 _Particles = tuple[list[str], list[float]]  # names, and masses in Da
 
 
 def masses_of_input(path: PathLike, prefix: str) -> Masses:
-    """The masses of a system that are not those of its names; none if its start file is gone."""
+    """The masses of a system that are not the natural ones; none if its start file is gone."""
     with suppress(QuorumError, ElementTree.ParseError, ValueError, LookupError):
         names, masses_Da = _particles(Path(path), prefix)
         pairs = enumerate(zip(names, masses_Da, strict=True))
-        own = {k: mass for k, (name, mass) in pairs if not _is_natural(mass, _natural_Da(name))}
+        own = {
+            k: mass
+            for k, (name, mass) in pairs
+            if name in _OF_IPI_DA or name in ISOTOPES_DA or not _is_natural(mass, _natural_Da(name))
+        }
         return Masses(str(path), own)
     return Masses()
 
@@ -79,10 +82,18 @@ def _of_file(path: Path, mode: str) -> _Particles:
 
     if mode == "chk":
         return _particles(path)
+    if mode == "pdb":
+        lines = read_text(path, "a PDB file").partition("\nEND")[0].splitlines()
+        return _weigh([x[12:16].strip() for x in lines if x.startswith(("ATOM", "HETATM"))])
     trajectory = Trajectory(path, cell=())
     trajectory.needs_steps = False
     first = trajectory.first()
     names = [first.elements[kind] for kind in first.species[0]]
     if mode == "xyz":
-        return names, [_OF_IPI_DA.get(name) or _natural_Da(name) for name in names]
+        return _weigh(names)
     return names, first.masses_Da[0].tolist()
+
+
+def _weigh(names: list[str]) -> _Particles:
+    """Atoms with the masses that i-PI gives to their names."""
+    return names, [_OF_IPI_DA.get(name) or _natural_Da(name) for name in names]

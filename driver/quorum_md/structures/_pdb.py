@@ -6,7 +6,7 @@ import io
 import re
 from typing import TYPE_CHECKING
 
-from ..elements import ISOTOPES_DA, _set_isotopes
+from ..elements import ISOTOPES_DA, _ipi_isotopes_Da, _set_isotopes
 from ..text import PathLike, lines_of
 from .formats import _STEP, _found, _ipi_quantities, _ipi_units
 
@@ -38,6 +38,7 @@ def read_pdb(path: PathLike) -> list[Atoms]:
             _set_isotopes(atoms, isotopes)
             if quantities := _ipi_quantities(title):
                 length_A, cell_A = _ipi_units((("cell", "angstrom"), *quantities), "angstrom")
+                _set_ipi_isotopes(atoms)
                 atoms.positions *= length_A
                 atoms.cell.array *= cell_A
                 if (step := _found(_STEP, title)) is not None:
@@ -45,3 +46,10 @@ def read_pdb(path: PathLike) -> list[Atoms]:
             frames.append(atoms)
             lines, isotopes = [x for x in lines if x.startswith("ORIGX")][:3], []
     return frames
+
+
+def _set_ipi_isotopes(atoms: Atoms) -> None:
+    """Give atoms with names such as O18 the masses that they have in i-PI."""
+    names = atoms.arrays["atomtypes"].tolist()
+    if isotopes_Da := _ipi_isotopes_Da(names):
+        atoms.set_masses([*map(isotopes_Da.get, names, atoms.get_masses())])

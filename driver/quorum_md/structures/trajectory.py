@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from .._remedies import Remedy
 from ..arrays import Array, Integers
-from ..elements import element_of_mass, spelled
+from ..elements import _ipi_isotopes_Da, element_of_mass, spelled
 from ..errors import QuorumError, progress
 from ..tables import PathLike, in_order
 from ._dft_outputs import has_result
@@ -174,6 +174,10 @@ class Trajectory:
             steps = [k * (self.every or 0) for k in range(len(images))]
         elif None in steps:
             raise QuorumError(f"{self.path}: its frames have no step; give --stride (every=…)")
+        if ".pdb" in os.path.basename(self.path).lower():  # its masses are only those of names
+            for atoms in (x for x in images if x.has("masses")):
+                for place in self._masses.of_atoms.keys() & range(len(atoms)):
+                    atoms.arrays["masses"][place] = self._masses.of_atoms[place]
         frames = frames_of(images, np.array(steps, dtype=np.int64), self.elements or ())
         return self._masses.given_to(frames, None, self.note)
 
@@ -263,6 +267,9 @@ class FrameReader:
         masses = self.trajectory._masses
         if headers[0]._is_of_lammps:
             masses = masses.over(_masses_beside(self.path))
+        elif headers[0].bead is not None:  # written by i-PI
+            isotopes_Da = _ipi_isotopes_Da(self.elements)
+            masses = masses.over(Masses("i-PI's names of isotopes", of_elements=isotopes_Da))
         return masses.given_to(frames, types, self.trajectory.note), table
 
     def _periodic(self, cells: Array, header: FrameHeader, positions_A: Array) -> Any:
