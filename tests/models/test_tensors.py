@@ -11,6 +11,7 @@ from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models.committee import save
 from quorum_md.models.density import _branches
+from quorum_md.models.density._centrosymmetric import find_reference_quanta
 from quorum_md.models.density.tensors import fit_tensor
 from quorum_md.models.metatomic import FileOutput
 from quorum_md.neighbours import NeighborList
@@ -192,6 +193,34 @@ def test_a_domain_that_does_not_tell_its_branch():
     frames, labels, _, features = domains([1], 1.2, 0.004)
     with pytest.raises(QuorumError, match="about as well if all labels move"):
         _branches.on_one_branch(frames, labels, 0 * labels, features, "M")
+
+
+@pytest.mark.parametrize("signs", [[1], [1, -1]])
+@pytest.mark.parametrize("halves", [[0.5, 0.5, 0.5], [0, 0, 0.5]])
+def test_labels_with_or_without_the_half_quantum_of_the_reference(signs, halves):
+    frames, labels, exact, features = domains(signs, 2.2, 0.04)
+    reference = np.tile(halves, (60, 1))
+    others = 4 * reference, features, "M", reference
+    with pytest.warns(QuorumWarning, match="counted from a centrosymmetric"):
+        without, _ = _branches.on_one_branch(frames, labels, *others)
+    whole, _ = _branches.on_one_branch(frames, labels + 4 * reference, *others)
+    np.testing.assert_allclose([without, whole], [exact, exact], atol=1e-12)
+
+
+@pytest.mark.parametrize(
+    ("formula", "of_cations_e"), [("KNbO3", (1, 5)), ("PbTiO3", (2, 4)), ("BiFeO3", (3, 3))]
+)
+def test_the_reference_of_a_polar_perovskite_is_the_cubic_one(formula, of_cations_e):
+    sites = np.array([[0, 0, 0], [1, 1, 1], [1, 1, 0], [1, 0, 1], [0, 1, 1]]) / 2
+    unit = Atoms(formula, scaled_positions=sites, cell=[4, 4, 4.2], pbc=True)
+    charges_e = np.zeros(100)
+    charges_e[unit.numbers[:3]] = *of_cations_e, -2
+    frames = [unit * repeats for repeats in (1, 2, 3, (1, 1, 2))]
+    exact = [np.round(charges_e[x.numbers] @ x.get_scaled_positions(), 6) % 1 for x in frames]
+    for atoms in frames:
+        atoms.positions[:, 2] += 0.7 + np.resize([0, 0.16, 0.46, 0.48, 0.48], len(atoms))
+        atoms.rattle(0.08)
+    np.testing.assert_array_equal(find_reference_quanta(frames, charges_e), exact)
 
 
 def test_six_numbers_are_in_the_order_of_voigt(liquid):

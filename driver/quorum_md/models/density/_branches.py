@@ -5,6 +5,9 @@ formal charges, it is a sum over the neighbourhoods of atoms on exactly one bran
 found by fitting such a sum, and moving each label to the branch that is nearest to the fit. The
 labels of one domain fit almost as well if all are off by the same quanta, so groups of similar
 structures are also moved together.
+
+Labels are often counted from a centrosymmetric structure. If its formal charges have a dipole of
+half a quantum, as in KNbO₃, the branches halfway between the usual ones are tried too.
 """
 
 from collections.abc import Iterator, Sequence
@@ -14,7 +17,7 @@ import numpy as np
 from ase import Atoms
 
 from ...arrays import Array, Integers
-from ...errors import QuorumError
+from ...errors import QuorumError, warn
 from ...neighbours import complete_cells
 
 _ROUNDS = 30
@@ -28,39 +31,41 @@ _CLEARLY_FOR_ALL = 1.5  # the same for a shift of all labels, which all of them 
 
 
 def on_one_branch(
-    frames: Sequence[Atoms], dipoles: Array, of_charges: Array, features: Array, name: str
+    frames: Sequence[Atoms],
+    dipoles: Array,
+    of_charges: Array,
+    features: Array,
+    name: str,
+    reference_quanta: Array | None = None,
 ) -> tuple[Array, int]:
     """The local part (n, 3) of dipoles in e Å, and the number of labels that changed their branch.
 
     Args:
         dipoles, of_charges: (n, 3) labels, and dipoles of the formal charges.
         features: (n, 3, P) a few vectors that describe each structure.
+        reference_quanta: (n, 3) dipoles of the formal charges in the centrosymmetric structure.
 
     Raises:
         QuorumError: no choice of branches fits, or two do.
     """
     if not any(atoms.pbc.any() for atoms in frames):
         return dipoles - of_charges, 0
-    fit = _Fit(frames, dipoles - of_charges, features)
-    # Start from the smallest local parts; from fits to those of the least polar structures; from
-    # the smallest dipoles; from the labels as they are; and from labels that are alike in groups.
-    smallest = np.rint(fit.in_quanta(fit.labels))
-    starts, by_size = [smallest], np.argsort((features**2).sum(axis=(1, 2)))
-    for calm in (by_size[: 1 + len(frames) // part] for part in (2, 4, 8, 16)):
-        weights = _solver(np.concatenate(features[calm])) @ fit.local(smallest)[calm].ravel()
-        starts.append(np.rint(fit.in_quanta(fit.labels - features @ weights)))
-    starts += [np.rint(fit.in_quanta(dipoles)), 0 * dipoles]
-    groupings = [_Groups(fit, groups) for groups in _groupings(features)]
-    starts += [groups.start() for groups in groupings]
-    choices = [fit.settled(start) for start in starts]
-    best = min(choices, key=lambda choice: choice.rms)
-    for _ in range(_ROUNDS):
-        choices += [fit.settled(x) for groups in groupings for x in groups.shifted(best.branches)]
-        before, best = best, min(choices, key=lambda choice: choice.rms)
-        if best.rms > before.rms - _EXACT:
-            break
+    search = _Search(frames, dipoles, of_charges, features)
+    choices = search.find_choices(np.zeros_like(dipoles))
+    best = _best_of(choices)
+    if reference_quanta is not None and reference_quanta.any():
+        halfway = search.find_choices(reference_quanta)
+        if _best_of(halfway).rms < best.rms - _EXACT:
+            best = _best_of(halfway)
+            choices += halfway
     _check(best, choices, name)
-    return fit.local(best.branches), int(best.branches.any(axis=1).sum())
+    if (best.branches % 1).any():
+        warn(
+            f"{name}: is taken to be counted from a centrosymmetric structure, whose formal "
+            "charges have a dipole of half a quantum; subtract the model's dipole of that "
+            "structure to compare with the labels"
+        )
+    return search.fit.local(best.branches), int(best.branches.any(axis=1).sum())
 
 
 class _Choice(NamedTuple):
@@ -69,6 +74,53 @@ class _Choice(NamedTuple):
     rms: float
     errors: Array
     branches: Array
+
+
+def _best_of(choices: Sequence[_Choice]) -> _Choice:
+    return min(choices, key=lambda choice: choice.rms)
+
+
+class _Search:
+    """The search for branches that are whole numbers plus offsets (n, 3) in quanta."""
+
+    def __init__(
+        self, frames: Sequence[Atoms], dipoles: Array, of_charges: Array, features: Array
+    ) -> None:
+        self.fit = _Fit(frames, dipoles - of_charges, features)
+        self._dipoles = dipoles
+        self._features = features
+        self._groupings = [_Groups(self.fit, groups) for groups in _groupings(features)]
+
+    def _settle_starts(self, offsets: Array) -> list[_Choice]:
+        """The choices that are nearest to several first guesses."""
+        fit = self.fit
+        features = self._features
+
+        def nearest(vectors: Array) -> Array:
+            return np.asarray(np.rint(fit.in_quanta(vectors) - offsets) + offsets)
+
+        # Start from the smallest local parts; from fits to those of the least polar structures;
+        # from the smallest dipoles; from the labels as they are; and from labels alike in groups.
+        smallest = nearest(fit.labels)
+        starts = [smallest]
+        by_size = np.argsort((features**2).sum(axis=(1, 2)))
+        for calm in (by_size[: 1 + len(features) // part] for part in (2, 4, 8, 16)):
+            weights = _solver(np.concatenate(features[calm])) @ fit.local(smallest)[calm].ravel()
+            starts.append(nearest(fit.labels - features @ weights))
+        starts += [nearest(self._dipoles), offsets]
+        starts += [groups.start(offsets) for groups in self._groupings]
+        return [fit.settled(start) for start in starts]
+
+    def find_choices(self, offsets: Array) -> list[_Choice]:
+        """All choices that are met while groups of the best one are shifted, until none gains."""
+        choices = self._settle_starts(offsets)
+        for _ in range(_ROUNDS):
+            before = _best_of(choices)
+            for groups in self._groupings:
+                choices += map(self.fit.settled, groups.shifted(before.branches))
+            if _best_of(choices).rms > before.rms - _EXACT:
+                break
+        return choices
 
 
 class _Fit:
@@ -124,11 +176,11 @@ class _Groups:
     def _best_shifts(self, errors: Array) -> Array:
         return np.asarray(self._covariance @ (self._effects @ errors.ravel()))
 
-    def start(self) -> Array:
+    def start(self, offsets: Array) -> Array:
         """Branches on which the labels of each group are alike, at the best shifts."""
-        phases = self._fit.in_quanta(self._fit.labels)
+        phases = self._fit.in_quanta(self._fit.labels) - offsets
         means = np.angle(self._is_in @ np.exp(2j * np.pi * phases)) / (2 * np.pi)
-        return self.shifted(np.rint(phases - self._is_in.T @ means))[0]
+        return self.shifted(np.rint(phases - self._is_in.T @ means) + offsets)[0]
 
     def shifted(self, branches: Array) -> list[Array]:
         """Branches at the best shifts; then with each group a quantum up or down, which the other

@@ -28,6 +28,7 @@ from ..systems import SystemBatch
 from . import L_MAX
 from . import _property_data as data
 from ._branches import on_one_branch
+from ._centrosymmetric import find_reference_quanta
 from ._property_data import named
 from ._tensor_model import N_RADIAL, Density, Part, TensorModel
 from .properties import MEMBERS_KEY, PropertyFit, _solve
@@ -267,7 +268,8 @@ def _local_dipoles(
     few = np.einsum(
         "ma,nmp->nap", part.basis.numpy(), x[..., : part.n_linear].reshape(len(x), 3, -1)
     )
-    local, n_moved = on_one_branch(frames, dipoles, np.array(of_charges), few, name)
+    reference = find_reference_quanta(frames, charges_e) if has_ions else None
+    local, n_moved = on_one_branch(frames, dipoles, np.array(of_charges), few, name, reference)
     if n_moved:
         warn(f"{name}: {n_moved} of {len(frames)} dipoles were on another branch, and were moved")
     return local, data.dipole_size(frames, local if has_ions else local + of_charges, has_ions)
