@@ -11,6 +11,7 @@ import numpy as np
 from ase import Atoms
 from ase.build import bulk
 from ase.data import covalent_radii, vdw_radii
+from ase.symbols import string2symbols
 
 from .. import elements
 from .._reasons import Problem
@@ -63,9 +64,10 @@ def named_cell(
     """
     if c_A and structure not in _WITH_C:
         warn(f"c_A: is not used, as {structure} has one lattice parameter; remove it")
+    by_site = _order_for_fluorite(formula) if structure == "fluorite" else formula
     for shape in [*({name: True} for name in shapes), {}]:
         try:
-            unit = bulk(formula, structure, a=a_A or 4.0, c=c_A or None, **shape)
+            unit = bulk(by_site, structure, a=a_A or 4.0, c=c_A or None, **shape)
         except Exception as error:  # noqa: BLE001  # ase raises several kinds
             reason = error
         else:
@@ -77,6 +79,24 @@ def named_cell(
         fact = f'"{structure}" is not a known lattice'
         advice = f"take one of {names} (B2 is cesiumchloride), or give a file"
     raise QuorumError(Problem(fact, advice, "structure"))
+
+
+def _order_for_fluorite(formula: str) -> str:
+    """A formula that begins with its rarer element, which ASE then puts on the fcc sites.
+
+    In the other lattices of `COMPOUNDS` both sites are alike, so that the order does not matter.
+    """
+    try:
+        symbols = string2symbols(formula)
+    except ValueError:  # the caller refuses it
+        return formula
+    counts = Counter(symbols)
+    if len(symbols) == len(counts) == 3:
+        warn(
+            f'formula: "{formula}" has three elements for the two kinds of site of fluorite, and '
+            f"{symbols[0]} gets those with eight neighbours; if another is meant, write it first"
+        )
+    return "".join(sorted(symbols, key=counts.__getitem__))
 
 
 def sites_of(atoms: Atoms) -> Atoms:
