@@ -13,6 +13,7 @@ from quorum_md.averages._origin import Origin
 from quorum_md.averages._result import from_members
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.phases._inner import read_landscape
+from quorum_md.tuning import tune
 from quorum_md.tuning._responses import chosen_transition, split_part
 from quorum_md.tuning._targets import Target, read_targets
 
@@ -35,6 +36,10 @@ def result(mean, unit, name="x", verdict="ok"):
         ("x=543.1 pm +/- 0.1 pm", "Å", (5.431, 0.001)),
         ("x=0.9966 g/cm3", "g/cm³", (0.9966, 0)),
         ("x=1414 ± 2 °C", "K", (1687.15, 2)),
+        ("x=996.6 ± 0.2 kg/m3", "g/cm³", (0.9966, 0.0002)),
+        ("x=3.2400(2)", "Å", (3.24, 0.0002)),
+        ("x=324.00(12) pm", "Å", (3.24, 0.0012)),
+        ("x=1687(2)K", "K", (1687, 2)),
         ("x=1687K", "K", (1687, 0)),
         ("x=113 kbar", "GPa", (11.3, 0)),
         ("x=−0.6", "", (-0.6, 0)),
@@ -54,6 +59,11 @@ def test_values_are_converted_to_the_unit_of_the_quantity(text, unit, wanted):
         ("volume=", "expected a number"),
         ("volume=large", "expected a number"),
         ("volume=nan", "expected a number"),
+        ("volume=1e300", "near the model's 7 Å³"),
+        ("volume=-1e30", "near the model's 7 Å³"),
+        ("volume=1e308 nm3/atom", "near the model's 7 Å³"),
+        ("volume=7 ± 1e300", "near the model's 7 Å³"),
+        ("volume=7.0(2)e3", "expected Å³"),
         ("volume=1,281", "may be 1281 or 1.281"),
         ("volume=1 ± -2", "expected 0 or more"),
         ("volume=1 A3 ± 2 nm3", "expected a number"),
@@ -128,3 +138,9 @@ def test_names_choose_one_transition(tmp_path, monkeypatch):
         phases("transition")
     with pytest.raises(QuorumError, match='no such transition; did you mean "melting_point"'):
         phases("meltingpoit")
+
+
+def test_absurd_ranks_are_refused_before_any_work(tmp_path):
+    with pytest.raises(QuorumError, match="--ranks: got 1000000, expected at most 10000"):
+        tune("nbmotaw3", "phases.toml", ["melting_point=3695"], tmp_path / "x.pt", ranks=10**6)
+    assert not [*tmp_path.iterdir()]

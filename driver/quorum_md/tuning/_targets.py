@@ -17,6 +17,8 @@ from ..values import convert, path
 Targets = Sequence[str] | Mapping[str, float | str | Result]
 _KEEP = "keep"
 _NUMBER = re.compile(r"\s*([-+−]?[\d.,]+(?:[eE][-+]?\d+)?)\s*(\S*)\s*")
+_CONCISE = re.compile(r"([-+−]?\d+(?:[.,](\d+))?)\((\d+)\)(?![eE][-+]?\d)")  # as in 3.2400(2)
+_MOST_RATIO = 1e6  # of a target to the model's value; below it, the change of the forces decides
 _CELSIUS, _ZERO_CELSIUS_K = ("°C", "C", "degC"), 273.15
 _FORM = "write NAME=VALUE, as in volume=1281.5 or 'melting_point=1687 ± 2 K'"
 
@@ -37,11 +39,25 @@ class Target(NamedTuple):
 
     def wanted(self, of_model: Result, n_atoms: int = 0) -> tuple[float, float]:
         """Value and error in the unit of the model's result; raises `QuorumError`."""
+        value, error = self._convert(of_model, n_atoms)
+        largest = _MOST_RATIO * (abs(of_model.mean) + of_model.sampling_error)
+        if max(abs(value), error) > largest:
+            got = f"{value:g} ± {error:g}" if error else f"{value:g}"
+            present = f"{of_model.mean:.5g} {of_model.unit}".rstrip()
+            raise self.refusal(
+                f"got {got}, expected a value near the model's {present}; correct the number or "
+                "the unit"
+            )
+        return value, error
+
+    def _convert(self, of_model: Result, n_atoms: int) -> tuple[float, float]:
         if self.value is None:
             return float(of_model.mean), 0.0
         unit, own = self.unit, of_model.unit
         if unit in _CELSIUS and own == "K":
             return self.value + _ZERO_CELSIUS_K, self.error
+        if same_unit(unit, "kg/m³") and own == "g/cm³":
+            return 1e-3 * self.value, 1e-3 * self.error
         count = 1
         if n_atoms and split_per(unit)[1] == "atom" and not split_per(own)[1]:
             unit, count = split_per(unit)[0], n_atoms
@@ -85,7 +101,8 @@ def _of_pair(left: str, value: Any) -> Iterator[Target]:
 
 
 def _of_text(target: Target, text: str) -> Target:
-    parts = [_NUMBER.fullmatch(part) for part in re.split(r"±|\+/?-", text, maxsplit=1)]
+    spelled = _CONCISE.sub(lambda x: f"{x[1]} ± {x[3]}e-{len(x[2] or '')} ", text)
+    parts = [_NUMBER.fullmatch(part) for part in re.split(r"±|\+/?-", spelled, maxsplit=1)]
     numbers = [part for part in parts if part]
     units = {_as_symbol(part[2]) for part in numbers if part[2]}
     if len(numbers) < len(parts) or len(units) > 1:

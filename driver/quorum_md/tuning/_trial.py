@@ -92,7 +92,7 @@ class Trials:
                 f"--target {own.name}: would become {own.before.mean + step.changes[k]:.6g}, not "
                 f"{own.value:.6g}, as the targets contradict each other; give them errors, or fewer"
             )
-        if part > MOST_FORCE_ERROR:
+        if not part <= MOST_FORCE_ERROR:  # also if it is NaN
             raise QuorumError(
                 f"--target: {self._moves()} would change the forces in {worst.name} by {part:.0%}, "
                 f"expected at most {MOST_FORCE_ERROR:.0%}; check values and units, or fit to DFT "

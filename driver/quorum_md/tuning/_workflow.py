@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
+from .._limits import WORKERS, at_most
 from .._model_notes import listed, targets_in
 from ..analysis._sections import files_by_run
 from ..arrays import Array
@@ -76,6 +77,7 @@ def tune(
     """
     at_least("--confirmations", n_confirmations, 0)
     at_least("--ranks", ranks)
+    at_most("--ranks", ranks, WORKERS, advice="give the number of cores")
     check_outputs({"model": str(model), "out": (file := DerivedModelFile(out))})
     wanted, tell = read_targets(targets), tell or (lambda _: None)
     layer, labelled = LastLayer(model), {x: _labelled(x) for x in _as_list(data)}
