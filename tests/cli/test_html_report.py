@@ -18,6 +18,7 @@ from test_view import CHROMIUM, QUIET
 import hangs
 from exact_transitions import ThreeSpins, isobar, log_of
 from ipi_like import harmonic_run, write_run
+from quorum_md._report import papers
 from quorum_md._report.content import Page, Picture, Row, Sentence, Table
 from quorum_md._report.phases_from_dft import verified_phases_page
 from quorum_md._report.results import results_table
@@ -262,3 +263,8 @@ def test_matplotlib_is_asked_for_before_any_work(monkeypatch, capsys):
     monkeypatch.setitem(sys.modules, "matplotlib", None)
     assert main(["phases", "none.toml", "--report", "r.html"]) == 2
     assert "r.html: needs matplotlib" in capsys.readouterr().err
+
+
+def test_every_paper_has_the_fields_that_bibtex_requires():
+    assert all(all(x) for x in vars(papers).values() if isinstance(x, papers.Paper))
+    assert "title = {{Direct calculation of the solid-liquid" in papers.PINNING.bibtex

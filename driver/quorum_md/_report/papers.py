@@ -12,7 +12,7 @@ class Paper(NamedTuple):
 
     key: str
     authors: str  # as in BibTeX: "Family, G. and Family, G. and others"
-    title: str  # may be empty
+    title: str
     journal: str
     volume: int
     page: str
@@ -25,12 +25,12 @@ class Paper(NamedTuple):
         names = (" ".join(reversed(x.split(", "))) for x in self.authors.split(" and "))
         authors = ", ".join(names).replace(", others", " et al.")
         place = f"{self.journal} {self.volume}, {self.page} ({self.year})"
-        return ", ".join(filter(None, [authors, self.title and f"“{self.title}”", place]))
+        return f"{authors}, “{self.title}”, {place}"
 
     @property
     def bibtex(self) -> str:
         """The entry, in ASCII. Double braces keep the capitals of the title."""
-        fields = {"author": self.authors, "title": self.title and f"{{{self.title}}}"}
+        fields = {"author": self.authors, "title": f"{{{self.title}}}"}
         fields |= {"journal": self.journal, "volume": str(self.volume), "pages": self.page}
         return _entry("article", self.key, fields | {"year": str(self.year), "doi": self.doi})
 
@@ -134,7 +134,10 @@ PERTURBATION = Paper(
     _JCP, 22, "1420", 1954, "10.1063/1.1740409",
 )
 PINNING = Paper(
-    "Pedersen2013", "Pedersen, U. R.", "", _JCP, 139, "104102", 2013, "10.1063/1.4818747",
+    "Pedersen2013", "Pedersen, U. R.",
+    "Direct calculation of the solid-liquid Gibbs free energy difference in a single equilibrium "
+    "simulation",
+    _JCP, 139, "104102", 2013, "10.1063/1.4818747",
 )
 QUASIRANDOM = Paper(
     "Zunger1990", "Zunger, A. and Wei, S.-H. and Ferreira, L. G. and Bernard, J. E.",
