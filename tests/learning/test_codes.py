@@ -36,7 +36,10 @@ def inputs_of(code):
     write("cell.xyz", cell, format="extxyz")
     change("learn.toml", ":fcc", ":bcc")
     change("learn.toml", "[8, 8, 8]", "[4, 4, 4]")
-    write("inputs.extxyz", [*map(for_dft, make_plan(read_learn("learn.toml")).cells)])
+    cells = make_plan(read_learn("learn.toml")).cells
+    for atoms in cells:
+        atoms.info["electronic_temperature_K"] = 1500.0  # 0.12926 eV, 0.0095004 Ry
+    write("inputs.extxyz", [*map(for_dft, cells)])
     return sorted(read("inputs.extxyz", ":"), key=lambda atoms: "k_mesh" not in atoms.info)
 
 
@@ -59,6 +62,9 @@ def test_espresso(tmp_path, monkeypatch, header):
     assert "K_POINTS automatic\n{} {} {}  0 0 0".format(*mesh.info["k_mesh"]) in text
     for line in (r"nspin += 2", r"\(2\) += -2.5", r"tot_charge += 1.0\n", r"tstress += .true."):
         assert re.search(line, text), line
+    assert re.search(r"degauss += 0.0095004", text) and "'fermi-dirac'" in text
+    with pytest.raises(ValueError, match="no pseudopotential for W; add it"):
+        runpy.run_path("dft.py")["calculator"](bulk("W"))
     write_inputs(listed)
     text = Path("espresso.pwi").read_text()
     rows = text.split("K_POINTS crystal\n")[1].split("\n\n")[0].splitlines()[1:]
@@ -83,6 +89,7 @@ def test_vasp(tmp_path, monkeypatch):
     incar = dict(re.findall(r"(\w+) = (.*)", Path("INCAR").read_text()))
     assert (incar["ISPIN"], float(incar["NELECT"]), incar["LWAVE"]) == ("2", 63.0, ".FALSE.")
     assert "-2.5" in incar["MAGMOM"]
+    assert (incar["ISMEAR"], float(incar["SIGMA"])) == ("-1", pytest.approx(0.12926))
     write_inputs(listed)
     lines = Path("KPOINTS").read_text().splitlines()
     assert lines[2] == "Reciprocal"
@@ -102,7 +109,7 @@ def test_aims(tmp_path, monkeypatch):
     mesh = "k_grid {} {} {}".format(*cells[0].info["k_mesh"])
     for line in (mesh, "spin collinear", "charge 1.0", "compute_analytical_stress .true."):
         assert line in control
-    assert "k_offset" not in control
+    assert "k_offset" not in control and "occupation_type fermi 0.1292" in control
     moments = read("geometry.in").get_initial_magnetic_moments()
     assert moments.tolist() == cells[0].get_initial_magnetic_moments().tolist()
 
@@ -127,6 +134,7 @@ def test_cp2k(monkeypatch):
     assert moments == atoms.get_initial_magnetic_moments().tolist()
     points = np.loadtxt(re.findall("KPOINT (.*)", text))
     np.testing.assert_allclose(points, atoms.info["k_weighted"])
+    assert "ELECTRONIC_TEMPERATURE [K] 1500" in text
     assert "CHARGE 1" in text and "UNRESTRICTED_KOHN_SHAM ON" in text
 
 
@@ -170,5 +178,7 @@ def test_one_calculation_of_magnetic_iron(code, capsys):
     else:
         pytest.skip("no CP2K")
     assert main(["learn", "learn.toml", "--check", "--dft"]) == 0
-    least = re.search(r"forces, stress, moments from (\S+)", capsys.readouterr().out)[1]
+    said = capsys.readouterr().out
+    assert "Fermi–Dirac smearing of 0.0862 eV" in said
+    least = re.search(r"forces, stress, moments from (\S+)", said)[1]
     assert 1.5 < float(least) < 3.5

@@ -4,7 +4,7 @@ import json
 import re
 import tarfile
 import tomllib
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import product
 from pathlib import Path
 
@@ -21,15 +21,16 @@ from quorum_md._report import phases_from_dft, training
 from quorum_md._report.training import calculator_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
+from quorum_md.files import read_json, write_json
 from quorum_md.learning import _plan
 from quorum_md.learning._diagram import report, search
 from quorum_md.learning._diagram.cells import Cells
 from quorum_md.learning._diagram.fits import judges
 from quorum_md.learning._diagram.free_energies import FreeEnergies, NoDiagram
-from quorum_md.learning._diagram.input import read_diagram
+from quorum_md.learning._diagram.input import RanksTable, read_diagram
 from quorum_md.learning._diagram.prototypes import PROTOTYPES, elements_in, prototypes_of
 from quorum_md.learning._diagram.relaxation import measure_above_hull_eV
-from quorum_md.learning._diagram.state import ENDED, NEEDS_DATA, READY, Fit, Round
+from quorum_md.learning._diagram.state import ENDED, NEEDS_DATA, READY, DiagramRounds, Fit, Round
 from quorum_md.learning._diagram.statics import Static
 from quorum_md.learning._first_melts import (
     mixed_melts,
@@ -46,6 +47,16 @@ STORED = Path(__file__).parents[1] / "stored"
 TEACHER = "from ase.calculators.emt import EMT\n\ndef calculator(atoms):\n    return EMT()\n"
 DFT = '[dft]\ncalculator = "dft.py:calculator"\n'
 COPPER = '[phases]\nfcc = { structure = "fcc", formula = "Cu" }\nmelt = { melt = "Cu" }\n'
+# of DFT + COPPER, in the diagram.json of 0.3.0
+DIGESTS_OF_RELEASE = {
+    "[phases]": "abdca9e1f15b",
+    "[state]": "992cf3a8e282",
+    "[run]": "263ad4d59ced",
+    "[committee]": "e35fe387118f",
+    "[potential]": "203026e7d92d",
+    "atoms": "5feceb66ffc8",
+    "stress": "3cbc87c7681f",
+}
 # Lennard-Jones atoms: pair_dft.py's potential, for LAMMPS and as a calculator
 PAIR = "pair_style lj/smooth/linear 4.6\npair_coeff * * 0.35 2.3\n"
 OF_PAIR = f"""from ase.calculators.lammpslib import LAMMPSlib
@@ -99,6 +110,99 @@ def test_bad_input_is_refused_before_any_file_is_written(prepare, capsys, text, 
     folder = prepare(text)
     assert main(["phases", "phases.toml"]) == 2
     assert message in capsys.readouterr().err and not (folder / "phases").exists()
+
+
+def test_the_check_names_all_wrong_keys(prepare, capsys):
+    phases = COPPER.replace("formula", "formla").replace("{ melt", "{ size = 3, melt")
+    prepare(f'{DFT}atoms = 8\nat_onse = 2\nk_length_A = 1\n{phases}[goal]\nerror_K = "x"\n[rn]')
+    assert main(["phases", "phases.toml", "--check"]) == 2
+    _, *lines = capsys.readouterr().err.splitlines()
+    keys = ["at_onse", "atoms", "k_length_A", "formla", "size", "error_K", "rn"]
+    assert all(f" {key}: " in line for key, line in zip(keys, lines, strict=True))
+
+
+def test_the_check_times_a_calculation_or_names_a_missing_element(prepare, capsys):
+    teacher = TEACHER.replace("return", '{"Cu": "Cu.upf"}[atoms[0].symbol]\n    return')
+    prepare(f'{DFT}k_length_A = 12\n[search]\nformula = "Cu"', teacher)
+    assert main(["phases", "phases.toml", "--check", "--dft"]) == 0
+    said = capsys.readouterr().out
+    assert "core-hours for 84 calculations of 32 atoms" in said and "no script of DFT" in said
+    change("phases.toml", '"Cu"', '"Ag"')
+    assert main(["phases", "phases.toml", "--check", "--dft"]) == 4
+    assert "the element Ag; add its pseudopotential" in capsys.readouterr().out
+    assert main(["phases", "phases.toml", "--submit"]) == 2
+
+
+def test_energies_that_depend_on_the_cell_stop_the_run_until_it_gets_k_points(prepare, capsys):
+    teacher = """from ase.calculators.singlepoint import SinglePointCalculator
+
+def calculator(atoms):
+    energy = 0.32 / len(atoms.info.get("kpts", [0]))
+    return SinglePointCalculator(atoms, energy=energy, forces=0 * atoms.positions)
+"""
+    folder = prepare(f"{DFT}calculations = 2\nreuse_process = true\n{COPPER}", teacher)
+    assert main(["phases", "phases.toml"]) == 4
+    assert re.search("40.0 meV/atom apart.*give k_length_A", capsys.readouterr().out)
+    change("phases.toml", "[phases]", "k_length_A = 5\n[phases]")
+    assert main(["phases", "phases.toml"]) == 3 and "apart" not in capsys.readouterr().out
+    assert (folder / "phases" / "former-01" / "labels.extxyz").exists()
+
+
+def test_a_new_key_does_not_set_aside_the_rounds_of_a_release(prepare):
+    @dataclass(frozen=True)
+    class LaterRunTable(RanksTable):
+        later: int = 0
+
+    prepare(DFT + COPPER)
+    loop = loop_of()
+    for later in (0, 1):
+        file = replace(loop.file, settings=replace(loop.settings, run=LaterRunTable(later=later)))
+        digests = DiagramRounds(file, loop.system)._inputs
+        assert (digests == DIGESTS_OF_RELEASE) == (later == 0)
+
+
+def test_the_moments_of_a_file_belong_to_its_folder(prepare):
+    folder = prepare(DFT + COPPER.replace('structure = "fcc", formula = "Cu"', 'file = "a.xyz"'))
+    cell = bulk("Cu")
+    cell.set_initial_magnetic_moments([0.6])
+    cell.write("a.xyz", format="extxyz")
+    (folder / "phases").mkdir()
+    loop = loop_of()
+    assert loop.reference.magnetic_moments == {"Cu": 0.6}  # for the melt
+    loop.state.n_atoms = 32
+    loop.state.save()
+    change("a.xyz", "0.60", "0.90")
+    with pytest.raises(QuorumError, match="initial_magmoms of a crystal's file: has changed"):
+        loop_of()
+    stored = read_json(loop.state.path, "") | {"version": 1}
+    del stored["dft"]["file_moments"]
+    write_json(loop.state.path, stored)
+    loop_of().state.save()
+    assert not loop_of().reference.magnetic_moments  # its results have none
+
+
+@pytest.mark.parametrize(
+    ("fitted", "usual", "strong", "kept"),
+    [(0.1, 0.23, 0.19, 0.19), (0.1, 0.23, 0.25, 0.23), (0.2, 0.23, 0, 0.23), (0.05, 0.1, 0, 0.1)],
+)
+def test_a_stronger_weight_decay_is_tried_if_a_committee_overfits(
+    prepare, monkeypatch, fitted, usual, strong, kept
+):
+    """A made-up model is its held-out force error."""
+    model = prepare(DFT + COPPER) / "model.pt"
+
+    def fit(path, weight_decay=None):
+        if not path.exists():
+            path.write_text(str(strong if weight_decay else usual))
+        return float(path.read_text())
+
+    def measure(error, frames, _):
+        return {"melt": Fit(fitted if frames == "training" else error, 1, 0.01)}
+
+    monkeypatch.setattr("quorum_md.learning._diagram.fits.fits_of", measure)
+    for loop in (loop_of(), loop_of()):  # the second one resumes
+        loop._try_strong_decay(fit, model, "training", "held out")
+        assert (fit(model), loop._is_regularised) == (kept, kept == strong)
 
 
 def test_other_commands_and_launchers_are_sent_on(prepare, capsys, monkeypatch):

@@ -137,20 +137,44 @@ def queued(folder):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [["--wait"], ["--wait", "--parsable"], []])
-def test_a_stop_cancels_the_batch_job(tmp_path, batch, options):
+def test_ctrl_c_cancels_the_batch_job(tmp_path, batch, options):
     job = Job(batch(WAITS, *options), tmp_path)
 
     def left_s():
         until(lambda: starts(tmp_path))
-        return 0.0
+        raise KeyboardInterrupt
 
-    with pytest.raises(TimeoutError):
+    with pytest.raises(KeyboardInterrupt):
         next(side_by_side([job], None, 1, left_s))
     assert queued(tmp_path) == 0
     until(lambda: not is_alive(starts(tmp_path)[0]))
     (tmp_path / "go").touch()
     assert [problem for _, problem in side_by_side([job], None, 1, lambda: None)] == [""]
     assert len(starts(tmp_path)) == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [["--wait"], ["--wait", "--parsable"], []])
+def test_a_batch_job_outlives_the_time_limit(tmp_path, batch, options):
+    job = Job(batch(WAITS, *options), tmp_path)
+    with pytest.raises(TimeoutError):
+        next(side_by_side([job], None, 1, lambda: until(lambda: starts(tmp_path)) and 0.0))
+    assert queued(tmp_path) == 1
+    (tmp_path / "go").touch()
+    assert [problem for _, problem in side_by_side([job], None, 1, lambda: None)] == [""]
+    assert len(starts(tmp_path)) == 1
+
+
+@pytest.mark.parametrize(("written", "n_starts"), [("done\n", 1), ("do", 2), ("", 2)])
+def test_a_batch_job_that_slurm_has_forgotten(tmp_path, monkeypatch, written, n_starts):
+    monkeypatch.setattr("quorum_md._dft.slurm.jobs_of", lambda *_: {})
+    script = "echo $$ >> starts; echo Submitted batch job 7; exec sleep 600"
+    job = job_in(tmp_path, script, n_attempts=2, submits_only=True)
+    assert job.run() == "7"
+    (tmp_path / "unfinished.extxyz").write_text(written)
+    assert job.run() == ("" if n_starts == 1 else "7")
+    job.run()  # no attempt is left
+    assert len(starts(tmp_path)) == n_starts
 
 
 @pytest.mark.slow

@@ -207,7 +207,7 @@ class Job:
         if jobs:
             reason = "; ".join(filter(None, [f"job {number} ended as {state}", said]))
         of_job = slurm.output_files(number) if jobs else []
-        return "; ".join([reason, *outputs.last_words(self.folder, of_job, [_PRINTED])])
+        return "; ".join([reason, *outputs.last_words(self.folder, of_job, [_PRINTED, ATTEMPTS])])
 
     def _run_command(self, lock: IO[str]) -> None:
         """Run the command in a process group of its own, which is ended if the job is stopped."""

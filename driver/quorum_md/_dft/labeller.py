@@ -142,6 +142,7 @@ class Labeller:
                 if store.can_repeat(name, N_ATTEMPTS):
                     store.reopen(name)
             self._calculate_missing(wanted, extra, N_ATTEMPTS)
+        store.describe_former(structures)
         # neighbours in the list are compared, so the order is not that in which jobs happen to end
         order = {name: k for k, name in enumerate(wanted)}
         frames = sorted(self.frames, key=lambda atoms: order.get(atoms.info[NAME], -1))

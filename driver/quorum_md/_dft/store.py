@@ -10,6 +10,7 @@ from __future__ import annotations
 import copy
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
@@ -21,12 +22,22 @@ from .._formats import Format
 from ..errors import QuorumError
 from ..files import CONTINUE, write_atomically, write_json, writing
 from ..structures._dft_outputs import check_calculation
-from ..structures._write import write_frames
+from ..structures._write import format_frames, write_frames
 from ..structures.labels import take_results
 from ..structures.read import read_frames
 from . import moments
 from .electrons import RECORDED_KEYS, record_output
-from .inputs import RELAX_AT, bare, describe_k_points, for_dft, name_of, without_k_points
+from .inputs import (
+    ELECTRONIC_TEMPERATURE,
+    PURPOSE,
+    RELAX_AT,
+    VERIFICATION,
+    bare,
+    describe_k_points,
+    for_dft,
+    name_of,
+    without_k_points,
+)
 from .jobs import ATTEMPTS, INPUT, OUTPUT, STAMP, UNFINISHED, read_failed_attempts
 from .match import matched
 from .settings import Settings
@@ -55,6 +66,7 @@ class Store:
         self.folder, self.calculations = folder, folder / CALCULATIONS
         self.path = folder / LABELS
         self.frames = _read_kept(self.path) if self.path.exists() else []  # the oldest first
+        self._texts: list[str] = []  # of the first frames, so that each is formatted once
         self.record = Record()
         if (path := self.calculations / _RECORD).exists():
             content = _FORMAT.read(path, "remove it")
@@ -127,10 +139,22 @@ class Store:
             asked.positions = result.positions
         return matched(bare(asked, **info), result)
 
+    def describe_former(self, structures: Sequence[Atoms]) -> None:
+        """Give stored single points of releases up to 0.3.0 their k-points and their smearing."""
+        asked = {name_of(x): x for x in structures if x.info.get(PURPOSE) == VERIFICATION}
+        for atoms in self.frames:
+            name = atoms.info[NAME]
+            if name in asked and ELECTRONIC_TEMPERATURE not in atoms.info:
+                atoms.info |= describe_k_points(asked[name])
+                with suppress(QuorumError, OSError):  # its folder may have been removed
+                    info = self.result_of(name).info
+                    atoms.info |= {key: info[key] for key in RECORDED_KEYS if key in info}
+
     def add(self, frames: Sequence[Atoms]) -> None:
         """Keep results."""
         self.frames += frames
-        write_frames(self.path, self.frames)
+        self._texts += [format_frames([atoms]) for atoms in self.frames[len(self._texts) :]]
+        write_atomically(self.path, "".join(self._texts))
 
     def fail(self, name: str, reason: str) -> None:
         """Keep the reason why a calculation has no result."""

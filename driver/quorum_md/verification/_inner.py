@@ -16,6 +16,7 @@ from ._figure import figure
 from ._melting import shift_of_melting_point
 from ._phase_cells import SmallCells, Start, filled, small_starts
 from ._pin_cells import samples_of
+from ._reference_terms import write_notes
 from ._results import _FORCE_ERROR_DOUBTFUL as MOST_FORCE_ERROR
 from ._results import USUAL_POINTS
 from ._sample import Sample
@@ -68,4 +69,5 @@ __all__ = [
     "table_of",
     "with_volume",
     "write_inputs",
+    "write_notes",
 ]

@@ -32,9 +32,18 @@ _REMAINDER = 1 / (MESH_REFINEMENT**3 - 1)
 _SAME_EV = 1e-7  # energies that agree within this come from the same k-points
 
 
-def _is_of_dft(result: Atoms) -> bool:
-    """Return whether a result is of a code with electrons, unlike one of a foundation model."""
-    return any(key in result.info for key in (SETTINGS_KEY, USED_K_POINTS, electrons.ENTROPY))
+def _list_dft_results(sample: Sample) -> list[Atoms]:
+    """Return the results that show signs of electrons, unlike those of a foundation model."""
+    signs = [SETTINGS_KEY, electrons.ENTROPY, electrons.FERMI_DIRAC_WIDTH]
+    ignores_mesh = len(_list_pairs(sample)) > 1 and measure_mesh(sample) is None
+    if not ignores_mesh:
+        signs.append(USED_K_POINTS)
+    return [x for x in sample.results.values() if any(key in x.info for key in signs)]
+
+
+def _list_pairs(sample: Sample) -> list[int]:
+    """Return the keys of the frames that have results on both meshes."""
+    return sorted(sample.finer_results.keys() & sample.results.keys())
 
 
 # --- Electrons ------------------------------------------------------------------------------------
@@ -66,7 +75,7 @@ def judge_electrons(terms: Terms, error: float, unit: str) -> list[Reason]:
     known = 0.0
     unknown: dict[bool, float] = defaultdict(float)  # on each side of the transition
     for sample, factor in terms:
-        results = [*filter(_is_of_dft, sample.results.values())]
+        results = _list_dft_results(sample)
         if not results:
             continue
         missing_eV = np.mean([electrons.estimate_missing_eV(x, sample.kT_eV) for x in results])
@@ -113,7 +122,7 @@ class MeshCorrection(NamedTuple):
 
 def measure_mesh(sample: Sample) -> MeshCorrection | None:
     """Compare the frames that have results on both meshes; None if they tell nothing."""
-    keys = sorted(sample.finer_results.keys() & sample.results.keys())
+    keys = _list_pairs(sample)
     changes_eV = np.array([read_free_energy_eV(sample.finer_results[key]) for key in keys])
     changes_eV -= [read_free_energy_eV(sample.results[key]) for key in keys]
     if len(keys) < 2 or np.abs(changes_eV).max() < _SAME_EV:
@@ -154,7 +163,7 @@ def judge_settings(sample: Sample) -> list[Reason]:
         doubts.append(Reason(Kind.MAGNETIC_DISORDER, fact, advice))
     has_output = any(SETTINGS_KEY in result.info for result in results)
     has_mesh = any(USED_K_POINTS in result.info for result in results)
-    has_failed = has_mesh and len(sample.finer_results.keys() & sample.results.keys()) < 2
+    has_failed = has_mesh and len(_list_pairs(sample)) < 2
     if sample.tests_mesh and measure_mesh(sample) is None and (has_output or has_failed):
         advice = "give them in [dft] and let DFT take them from atoms.info, in another folder"
         if has_failed:
@@ -194,7 +203,7 @@ def describe_cells(samples: Sequence[Sample]) -> list[dict[str, Any]]:
 
 def write_notes(samples: Sequence[Sample]) -> list[str]:
     """Return sentences on the code, the electrons and the k-points of the single points."""
-    results = [x for sample in samples for x in sample.results.values() if _is_of_dft(x)]
+    results = [x for sample in samples for x in _list_dft_results(sample)]
     if not results:
         return ["the reference states no smearing, so no electronic free energy is added"]
     notes = []

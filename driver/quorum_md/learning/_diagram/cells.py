@@ -48,6 +48,7 @@ class DiagramLabels(Labels):
     def _compute_all(self, structures: Sequence[Atoms], n_spare: int = 0) -> list[Atoms]:
         if not self.only_kept:
             return super()._compute_all(structures, n_spare)
+        self._store.describe_former(structures)
         kept = {atoms.info[NAME]: atoms for atoms in self.frames}
         if self._labeller.missing(structures):
             path = self._store.path

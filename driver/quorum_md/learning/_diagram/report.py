@@ -19,7 +19,7 @@ from ...phases._inner import draw_committee, kelvins_of_json, write_values
 from ...phases._inner import figure as figure_of_diagram
 from ...phases._inner import numbers as numbers_of_diagram
 from ...toml_input import _check_all_keys
-from ...verification._inner import is_like, small_starts, table_of
+from ...verification._inner import is_like, small_starts, table_of, write_notes
 from .._loop import PERSON, describe_activity, is_active
 from .._reference import describe_coverage, make_reference
 from .._state.rounds import model_of
@@ -162,7 +162,7 @@ def notes_on(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
         notes.append(f"the {point.kind} has the committee's x in its name; DFT's are {fractions}")
     if others := sorted({*diagram.phases} - {x.phase for x in verified.study.samples}):
         notes.append(f"{', '.join(others)}: is not stable for the committee, and is not verified")
-    return notes
+    return [*notes, *write_notes([*verified.study.samples.values()])]
 
 
 def lines(loop: DiagramLoop, verified: VerifiedDiagram) -> tuple[list[str], bool]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 import numpy as np
@@ -96,6 +97,8 @@ def check_shapes(system: System, labels: Labels) -> None:
 def _build_two_shapes(system: System, reference: Reference) -> list[Atoms]:
     """Return a crystal in its cell and in a doubled one, with equivalent k-points."""
     phase = min((x for x in system.phases if not x.is_melt), key=lambda x: len(x.unit))
+    if phase.alloy or phase.is_solution:  # the one element of its cell may not be magnetic alone
+        reference = replace(reference, magnetic_moments={})
     # between two steps, since a result with the usual mesh would have the same name
     cell = scaled(filled(phase, Start(phase.unit, ""), 0.0), _STEP**-0.5)
     repeats = np.ones(3, int)
