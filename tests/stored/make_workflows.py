@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Store small folders of `learn`, `phases` and `verify`: ``make_workflows.py NAME [KIND …]``.
+"""Store small folders of the workflows: ``make_workflows.py NAME [KIND …]``.
 
-It takes 20 minutes, and adds an archive and its expected numbers for each kind to NAME/workflows.
+It takes 40 minutes, and adds an archive and its expected numbers for each kind to NAME/workflows.
 `test_stored_workflows.py` opens them from then on. An archive that exists is never replaced.
 """
 
@@ -22,9 +22,10 @@ from ase.build import bulk
 from ase.calculators import emt
 from make import ARGON, HERE, PHASES, copy_of, forget_places, pack
 from test_stored import SMALL
-from test_stored_workflows import COMMANDS, continued, opened, unpacked
+from test_stored_workflows import COMMANDS, continued, opened, results_of, unpacked
 
 import argon_tools
+from quorum_md.structures.trajectory import Trajectory
 from water_like import bonds_of, water
 
 # the command, whose loop of `learn` ends its pinning after two parts
@@ -35,7 +36,49 @@ melting_point._MOST_PARTS = 1
 sys.exit(main())
 """
 QUORUM = [sys.executable, "-c", MAIN]
+POSITIONS = 2  # first column of these in the dump of a small cell
+FORCES = 5
+N_COLUMNS = 8
 EMT = "from ase.calculators.emt import EMT\n\n\ndef calculator(atoms):\n    return EMT()\n"
+IONS = '''"""Rigid ions: an Ewald sum and Born–Mayer repulsion."""
+import numpy as np
+from ase.calculators.calculator import Calculator
+from scipy.special import erfc
+from vesin import ase_neighbor_list
+
+ALPHA = 0.3
+
+
+class Ions(Calculator):
+    implemented_properties = ["energy", "forces", "stress"]
+
+    def calculate(self, atoms, *arguments):
+        super().calculate(atoms, *arguments)
+        q = np.where(atoms.numbers == 11, 1, -1) * 14.399645**0.5
+        i, j, r, vectors = ase_neighbor_list("ijdD", atoms, 11.0)
+        repulsion = 1200 * np.exp(-r / 0.32)
+        screened = q[i] * q[j] * erfc(ALPHA * r) / r
+        gaussian = q[i] * q[j] * 2 * ALPHA / np.pi**0.5 * np.exp(-((ALPHA * r) ** 2))
+        gradients = -((repulsion / 0.32 + (screened + gaussian) / r) / r)[:, None] * vectors
+        n = int(atoms.cell.lengths().max() / 3) + 1
+        indices = np.indices([2 * n + 1] * 3).reshape(3, -1).T - n
+        k = 2 * np.pi * indices[indices.any(axis=1)] @ atoms.cell.reciprocal()
+        k2 = (k**2).sum(axis=1)
+        weights = 2 * np.pi / atoms.get_volume() * np.exp(-k2 / (4 * ALPHA**2)) / k2
+        waves = q[:, None] * np.exp(1j * atoms.positions @ k.T)
+        terms = weights * abs(waves.sum(axis=0)) ** 2
+        energy = (repulsion + screened).sum() / 2 + terms.sum() - ALPHA / np.pi**0.5 * q @ q
+        forces = 2 * (weights * (waves * waves.sum(axis=0).conj()).imag) @ k
+        np.add.at(forces, i, gradients)
+        virial = gradients.T @ vectors / 2 - terms.sum() * np.eye(3)
+        virial += k.T * terms * (2 / k2 + 0.5 / ALPHA**2) @ k
+        stress = virial.flat[[0, 4, 8, 5, 2, 1]] / atoms.get_volume()
+        self.results = {"energy": energy, "forces": forces, "stress": stress}
+
+
+def calculator(atoms):
+    return Ions()
+'''
 LEARN = """[structure]
 file = "cell.xyz"
 {structure}
@@ -68,6 +111,23 @@ epochs = 40
 [goal]
 error_K = 80
 """
+SMALL_FROM_DFT = """[dft]
+calculator = "dft.py:calculator"
+atoms = {n_atoms}
+{dft}
+{phases}
+[state]
+temperatures_K = {range_K}
+[committee]
+members = 16
+cutoff_A = 4.0
+epochs = 30
+[goal]
+error_K = 300
+most_steps = 1000
+[run]
+atoms = 64
+"""
 COPPER = """units metal
 lattice fcc 3.6
 region box block 0 2 0 2 0 2
@@ -87,6 +147,33 @@ thermo 20
 dump atoms all custom 20 run.dump id element x y z
 dump_modify atoms element Cu sort id units yes
 run 10000
+"""
+CURRENTS = """units metal
+lattice fcc 3.8
+region box block 0 2 0 2 0 2
+create_box 1 box
+create_atoms 1 box
+mass 1 63.5
+pair_style quorum {model}
+pair_coeff * * Cu
+timestep 0.004
+velocity all create 5000 {seed} mom yes
+fix move all nve
+fix bath all temp/rescale 10 1800 1800 0 1
+run 1000
+unfix bath
+compute kinetic all ke/atom
+compute potential all pe/atom
+compute virial all centroid/stress/atom NULL virial
+compute flux all heat/flux kinetic potential virial
+thermo_style custom step temp pe etotal vol pxy pxz pyz c_flux[*]
+thermo 4
+run 6000
+"""
+MORSE = """pair_style morse/smooth/linear 4.9
+pair_coeff 1 1 0.30 1.5 2.62
+pair_coeff 1 2 0.352 1.5 2.58
+pair_coeff 2 2 0.40 1.5 2.55
 """
 LENNARD_JONES = "pair_style lj/cut 6.0\npair_coeff * * 0.0103 3.405\npair_modify shift yes\n"
 MOLECULES = """pair_style hybrid lj/cut 5.5 morse 1.2
@@ -157,7 +244,9 @@ def phases(potential, state, lines, script="", n_atoms=32, until=None):
     if script:
         Path("in.potential").write_text(script)
         potential += '\nscript = "in.potential"'
-    tables = {"potential": potential, "state": state, "phases": lines, "run": f"atoms = {n_atoms}"}
+    tables = {"potential": potential, "state": state, "phases": lines}
+    if n_atoms:
+        tables["run"] = f"atoms = {n_atoms}"
     Path("phases.toml").write_text("".join(f"[{key}]\n{x}\n" for key, x in tables.items()))
     quorum("phases phases.toml", until)
 
@@ -214,22 +303,129 @@ def phases_alloy():
     phases('model = "nbmotaw3"', "temperatures_K = 1500", line, n_atoms=54)
 
 
+def phases_equilibrium():
+    line = 'fcc = { structure = "fcc", formula = "CoNi", order = "equilibrium" }\n'
+    line += "[goal]\nmost_steps = 1000"
+    phases('elements = ["Co", "Ni"]', "temperatures_K = 1000", line, MORSE)
+
+
+def phases_melting_range():
+    lines = 'fcc = { structure = "fcc", formula = "CoNi", order = "equilibrium" }\n'
+    lines += 'melt = { melt = "CoNi" }\n'
+    lines += "[goal]\nmelting_range = true\nerror_K = 200\npartition_error = 0.5"
+    phases('elements = ["Co", "Ni"]', "temperatures_K = [1290, 1500]", lines, MORSE, 64)
+
+
+def phases_box():
+    """A flattened crystal loses its shape, so the run chooses to hold that."""
+    cell = bulk("Co", "fcc", a=3.6, cubic=True)
+    cell.set_cell([4.0, 4.0, 2.92], scale_atoms=True)
+    cell.write("flat.xyz", format="extxyz")
+    line = 'flat = { file = "flat.xyz" }'
+    phases('elements = ["Co", "Ni"]', "temperatures_K = 900", line, MORSE, n_atoms=None)
+    assert json.loads(Path("phases/choices.json").read_text())["boxes"]
+
+
 def phases_dft():
     """A search finds the crystal, and active learning its verified melting point."""
     Path("dft.py").write_text(EMT)
     Path("phases.toml").write_text(FROM_DFT)
     quorum("phases phases.toml")
-    remove_unread_dumps()
+    remove_unread_dumps("phases_dft")
 
 
-def remove_unread_dumps():
-    """Remove the dumps that no analysis reads, which are those of small melts that froze."""
+def run_from_dft(lines, range_K, dft="", code=EMT, n_atoms=32, until=None):
+    Path("dft.py").write_text(code)
+    text = SMALL_FROM_DFT.format(n_atoms=n_atoms, dft=dft, phases=lines, range_K=range_K)
+    Path("phases.toml").write_text(text)
+    quorum("phases phases.toml", until)
+
+
+def phases_dft_search():
+    """It is killed in its search. The budget ends the resumed run before its first fit."""
+    until = exist(20, "phases/search/dft-*/*/output.extxyz")
+    run_from_dft('[search]\nformula = "Cu"', [1100, 1400], "calculations = 12", until=until)
+
+
+def phases_dft_verification():
+    """It is killed in the single points of its verification. EMT ignores their k-points."""
+
+    def is_verifying():
+        if not any(Path().glob("phases/round-*/verify-*")):
+            return False
+        last = json.loads(Path("phases/diagram.json").read_text())["rounds"][-1]
+        return exist(last["n_calculations"] + 25, "phases/dft/*/output.extxyz")()
+
+    lines = (
+        '[phases]\nfcc = { structure = "fcc", formula = "Cu" }\nmelt = { melt = "Cu", atoms = 128 }'
+    )
+    run_from_dft(lines, [1190, 1390], "k_length_A = 12", until=is_verifying)
+    remove_unread_dumps("phases_dft_verification")
+
+
+def phases_dft_binary():
+    """A finished T–x diagram of the side that is rich in copper."""
+    lines = '[phases]\nfcc = { structure = "fcc", formula = "CuNi", fractions = [0, 0.4] }\n'
+    lines += 'melt = { melt = "CuNi", fractions = [0, 0.4], atoms = 128 }'
+    run_from_dft(lines, [1280, 1390])
+    remove_unread_dumps("phases_dft_binary")
+    round_unlabelled_frames()
+
+
+def phases_dft_charges():
+    """A search finds a salt, whose committee gets charges. It is killed after its second fit."""
+    lines = '[search]\nformula = "NaCl"\nabove_hull_meV = 0'
+    until = exist(1, "phases/round-02/model.json")
+    run_from_dft(lines, [900, 1200], code=IONS, n_atoms=24, until=until)
+    with open("phases.toml", "a") as file:  # the resumed run ends that round, and then stops
+        file.write('[output]\ntime_limit = "00:00:01"\n')
+
+
+def round_dump(path, choose_first_column):
+    """Leave two decimals in each frame, from the column that is chosen for its atoms."""
+    table = Trajectory(path).read()
+    head, *frames = path.read_text().split("ITEM: TIMESTEP\n")
+    for k, frame in enumerate(frames):
+        atoms = table.atoms(k)
+        first = choose_first_column(atoms)
+        lines = frame.splitlines()
+        for row in range(-len(atoms), 0):
+            words = lines[row].split()
+            lines[row] = " ".join([*words[:first], *(f"{float(x):.2f}" for x in words[first:])])
+        frames[k] = "\n".join([*lines, ""])
+    path.write_text("ITEM: TIMESTEP\n".join([head, *frames]))
+
+
+def round_forces():
+    for path in Path().rglob("*.dump"):
+        round_dump(path, lambda _: FORCES)
+
+
+def round_unlabelled_frames():
+    """Frames with a result of DFT keep their digits, by which that result is found."""
+    volumes_A3 = np.array([x.get_volume() for x in ase.io.read("phases/labels.extxyz", ":")])
+
+    def choose_first_column(atoms):
+        return N_COLUMNS if np.abs(volumes_A3 - atoms.get_volume()).min() < 1e-4 else POSITIONS
+
+    for path in Path().rglob("*.dump"):
+        round_dump(path, choose_first_column)
+
+
+def remove_unread_dumps(kind):
+    """Remove the dumps that a resumed copy does not read: those of small melts that froze."""
     read = set()
     sys.addaudithook(lambda event, arguments: event == "open" and read.add(str(arguments[0])))
-    opened("phases_dft")
-    for path in {*Path.cwd().rglob("*.dump")} - {Path(x).resolve() for x in read}:
-        path.unlink()
-    Path("out.json").unlink()
+    folder = Path.cwd()
+    with tempfile.TemporaryDirectory() as scratch:
+        os.chdir(shutil.copytree(folder, Path(scratch, kind)))
+        read.clear()
+        results_of(COMMANDS[kind][1])
+        paths = {Path(x).resolve() for x in read}
+        unread = [x for x in Path().rglob("*.dump") if x.resolve() not in paths]
+        os.chdir(folder)
+    for path in unread:
+        path.unlink(missing_ok=True)
 
 
 def verify_phases():
@@ -289,6 +485,35 @@ def tuned():
     subprocess.run(["lmp", "-in", "in.copper", "-screen", "none"], cwd="..", check=True)
     run = "../log.lammps --trajectory ../run.dump"
     quorum(f"tune ../fitted.pt {run} --target volume=372 -o tuned.pt")
+
+
+def copy_committee(*names):
+    """Copy files of the last round of the stored folder `phases_dft_verification`."""
+    folder = unpacked(HERE / "0.3.0/workflows/phases_dft_verification.tar.xz", Path(".."))
+    for name in names:
+        shutil.move(max(folder.glob("phases/round-*")) / name, name)
+
+
+def tune_killed():
+    """It is killed in the run that confirms its melting point."""
+    copy_committee("model.pt", "phases.toml", "runs")
+    quorum("phases phases.toml")
+    quorum(COMMANDS["tune_killed"][1], exist(6, "tune/trial-*/**/*.npz"))
+    round_forces()
+
+
+def transport_scaled():
+    """Logs of molten copper: of the mean, and of three members with different scales."""
+    copy_committee("model.pt")
+    models = {"mean": "model.pt"}
+    for k, scale in enumerate((0.25, 0.5, 0.75)):
+        models[k] = f"member-{k}.pt"
+        quorum(f"import model.pt --member {k} --scale {scale} -o {models[k]}")
+    for seed, (name, model) in enumerate(models.items(), 1):
+        script = CURRENTS.format(model=model, seed=seed)
+        command = ["lmp", "-log", f"log.{name}", "-screen", "none"]
+        subprocess.run(command, input=script, text=True, check=True)
+        Path(model).unlink()
 
 
 def store(kind, archive):

@@ -1,10 +1,11 @@
-"""Folders of `learn`, `phases` and `verify` that a release wrote give its results, and resume.
+"""Folders of the workflows that a release wrote give its results, and resume.
 
 `make_workflows.py` made them, with the numbers that the release found before and after resuming.
 """
 
 import json
 import tarfile
+from collections import Counter
 from pathlib import Path
 
 import ase.io
@@ -13,6 +14,8 @@ import pytest
 
 from quorum_md._model_notes import notes_in, targets_in
 from quorum_md.cli import main
+from quorum_md.lammps.plugin import build
+from quorum_md.learning._inner import diagram_report
 from quorum_md.models import load_potential
 from quorum_md.models.load import output_named
 
@@ -20,11 +23,14 @@ ARCHIVES = sorted(Path(__file__).parent.glob("*/workflows/*.tar.xz"))
 LEARN = "learn learn.toml --status", "learn learn.toml"
 PHASES = "phases phases.toml --analyse", "phases phases.toml"
 DFT = "--dft dft.py:calculator -n 8"
+UNFINISHED = ("phases_dft_search", "phases_dft_verification", "phases_dft_charges")
 # for each kind, the command that only reads its folder and the one that resumes its work
 COMMANDS = {
     **{f"learn_{x}": LEARN for x in ("melting", "pinning", "transition", "alloy")},
     **{f"phases_{x}": PHASES for x in ("committee", "solution", "molecules", "vacancy")},
     **{f"phases_{x}": PHASES for x in ("path_integrals", "killed", "chosen", "alloy", "dft")},
+    **{f"phases_{x}": PHASES for x in ("equilibrium", "melting_range", "box", "dft_binary")},
+    **dict.fromkeys(UNFINISHED, ("", PHASES[1])),
     "verify_phases": (PHASES[0], f"verify phases.toml {DFT}"),
     "verify_pinning": ("pin analyse pin.toml", f"verify pin.toml --atoms 100 {DFT}"),
     "verify_average": (
@@ -33,9 +39,18 @@ COMMANDS = {
     ),
     "tensors": ("", ""),
     "tuned": ("", ""),
+    "tune_killed": (
+        PHASES[0],
+        "tune model.pt phases.toml --target melting_point=1300 --confirmations 1 -o tuned.pt",
+    ),
+    "transport_scaled": ("transport log.mean --member log.0 --member log.1 --member log.2", ""),
 }
-LONG = ("phases_dft",)  # kinds that take long even to open
+# kinds that take long even to open
+LONG = ("phases_dft", "phases_dft_binary", "phases_dft_charges")
 FINISHED_WORK = ("output.extxyz", "[0-9]*.npz", "model.pt", "part-*.json", "series.dat")
+# a new folder of these means that stored work was not recognised
+FRESH_STARTS = ("phases/former-*", "phases/search/dft-*")
+MOST_CHECKS = 8  # stored structures that a later release may compute again, to check its DFT
 
 
 def unpacked(archive, parent):
@@ -64,18 +79,58 @@ def results_of(command):
     (report := Path("out.json")).unlink(missing_ok=True)
     code = main([*command.split(), "--json", report.name])
     assert code in (0, 1, 3)
+    if code == 3 and not report.exists():
+        return {f"{command}: stopped": {"mean": code, "sampling_error": 0}}
     return dict(results_in(json.loads(report.read_text()), f"{command}: {code}: "))
+
+
+def read_progress():
+    """The search and the rounds of a phases.toml with [dft], as the loop reads them."""
+    if not Path("phases/diagram.json").exists():
+        return {}
+    loop = diagram_report.opened("phases.toml")
+    found = {f"crystal {x.name}": x.enthalpy_eV for x in loop.search.chosen}
+    for number, entry in enumerate(loop.state.rounds, 1):
+        found[f"round {number}"] = [x.force_part for x in entry.fits.values()]
+    return {name: {"mean": x, "sampling_error": 1e-4} for name, x in found.items()}
+
+
+def open_unfinished():
+    """The progress of an unfinished phases.toml with [dft], and the results of its committees."""
+    assert main(["phases", "phases.toml", "--status"]) == 3
+    found = {name: {"mean": x["mean"]} for name, x in read_progress().items()}
+    for path in sorted(Path().glob("phases/round-*/model.pt")):
+        (result,) = load_potential(path).evaluate([ase.io.read("phases/labels.extxyz")])
+        found[str(path)] = {"mean": np.linalg.norm(result.forces_eV_A).item()}
+    for path in sorted(Path().glob("phases/round-*/phases.toml")):
+        found |= results_of(f"phases {path} --analyse")
+    return found
+
+
+def count_calculations():
+    """How often DFT has computed each structure of a phases.toml."""
+    frames = map(ase.io.read, Path().glob("phases/**/output.extxyz"))
+    return Counter((*x.numbers, *np.vstack([x.cell, x.positions]).round(5).flat) for x in frames)
+
+
+def list_starts():
+    return {path for pattern in FRESH_STARTS for path in Path().glob(pattern)}
 
 
 def opened(kind):
     """The results in the working folder, with those of the workflows that `learn` has run."""
+    if kind in UNFINISHED:
+        return open_unfinished()
     found = results_of(COMMANDS[kind][0])
+    if kind == "transport_scaled":  # noise hides the model error, but the members show the scales
+        report = json.loads(Path("out.json").read_text())
+        found["members"] = {"mean": report["thermal conductivity"]["members"]}
     for path in sorted(Path().glob("learn/**/phases.toml")):
         found |= results_of(f"phases {path} --analyse")
     for path in sorted(Path().glob("learn/**/pin.toml")):
         if any(path.parent.glob("pin/pinned*/series.dat")):
             found |= results_of(f"pin analyse {path}")
-    for path in sorted(Path().glob("*.pt")):
+    for path in sorted(Path().glob("*.pt")) if Path("frames.extxyz").exists() else ():
         atoms = ase.io.read("frames.extxyz")
         if targets := targets_in(notes_in(path)):
             (result,) = load_potential(path).evaluate([atoms])
@@ -89,7 +144,17 @@ def opened(kind):
 def continued(kind):
     """The results after resuming, which must repeat no finished work."""
     times = {x: x.stat().st_mtime_ns for name in FINISHED_WORK for x in Path().rglob(name)}
+    starts = list_starts()
+    counts = count_calculations()
+    # The name of a trial depends on rounding, so `tune` may begin a new one on another processor.
+    for path in Path().glob("tune/trial-*/*/phases.toml"):
+        build()
+        assert main(["phases", str(path)]) == 0
     found = results_of(COMMANDS[kind][1])
+    if kind in UNFINISHED:
+        found |= read_progress()
+    assert list_starts() == starts
+    assert len((count_calculations() - counts).keys() & counts.keys()) <= MOST_CHECKS
     for path in Path().glob("**/pin.toml"):
         assert main(["pin", "run", str(path), "--only", "0"]) == 0
     assert [path for path, time in times.items() if path.stat().st_mtime_ns != time] == []
