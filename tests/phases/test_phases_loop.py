@@ -101,7 +101,10 @@ def test_the_k_points_are_corrected_in_four_waits_for_a_queue(prepare):
         "3x3x3",
     )
     assert melt["k_correction_meV"] == pytest.approx(-3 * (1 - (8 / 27) ** 2), abs=0.4)
-    assert abs(result["shift"]) < 8 < result["k_point_error"] < result["sampling_error"] < 15
+    left_K = 29 * (8 / 27) ** 2  # on the finer mesh
+    assert abs(result["shift"] - left_K) < 3 * result["single_point_error"] < 10
+    assert result["k_point_error"] == pytest.approx(0.42 * (29 - left_K), rel=0.15)
+    assert result["k_point_error"] < result["run_error"] < 15
     text = Path("phases.toml").read_text()
     Path("phases.toml").write_text(text.replace("error_K = 20", "error_K = 8"))
     code, numbers = run_phases()  # no fit can meet this goal
