@@ -27,7 +27,7 @@ for command in sys.argv[1:]:
 
 def test_first_commands_need_no_torch(tmp_path):
     for dtype in (None, "float64"):  # the first use of a model compares the kernel with torch
-        for name in ("nbmotaw", "nbmotaw2"):
+        for name in ("nbmotaw", "nbmotaw2", "nbmotaw3"):
             load_potential(name, dtype=dtype)
     words = [sys.executable, "-c", PROGRAM, *COMMANDS]
     done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True)

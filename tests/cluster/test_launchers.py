@@ -84,6 +84,7 @@ def test_a_signal_during_the_start_leaves_a_checkpoint(folder):
 
 
 def test_slow_tests_submit_every_job_script():
-    text = Path(__file__).with_name("test_job_scripts.py").read_text()
+    names = "test_job_scripts.py", "test_phases_in_a_queue.py"
+    text = "".join(Path(__file__).with_name(name).read_text() for name in names)
     scripts = Path(__file__).parents[2] / "inputs" / "slurm"
     assert [path.name for path in scripts.glob("*.sh") if f'"{path.name}"' not in text] == []

@@ -72,7 +72,8 @@ def test_one_process_serves_until_it_fails_or_its_file_changes(labeller, tmp_pat
             atoms.get_potential_energy(), abs=1e-6
         )
     assert len(processes(labeller)) == 1
-    assert len(labeller.label(cells(3, 6))) == 1 and len(processes(labeller)) == 2
+    # the last attempt at the failing structure and the next structure each get a new process
+    assert len(labeller.label(cells(3, 6))) == 1 and len(processes(labeller)) == 3
     (failed,) = labeller.store.calculations.glob("*/failed.txt")
     assert "RuntimeError: no convergence" in failed.read_text()
     change(tmp_path / "dft.py", "EMT()", "EMT(asap_cutoff=True)")
