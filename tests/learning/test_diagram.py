@@ -26,6 +26,7 @@ from quorum_md.learning import _plan
 from quorum_md.learning._diagram import report, search
 from quorum_md.learning._diagram.cells import Cells
 from quorum_md.learning._diagram.fits import judges
+from quorum_md.learning._diagram.fitter import Fitter, read_cutoff_A
 from quorum_md.learning._diagram.free_energies import FreeEnergies, NoDiagram
 from quorum_md.learning._diagram.input import RanksTable, read_diagram
 from quorum_md.learning._diagram.prototypes import PROTOTYPES, elements_in, prototypes_of
@@ -200,9 +201,10 @@ def test_a_stronger_weight_decay_is_tried_if_a_committee_overfits(
         return {"melt": Fit(fitted if frames == "training" else error, 1, 0.01)}
 
     monkeypatch.setattr("quorum_md.learning._diagram.fits.fits_of", measure)
-    for loop in (loop_of(), loop_of()):  # the second one resumes
-        loop._try_strong_decay(fit, model, "training", "held out")
-        assert (fit(model), loop._is_regularised) == (kept, kept == strong)
+    for _ in range(2):  # the second one resumes
+        fitter = Fitter(read_diagram("phases.toml"), None, print, 20.0)
+        fitter._try_strong_decay(fit, model, "training", "held out")
+        assert (fit(model), fitter.is_regularised) == (kept, kept == strong)
 
 
 def test_other_commands_and_launchers_are_sent_on(prepare, capsys, monkeypatch):
@@ -441,6 +443,13 @@ def test_free_energies_wait_for_good_held_out_errors(prepare, before, entry, is_
     assert loop._is_ready(entry) == is_ready
 
 
+def test_single_points_that_cannot_be_fitted_wait_for_forces_that_allow_a_verification(prepare):
+    prepare(DFT + COPPER, f'{TEACHER}KEY = "electronic_temperature_K"')
+    loop = loop_of()
+    loop.state.rounds = [round_of(0.22)]
+    assert [loop._is_ready(round_of(x)) for x in (0.21, 0.19)] == [False, True]
+
+
 def test_fits_follow_a_verification_only_while_they_help(prepare):
     prepare(DFT + COPPER)
     loop = loop_of()
@@ -506,8 +515,8 @@ def test_a_longer_cutoff_is_tried_for_an_open_crystal(
 ):
     """A made-up model is its cutoff, and `expected_A` has those of all fits and of the result."""
     folder, tried_A = prepare(DFT + table + COPPER), []
-    loop, module = loop_of(), "quorum_md.learning._diagram.loop"
-    loop.statics = [Static(None, 0.0, [volume_A3], 1.0, {})]
+    fitter = Fitter(read_diagram("phases.toml"), None, print, volume_A3)
+    module = "quorum_md.learning._diagram.fitter"
     (model := folder / "phases" / "round-02" / "model.pt").parent.mkdir(parents=True)
 
     def fit(path, cutoff_A=5.0):
@@ -518,15 +527,15 @@ def test_a_longer_cutoff_is_tried_for_an_open_crystal(
     for name in ("load_potential", "fitted_cutoff_A"):
         monkeypatch.setattr(f"{module}.{name}", lambda path: float(path.read_text()))
     monkeypatch.setattr(f"{module}.measure_worst_force_error", lambda x, *_: errors[x > 5])
-    kept_A = loop._with_best_cutoff(fit, model, 2, [])
-    assert [*tried_A, kept_A] == expected_A and loop._cutoff_A(2) == kept_A
+    kept_A = fitter._with_best_cutoff(fit, model, 2, [])
+    assert [*tried_A, kept_A] == expected_A and read_cutoff_A(fitter.file, 2) == kept_A
 
 
 def test_a_damaged_committee_is_named_when_its_cutoff_is_read(prepare):
     (folder := prepare(DFT + COPPER) / "phases" / "round-01").mkdir(parents=True)
     (folder / "model.pt").write_text("damaged")
     with pytest.raises(QuorumError, match="model.pt: is missing or no fitted model"):
-        loop_of()._cutoff_A(1)
+        read_cutoff_A(read_diagram("phases.toml"), 1)
 
 
 def test_frames_of_the_first_committee_judge_only_the_second():

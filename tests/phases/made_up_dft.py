@@ -21,7 +21,7 @@ from test_phases_dft import NOISE_KT, ZEROS_EV, drawn_sample
 
 from quorum_md._dft import jobs, labeller
 from quorum_md.cli import main
-from quorum_md.learning._diagram import free_energies, loop, runs, start
+from quorum_md.learning._diagram import fitter, free_energies, loop, runs, start
 from quorum_md.models.potential import find_model
 from quorum_md.phases import run
 from quorum_md.verification import _boundaries, _phase_cells
@@ -145,7 +145,8 @@ def install(monkeypatch, models, dft):
     monkeypatch.setattr(start, "check_programs", lambda _: None)
     monkeypatch.setattr(loop.DiagramLoop, "_prepare", lambda *_, **__: None)
     monkeypatch.setattr(loop.DiagramLoop, "_fit_to", fit)
-    monkeypatch.setattr(loop, "load_potential", lambda _: Committee())
+    for module in (loop, fitter):
+        monkeypatch.setattr(module, "load_potential", lambda _: Committee())
     monkeypatch.setattr(loop, "atoms_by_time", lambda *_: (32, 60.0))
     monkeypatch.setattr(runs.ShortRuns, "_run", draw_short_run)
     monkeypatch.setattr(free_energies, "run_as_child", lambda path, *_: run(str(path), Alone()))

@@ -16,20 +16,17 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 from dataclasses import replace
-from functools import cached_property, partial
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from functools import cached_property
+from typing import TYPE_CHECKING
 
 import numpy as np
 from ase import Atoms
 
 from ..._dft.reference import LEAST_TRAINING_K, Reference
-from ..._model_notes import fitted_cutoff_A
 from ..._reasons import Kind, Reason, problem_in
 from ...checks import _duration_words
-from ...files import CONTINUE, write_atomically, writing
+from ...files import CONTINUE, writing
 from ...models import load_potential
-from ...models.compiled import _needs_kspace
 from ...phases._inner import (
     TABLES,
     Landscape,
@@ -42,14 +39,12 @@ from ...structures._write import write_frames
 from ...structures.read import read_frames
 from ...verification._inner import MOST_FORCE_ERROR, BatchPlan, UselessCells
 from .._first_melts import has_order
-from .._goals.goal import MELT_ENERGY_WEIGHT, MELT_SIZES
 from .._goals.transition import KNOWN
 from .._loop import Loop, largest_spread_eV
 from .._reference import describe_coverage
 from .._runs.by_phases import FILE
 from .._state.folder import set_aside
 from .._state.rounds import model_of
-from ..input import CommitteeTable
 from ..labels import OutOfTime
 from .cells import (
     COLLIDING,
@@ -64,13 +59,9 @@ from .cells import (
 from .fits import (
     excess_of,
     fits_of,
-    force_part,
-    is_overfitted,
     judges,
-    longer_cutoff_A,
-    measure_worst_force_error,
-    weighted,
 )
+from .fitter import Fitter, read_cutoff_A
 from .free_energies import FreeEnergies, NoDiagram, goals_of, stable_transitions
 from .input import system_for, with_phases
 from .moments import read_file_moments
@@ -83,7 +74,6 @@ from .state import (
     DiagramRounds,
     Round,
     find_changed_dft,
-    find_start,
     ignores_file_moments,
 )
 from .statics import PERFECT, USUAL_ATOMS, Static, check_shapes, static_crystals, submit_volumes
@@ -101,15 +91,11 @@ _MOST_POOR, _MOST_DIAGRAMS = 5, 4  # rounds in a row without a diagram; diagrams
 _AROUND = 0.87, 1.13  # range of the short runs, over a melting point that is guessed or found
 _OF_BINARY = 0.72, 1.15  # range of a T–x diagram, over its lowest and highest guess
 _MOST_MOVED = 1.15  # factor by which a guess may differ from that for which the data were made
-_EPOCHS = 0.4, 0.6  # parts of `epochs` for the first fit, and for all before the first diagram
-_BY_CHARGES = 0.6  # factor on the error of the forces for which charges are worth their time
-_BY_CUTOFF, _LAST_TRIAL = 0.75, 3  # the same for a longer cutoff; the last round that tries one
 _OF_STATIC, _OF_UNITS = 7, 4  # calculations for the volume of a crystal, and for the units
 _OF_SHAPES = 2  # calculations for the test of the k-points by two cells of a crystal
 _SPARE_PART = (
     0.12  # of the structures of a round, that may be lost without a second wait in a queue
 )
-_STRONG_DECAY = 0.3  # weight decay of a committee that overfits with the usual one
 _CELLS_OF_SOLUTION = 10  # small cells of the verification, as a rule
 _MORE_POINTS = 3  # factor on the single points beyond which another fit is the better way
 _MORE_ATOMS = 1.6  # factor on the atoms of small cells that leave their phase
@@ -129,7 +115,6 @@ class DiagramLoop(Loop):
         if not ignores_file_moments(file):
             reference = read_file_moments(file).add_to(reference)
         self._labels = DiagramLabels(file, reference.executor, end, tell, reference)
-        self._is_regularised = False  # of the fit that is being made
         self._verified: dict[int, VerifiedDiagram] = {}  # by the number of the round
 
     @property
@@ -317,15 +302,15 @@ class DiagramLoop(Loop):
             self.tell(f"  DFT of {len(wanted)} structures")
         n_spare = int(_SPARE_PART * len(wanted)) if self.reference.is_queued else 0
         self.labels._compute_all(wanted, n_spare)
-        self._is_regularised = bool(state.rounds) and state.last.is_regularised
-        potential = self._fitted(model, number)
+        fitter = self._make_fitter()
+        potential = fitter.fit_round(number, self._frames())
         guesses_K, range_K = self._temperatures(number, potential)
         n_halted = sum(x.info["config_type"].endswith(HALTED) for x in wanted)
         halted_part = 2 * n_halted / max(len(wanted) + n_halted, 1)
         held_out = [x for x in self._frames() if judges(x, number)]
         fits = fits_of(potential, held_out, [*self.settings.phases])
         entry = Round(self.labels.n_done, range_K, guesses_K, fits, halted_part)
-        entry.is_regularised = self._is_regularised
+        entry.is_regularised = fitter.is_regularised
         entry.found_K = state.last.found_K if state.rounds else []
         entry.check_atoms = state.last.check_atoms if state.rounds else 0
         entry.stage = READY if self._is_ready(entry) else NEEDS_DATA
@@ -342,105 +327,25 @@ class DiagramLoop(Loop):
         now, former = entry.fits[name].force_part, max(x.force_part for x in before.fits.values())
         if now <= max(MOST_FORCE_ERROR, _GAIN * former):
             return ""
-        cutoff_A = self._cutoff_A(len(self.state.rounds))
+        cutoff_A = read_cutoff_A(self.file, len(self.state.rounds))
         return (
             f"another fit leaves the forces of {name} off by {now:.0%}, and a verification needs "
             f"{MOST_FORCE_ERROR:.0%}; try cutoff_A = {1.25 * cutoff_A:.1f} in [committee] in place "
             f"of {cutoff_A:g}, and converge the k-points of a DFT code"
         )
 
-    def _cutoff_A(self, number: int) -> float:
-        """The cutoff of the committee of a round; the first one if there is none."""
-        if (model := model_of(self.file.folder, number)).exists():
-            return fitted_cutoff_A(model)
-        return self.settings.committee.cutoff_A or CommitteeTable.cutoff_A
-
-    def _fitted(self, model: Path, number: int) -> Potential:
-        """The committee of a round.
-
-        The first round tries a compound with charges too, and the next ones a stronger weight
-        decay and a longer cutoff.
-        """
-        frames, settings = [*map(weighted, self._frames())], self.settings
-        part = 1.0 if any(x.has_diagram for x in self.state.rounds) else _EPOCHS[number > 1]
-        epochs = math.ceil(part * settings.committee.epochs)
-        training, held_out = ([x for x in frames if judges(x, number) == y] for y in (False, True))
-
-        def fit(path: Path, weight: float | None, **options: Any) -> Potential:
-            options.setdefault("cutoff_A", self._cutoff_A(number - 1))
-            options.setdefault("weight_decay", _STRONG_DECAY if self._is_regularised else None)
-            self._fit_to(training, held_out, path, number, epochs, weight, **options)
-            return load_potential(path)
-
-        if settings.potential.model:
-            return fit(model, None, fine_tune=str(find_start(self.file)))
-        if number > 1 or not self._may_have_charges:
-            has_charges = number > 1 and _needs_kspace(model_of(self.file.folder, 1))
-            options: dict[str, Any] = {"charges": has_charges, **MELT_SIZES}
-            of_melt = partial(fit, weight=MELT_ENERGY_WEIGHT, **options)
-            self._try_strong_decay(of_melt, model, training, held_out)
-            return self._with_best_cutoff(of_melt, model, number, held_out)
-        paths = [model.with_name(name) for name in ("neutral.pt", "charged.pt")]
-        neutral, charged = (
-            force_part(training, fit(path, MELT_ENERGY_WEIGHT, charges=bool(k), **MELT_SIZES))
-            for k, path in enumerate(paths)
+    def _make_fitter(self) -> Fitter:
+        """Return the fitter of the next round."""
+        rounds = self.state.rounds
+        return Fitter(
+            self.file,
+            self._fit_to,
+            self.tell,
+            volume_A3=min(x.volumes_A3[0] for x in self.statics),
+            may_have_charges=self._may_have_charges,
+            has_diagram=any(x.has_diagram for x in rounds),
+            is_regularised=bool(rounds) and rounds[-1].is_regularised,
         )
-        has_charges = charged < _BY_CHARGES * neutral
-        write_atomically(model, paths[has_charges].read_bytes())
-        self.tell(
-            f"  forces are fitted to {charged:.1%} with charges, and to {neutral:.1%} without: the "
-            f"committee gets {'charges' if has_charges else 'none'}"
-        )
-        return load_potential(model)
-
-    def _try_strong_decay(
-        self,
-        fit: Callable[..., Potential],
-        model: Path,
-        training: list[Atoms],
-        held_out: list[Atoms],
-    ) -> None:
-        """Fit a committee, and replace it by one with a stronger weight decay if it overfits."""
-        usual = fit(model)
-        path = model.with_name("regularised.pt")
-        names = [*self.settings.phases]
-        if self._is_regularised or not (
-            path.exists() or is_overfitted(usual, training, held_out, names)
-        ):
-            return
-        before = measure_worst_force_error(usual, held_out, names)
-        after = measure_worst_force_error(fit(path, weight_decay=_STRONG_DECAY), held_out, names)
-        self._is_regularised = after <= before
-        if after < before:
-            write_atomically(model, path.read_bytes())
-            self.tell(
-                f"  a stronger weight decay lowers the held-out force error from {before:.1%} to "
-                f"{after:.1%}"
-            )
-
-    def _with_best_cutoff(
-        self, fit: Callable[..., Potential], model: Path, number: int, held_out: list[Atoms]
-    ) -> Potential:
-        """Fit a committee, and again with a longer cutoff if that may bring a verification near."""
-
-        def worst(potential: Potential) -> float:
-            return measure_worst_force_error(potential, held_out, [*self.settings.phases])
-
-        first, cutoff_A = fit(model), self._cutoff_A(number)
-        longer_A = longer_cutoff_A(cutoff_A, min(x.volumes_A3[0] for x in self.statics))
-        if self.settings.committee.cutoff_A or not longer_A or number > _LAST_TRIAL:
-            return first
-        if (before := worst(first)) <= MOST_FORCE_ERROR:
-            return first
-        after = worst(fit(path := model.with_name("longer.pt"), cutoff_A=longer_A))
-        if is_better := after < _BY_CUTOFF * before:
-            write_atomically(model, path.read_bytes())
-        self.tell(
-            f"  held-out forces are off by {after:.0%} with a cutoff of {longer_A:g} Å, and by "
-            f"{before:.0%} with {cutoff_A:g} Å: the committee gets "
-            f"{longer_A if is_better else cutoff_A:g} Å"
-        )
-        return load_potential(model)
 
     @property
     def _may_have_charges(self) -> bool:

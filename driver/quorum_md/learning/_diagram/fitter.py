@@ -1,0 +1,148 @@
+"""The fit of a round's committee, with its choice of charges, weight decay and cutoff."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from ase import Atoms
+
+from ..._model_notes import fitted_cutoff_A
+from ...files import write_atomically
+from ...models import load_potential
+from ...models.compiled import _needs_kspace
+from ...verification._inner import MOST_FORCE_ERROR
+from .._goals.goal import MELT_ENERGY_WEIGHT, MELT_SIZES
+from .._state.rounds import model_of
+from ..input import CommitteeTable
+from .fits import (
+    force_part,
+    is_overfitted,
+    judges,
+    longer_cutoff_A,
+    measure_worst_force_error,
+    weighted,
+)
+from .input import DiagramFile
+from .state import find_start
+
+if TYPE_CHECKING:
+    from ...models import Potential
+
+_EPOCHS = 0.4, 0.6  # parts of `epochs` for the first fit, and for all before the first diagram
+_BY_CHARGES = 0.6  # factor on the error of the forces for which charges are worth their time
+_BY_CUTOFF, _LAST_TRIAL = 0.75, 3  # the same for a longer cutoff; the last round that tries one
+_STRONG_DECAY = 0.3  # weight decay of a committee that overfits with the usual one
+
+
+def read_cutoff_A(file: DiagramFile, number: int) -> float:
+    """Return the cutoff of the committee of a round, or the first one if there is no committee."""
+    if (model := model_of(file.folder, number)).exists():
+        return fitted_cutoff_A(model)
+    return file.settings.committee.cutoff_A or CommitteeTable.cutoff_A
+
+
+@dataclass
+class Fitter:
+    """The fits of one round."""
+
+    file: DiagramFile
+    fit_to: Callable[..., object]  # makes one fit, as `Loop._fit_to`
+    tell: Callable[[str], None]
+    volume_A3: float  # per atom of the densest crystal
+    may_have_charges: bool = False
+    has_diagram: bool = False  # an earlier round has free energies, so all epochs are spent
+    is_regularised: bool = False  # the stronger weight decay has proved better
+
+    def fit_round(self, number: int, results: Sequence[Atoms]) -> Potential:
+        """Fit the committee of a round to these results, unless it is there.
+
+        The first round tries a compound with charges too, and the next ones a stronger weight
+        decay and a longer cutoff.
+        """
+        model = model_of(self.file.folder, number)
+        frames = [*map(weighted, results)]
+        settings = self.file.settings
+        part = 1.0 if self.has_diagram else _EPOCHS[number > 1]
+        epochs = math.ceil(part * settings.committee.epochs)
+        training, held_out = ([x for x in frames if judges(x, number) == y] for y in (False, True))
+
+        def fit(path: Path, weight: float | None, **options: Any) -> Potential:
+            options.setdefault("cutoff_A", read_cutoff_A(self.file, number - 1))
+            options.setdefault("weight_decay", _STRONG_DECAY if self.is_regularised else None)
+            self.fit_to(training, held_out, path, number, epochs, weight, **options)
+            return load_potential(path)
+
+        if settings.potential.model:
+            return fit(model, None, fine_tune=str(find_start(self.file)))
+        if number > 1 or not self.may_have_charges:
+            has_charges = number > 1 and _needs_kspace(model_of(self.file.folder, 1))
+            options: dict[str, Any] = {"charges": has_charges, **MELT_SIZES}
+            of_melt = partial(fit, weight=MELT_ENERGY_WEIGHT, **options)
+            self._try_strong_decay(of_melt, model, training, held_out)
+            return self._with_best_cutoff(of_melt, model, number, held_out)
+        paths = [model.with_name(name) for name in ("neutral.pt", "charged.pt")]
+        neutral, charged = (
+            force_part(training, fit(path, MELT_ENERGY_WEIGHT, charges=bool(k), **MELT_SIZES))
+            for k, path in enumerate(paths)
+        )
+        has_charges = charged < _BY_CHARGES * neutral
+        write_atomically(model, paths[has_charges].read_bytes())
+        self.tell(
+            f"  forces are fitted to {charged:.1%} with charges, and to {neutral:.1%} without: the "
+            f"committee gets {'charges' if has_charges else 'none'}"
+        )
+        return load_potential(model)
+
+    def _try_strong_decay(
+        self,
+        fit: Callable[..., Potential],
+        model: Path,
+        training: list[Atoms],
+        held_out: list[Atoms],
+    ) -> None:
+        """Fit a committee, and replace it by one with a stronger weight decay if it overfits."""
+        usual = fit(model)
+        path = model.with_name("regularised.pt")
+        names = [*self.file.settings.phases]
+        if self.is_regularised or not (
+            path.exists() or is_overfitted(usual, training, held_out, names)
+        ):
+            return
+        before = measure_worst_force_error(usual, held_out, names)
+        after = measure_worst_force_error(fit(path, weight_decay=_STRONG_DECAY), held_out, names)
+        self.is_regularised = after <= before
+        if after < before:
+            write_atomically(model, path.read_bytes())
+            self.tell(
+                f"  a stronger weight decay lowers the held-out force error from {before:.1%} to "
+                f"{after:.1%}"
+            )
+
+    def _with_best_cutoff(
+        self, fit: Callable[..., Potential], model: Path, number: int, held_out: list[Atoms]
+    ) -> Potential:
+        """Fit a committee, and again with a longer cutoff if that may bring a verification near."""
+
+        def worst(potential: Potential) -> float:
+            return measure_worst_force_error(potential, held_out, [*self.file.settings.phases])
+
+        first, cutoff_A = fit(model), read_cutoff_A(self.file, number)
+        longer_A = longer_cutoff_A(cutoff_A, self.volume_A3)
+        if self.file.settings.committee.cutoff_A or not longer_A or number > _LAST_TRIAL:
+            return first
+        if (before := worst(first)) <= MOST_FORCE_ERROR:
+            return first
+        after = worst(fit(path := model.with_name("longer.pt"), cutoff_A=longer_A))
+        if is_better := after < _BY_CUTOFF * before:
+            write_atomically(model, path.read_bytes())
+        self.tell(
+            f"  held-out forces are off by {after:.0%} with a cutoff of {longer_A:g} Å, and by "
+            f"{before:.0%} with {cutoff_A:g} Å: the committee gets "
+            f"{longer_A if is_better else cutoff_A:g} Å"
+        )
+        return load_potential(model)
