@@ -45,7 +45,7 @@ def test_jobs_outlive_their_driver_and_a_batch_script_continues(
     replace_in("phases.toml", "# command", "command")
     replace_in("phases.toml", 'formula = "Cu"', 'formula = "Cu", lattice_A = 3.6')
     assert main(["phases", "phases.toml", "--check", "--dft"]) == 3  # the budget is too small
-    assert "core-hours for 90 calculations of 32 atoms" in capsys.readouterr().out
+    assert "core-hours for the 90 cells of 32 atoms" in capsys.readouterr().out
 
     with subprocess.Popen(
         [sys.executable, "-m", "quorum_md.cli", "phases", "phases.toml"]

@@ -104,6 +104,7 @@ def loop_of():
         (f"{DFT}{COPPER}[state]\ntemperatures_K = 900", "one temperature and one pressure"),
         (f'{DFT}[phases]\nmelt = {{ melt = "Cu" }}', "have no transition to find"),
         (DFT + COPPER.replace('"Cu" }\nm', '"Cu", vacancy = true }\nm'), "vacancy: is not verif"),
+        (DFT + COPPER.replace('"fcc"', '"fccc"') + '[search]\nformula = "Cu"', "fccc"),
         (f'{DFT}[search]\nformula = "Cu-Ag-Au"', "two elements as in"),
     ],
 )
@@ -127,7 +128,7 @@ def test_the_check_times_a_calculation_or_names_a_missing_element(prepare, capsy
     prepare(f'{DFT}k_length_A = 12\n[search]\nformula = "Cu"', teacher)
     assert main(["phases", "phases.toml", "--check", "--dft"]) == 0
     said = capsys.readouterr().out
-    assert "core-hours for 84 calculations of 32 atoms" in said and "no script of DFT" in said
+    assert "core-hours for the 84 cells of 32 atoms" in said and "no script of DFT" in said
     change("phases.toml", '"Cu"', '"Ag"')
     assert main(["phases", "phases.toml", "--check", "--dft"]) == 4
     assert "the element Ag; add its pseudopotential" in capsys.readouterr().out
@@ -399,6 +400,19 @@ def test_a_report_names_the_calculator_of_its_file(tmp_path, monkeypatch, code, 
     with open("dft.py", "a") as script:
         script.write(f"\n{TEACHER}")
     assert calculator_of(file) == "dft.py:calculator"  # which of the two is not known
+
+
+@pytest.mark.parametrize(
+    ("source", "name"),
+    [
+        ("mace_mp('a', dispersion=True, device='cpu')", "mace_mp('a', dispersion=True)"),
+        ("mace_mp(dft=GPAW())", "dft.py:calculator"),
+        ("class Mine:\n    inner = GPAW()", "dft.py:calculator"),
+    ],
+)
+def test_a_name_states_the_level_of_theory_or_only_the_file(prepare, source, name):
+    prepare(DFT + COPPER, f"from mace.calculators import mace_mp\nfrom gpaw import GPAW\n{source}")
+    assert loop_of().reference.name == name
 
 
 def test_the_ends_of_a_binary_system_become_solutions(prepare):

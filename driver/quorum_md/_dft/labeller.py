@@ -24,7 +24,7 @@ from ..units import EV_A3_GPA
 from . import moments
 from .electrons import read_smearing
 from .inputs import ELECTRONIC_TEMPERATURE, FINER_MESH, MOMENTS, PURPOSE, bare, name_of, stated
-from .jobs import INPUT, UNFINISHED, InQueue, Job, side_by_side
+from .jobs import INPUT, UNFINISHED, InQueue, Job, read_failed_attempts, side_by_side
 from .reference import Reference
 from .settings import Settings, has_grown, read_settings
 from .store import FAILED, NAME, Store
@@ -275,6 +275,8 @@ class Labeller:
                     "collapsed or flipped state would pass; let DFT write `magmoms`"
                 )
             self._has_warned = True
+        if attempts := read_failed_attempts(store.calculations / name):
+            self.tell(f"{store.calculations / name}: has been repeated, after: {attempts[-1]}")
         store.add([result])
 
     def _fails_too_often(self) -> bool:

@@ -12,7 +12,7 @@ _LEVEL_KEYWORDS = ("modal", "head", "task_name", "dispersion")
 def name_calculator(code: Code) -> str:
     """Return the call that makes the calculator, such as "SevenNetCalculator('7net-0')".
 
-    If the file makes several, or wraps one in another, it is named as "dft.py:calculator".
+    If the file makes several, or has a class of its own, it is named as "dft.py:calculator".
     """
     calls: set[str] = set()
     with suppress(OSError, SyntaxError, ValueError):
@@ -23,6 +23,8 @@ def name_calculator(code: Code) -> str:
 def _find_calls(source: bytes) -> set[str]:
     """Return the calls of imported calculators, with the constants that choose their model."""
     nodes = [*ast.walk(ast.parse(source))]
+    if any(isinstance(node, ast.ClassDef) for node in nodes):
+        return set()
     imported = {
         alias.asname or alias.name: alias.name
         for node in nodes

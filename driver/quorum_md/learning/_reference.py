@@ -54,9 +54,11 @@ def describe_coverage(reference: Reference, cell: Atoms | None = None) -> list[s
             "templates do"
         )
     if is_magnetic:
+        limit = "unless ordered_below_K in [dft] gives a higher Curie or Néel temperature"
+        if reference.ordered_below_K:
+            limit = f"above {reference.ordered_below_K:g} K"
         sentences.append(
             "warning: the magnetic moments keep one order, and paramagnetism is not covered; "
-            f"transitions above ordered_below_K = {reference.ordered_below_K:g} in [dft] will be "
-            "doubtful"
+            f"transitions will be doubtful {limit}"
         )
     return sentences

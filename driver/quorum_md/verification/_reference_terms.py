@@ -219,13 +219,17 @@ def write_notes(samples: Sequence[Sample]) -> list[str]:
     else:
         names = _name_smearings(samples)
         notes.append(f"DFT has {names}, so the electronic free energy may be missing or wrong")
-    for cell in describe_cells(samples):
-        if cell["k_correction_meV"] is None:
-            notes.append("the error of the k-points is not measured")
+    if not any(sample.finer_results for sample in samples):
+        return [*notes, "the error of the k-points is not measured"]
+    for sample, cell in zip(samples, describe_cells(samples), strict=True):
+        if len(_list_pairs(sample)) < 2:
+            notes.append(f"{sample.name}: has too few results on the finer mesh of k-points")
+        elif cell["k_correction_meV"] is None:
+            notes.append(f"{sample.name}: a finer mesh of k-points does not change its energies")
         else:
             notes.append(
                 f"{cell['name']}: corrected from the k-points {cell['k_points']} to "
-                f"{cell['finer_k_points']} by {cell['k_correction_meV']:+.1f} ± "
-                f"{cell['k_correction_error_meV']:.1f} meV per atom"
+                f"{cell['finer_k_points']} by {cell['k_correction_meV']:+.2f} ± "
+                f"{cell['k_correction_error_meV']:.2f} meV per atom"
             )
-    return [*dict.fromkeys(notes)]
+    return notes

@@ -50,7 +50,7 @@ def estimate_cost(file: DiagramFile, tell: Callable[[str], None]) -> None:
     at_once = loop.reference.at_once
     duration = _duration_words(math.ceil(n_equivalent / at_once) * cost.seconds)
     tell(
-        f"cost of DFT: about {core_hours:g} core-hours for {n_small + n_finer} calculations of "
+        f"cost of DFT: about {core_hours:g} core-hours for the {n_small + n_finer} cells of "
         f"{len(atoms)} atoms, or {duration} with at_once = {at_once}; more rounds may double that"
     )
     if search is None:

@@ -187,10 +187,19 @@ def read_diagram(path: str) -> DiagramFile:
             raise file.error("phases", f"{name}: {key}: is not verified against [dft]; {advice}")
     if settings.dft.command:
         file._warn_if_given("dft", ("python",), "it is for a calculator")
-    if settings.search.formula:
-        return file
-    system_for(file)
+    if not settings.search.formula:
+        system_for(file)
     return file
+
+
+def check_named_crystals(file: DiagramFile) -> None:
+    """Raise `QuorumError` if a crystal that [phases] adds to a search cannot be built."""
+    settings = file.settings
+    for name, table in settings.phases.items():
+        if settings.search.formula and not table.melt:
+            state = StateTable(_ANY_RANGE_K)
+            alone = PhasesInput(PotentialTable("model.pt"), {name: table}, state=state)
+            system_of(InputFile(file.path, alone, file.root))
 
 
 def with_phases(file: DiagramFile, found: Mapping[str, PhaseTable]) -> DiagramFile:

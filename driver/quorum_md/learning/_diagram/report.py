@@ -25,7 +25,7 @@ from .._reference import describe_coverage, make_reference
 from .._state.rounds import model_of
 from ..labels import NeedsPerson
 from .cost import estimate_cost
-from .input import DiagramFile, DiagramInput, read_diagram
+from .input import DiagramFile, DiagramInput, SearchTable, check_named_crystals, read_diagram
 from .loop import DiagramLoop
 from .moments import read_file_moments
 from .programs import check_programs
@@ -73,6 +73,9 @@ def _check_input(file: DiagramFile, tell: Tell) -> int:
         make_reference(file).code.check_import()
     except QuorumError as error:
         raise file.error("dft", str(error)) from error
+    check_named_crystals(file)
+    if not file.settings.dft.k_length_A:
+        tell("no k-points are given to DFT; for a code that needs them, add k_length_A in [dft]")
     if kept_search(file) is None:
         reference = read_file_moments(file).add_to(make_reference(file))
         for sentence in describe_coverage(reference):
@@ -84,7 +87,7 @@ def _check_input(file: DiagramFile, tell: Tell) -> int:
         text = (
             f"DFT will relax {len(names)} crystals, some {n_steps} times each: {', '.join(names)}"
         )
-        tell(textwrap.fill(text, 98, subsequent_indent="  "))
+        tell(textwrap.fill(text, 98, subsequent_indent="  ", break_on_hyphens=False))
         tell("the cells and the budget follow from the crystals that it finds")
         if any(file.folder.glob("round-*")):
             tell(f"if these are other crystals, the rounds in {file.folder} are set aside")
@@ -96,8 +99,6 @@ def _check_input(file: DiagramFile, tell: Tell) -> int:
     tell("\n".join(aligned([["phase", "atoms in its runs", "in a cell for DFT"], *rows])))
     if not (dft.atoms or state.n_atoms):
         tell("the cells get twice as many atoms if a calculation is quick")
-    if not dft.k_length_A:
-        tell("no k-points are given to DFT; for a code that needs them, add k_length_A in [dft]")
     for sentence in [*describe_coverage(loop.reference), *_outdated(loop)]:
         tell(sentence)
     tell(
@@ -162,6 +163,14 @@ def notes_on(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
         notes.append(f"the {point.kind} has the committee's x in its name; DFT's are {fractions}")
     if others := sorted({*diagram.phases} - {x.phase for x in verified.study.samples}):
         notes.append(f"{', '.join(others)}: is not stable for the committee, and is not verified")
+    for crystal in loop.search.relaxed:
+        above_meV = crystal.above_hull_meV or 0.0
+        is_dropped = not crystal.remark and crystal not in loop.search.chosen
+        if is_dropped and above_meV < SearchTable.above_hull_meV:
+            notes.append(
+                f"{crystal.name}: is left out by above_hull_meV, but may be stable, as it is only "
+                f"{above_meV:.2g} meV per atom above the static hull"
+            )
     return [*notes, *write_notes([*verified.study.samples.values()])]
 
 

@@ -11,7 +11,7 @@ from ...errors import QuorumError, few
 from ...files import CONTINUE, STOPPED, lock, write_atomically, writing
 from .._loop import LOCK, MET, PERSON, end_of
 from .._reference import make_reference
-from .input import read_diagram
+from .input import check_named_crystals, read_diagram
 from .loop import DiagramLoop
 from .moments import read_file_moments
 from .programs import check_programs
@@ -38,9 +38,11 @@ def opened_and_run(
     if submits_only and not file.settings.dft.command:
         raise QuorumError(
             f"--submit: {path} has a calculator, expected a command that submits a job; give "
-            'command = "sbatch --wait dft.sh {input} {output}" in its place'
+            'command = "sbatch --wait dft.sh {input} {output}" in its place, with the '
+            "scripts of `quorum new phases --code espresso`"
         )
     check_programs(file)
+    check_named_crystals(file)
     kept_search(file)  # raises for a fault in [search]
     check_same_dft(file)
     reference = replace(make_reference(file, executor), submits_only=submits_only)
