@@ -69,3 +69,20 @@ def test_the_melting_point_of_silicon_is_that_of_its_page(tmp_path, monkeypatch,
     assert row_of(printed.out, "melting_point") == row_of(page, "melting_point")
     assert "kept" not in printed.err  # no run was made
     assert read_pin("large.toml").folder != read_pin("pin.toml").folder
+
+
+@pytest.mark.slow
+def test_silicon_with_pbe_replays_and_resumes_without_its_dft(tmp_path, monkeypatch, capsys):
+    example = EXAMPLES / "22-silicon-with-pbe"
+    for name in ("dft.py", "phases.toml"):
+        shutil.copy(example / name, tmp_path)
+    monkeypatch.chdir(tmp_path)
+    with tarfile.open(example / "phases.tar.xz") as archive:
+        archive.extractall(filter="data")
+    text = Path("phases.toml").read_text()
+    Path("phases.toml").write_text(text.replace("[dft]", "[dft]\ncalculations = 156"))
+    page = (EXAMPLES.parent / "docs" / "how-to" / "phases-from-dft.md").read_text()
+    assert main(["phases", "phases.toml"]) == 3
+    printed = capsys.readouterr().out
+    assert re.search(r"(?s)```\n(observable.*?)```", page)[1] in printed, printed
+    assert "has changed" not in printed and "all 156 DFT calculations are spent" in printed
