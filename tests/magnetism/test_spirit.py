@@ -122,7 +122,8 @@ def test_spirit_finds_the_energies_with_dm_vectors(spirit, between_meV):
     twists = np.cross(rng.normal(size=(4, 1, 3)), np.eye(3))
     tensors = np.array([between_meV] * 3 + [5])[:, None, None] * np.eye(3) + twists
     single = 0.3 * rng.normal(size=(2, 3, 3)) + 2 * np.outer([0, 0.6, 0.8], [0, 0.6, 0.8])
-    couplings = Couplings(atoms, pairs, 1e-3 * tensors[None], 1e-3 * single, np.array([3.0, 1.5]))
+    moments_muB = np.array([3.0, 1.5 * np.sign(between_meV)])
+    couplings = Couplings(atoms, pairs, 1e-3 * tensors[None], 1e-3 * single, moments_muB)
     (path,) = write_spirit(couplings, "out", n_spins=128)
     wave = 2 * np.pi * np.array([1, 0, 1]) / 4 @ atoms.cell.reciprocal()
     ours = magnons(couplings, g_factor=G_OF_SPIRIT, path=np.array([wave, -wave]))
