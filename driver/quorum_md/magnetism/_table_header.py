@@ -1,4 +1,4 @@
-"""What the comments above a table of couplings say of its columns: their units and meanings."""
+"""The units and meanings of the columns in a table of couplings, from the comments above it."""
 
 import re
 from collections.abc import Mapping
