@@ -9,7 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from quorum_md._reasons import Kind, Problem, Reason, kind_of, problem_in, verdict_of
+from quorum_md._reasons import Kind, Problem, Reason, problem_in, verdict_of
 from quorum_md._remedies import Remedy, worded
 from quorum_md._stored_reasons import restored, with_details, with_reasons
 from quorum_md.averages import reweight
@@ -33,7 +33,7 @@ def test_a_reason_is_a_sentence_that_keeps_its_parts(again):
 def test_files_keep_the_kind_whatever_the_words_are():
     value = Value(300.0, 1.0, 0.1, 0.1, "invalid", [REASON.but(fact="it melts; or not")])
     (again,) = with_reasons(json.loads(json.dumps(with_details(value))))["reasons"]
-    assert vars(again) == vars(value.reasons[0])
+    assert vars(again) == vars(value.reason_details[0])
     assert with_reasons(value.numbers())["reasons"][0].kind == Kind.DRIFT
     assert (2 * value).numbers()["reason_kinds"] == ["drift"]
     assert restored("new", "doubtful", "of_a_later_version").kind == Kind.OTHER
@@ -69,7 +69,7 @@ def test_a_spoilt_frame_does_not_make_the_dft_value_of_a_drifting_run_ok():
     energies_eV = 1e-4 * rng.normal(size=(2000, 8))
     for kind in (Kind.DRIFT, Kind.BAD_START):
         (value,) = _values_of(reweight(series, energies_eV, kT_eV=0.025), 300.0, "x")
-        assert [*map(kind_of, value.reasons)] == [kind]
+        assert value.reason_kinds == [kind]
         assert DftValue(value, Correction("x", 300.0, 0.0, 0.01, 0.01)).verdict == "doubtful"
         series[0], energies_eV[0] = 4.0, 200 * energies_eV[0]
     value.reasons = [Reason(Kind.HIGHER_ORDERS, "in any words")]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 from enum import StrEnum, auto
-from typing import Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 T = TypeVar("T")
 VERDICTS = ("ok", "doubtful", "invalid")
@@ -194,6 +194,70 @@ class Reason(Problem):
         return Reason(self.kind, **own | parts, shortfall=self.shortfall)
 
 
+Sentences = tuple[Problem | Detail, ...]
+_TEXT_FIELDS = ("reasons", "notes", "doubts", "fault", "undefined")
+
+
+class PlainText:
+    """Base of a public dataclass whose sentences have the exact type `str`, as h5py and YAML need.
+
+    Its `_TEXT_FIELDS` accept a `Reason`, `Problem` or `Detail`, and keep only the text. Read them
+    with `full_reasons` or `full_sentences` to decide by a kind, or to pass them to another object.
+
+    The dataclass declares ``_sentences: InitVar[Sentences] = field(default=(), kw_only=True)``.
+    `dataclasses.replace` passes such an argument on, whereas `asdict`, `repr` and `==` omit it.
+    """
+
+    def __post_init__(self, _sentences: Sentences = ()) -> None:
+        vars(self)["_sentences"] = _sentences
+        self._make_plain()
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        self._make_plain()  # pickles of 0.3.0 have the full sentences in the fields
+
+    def _make_plain(self) -> None:
+        """Move the full sentences out of the fields; needed again after a change in place."""
+        state = vars(self)
+        kept = []
+        for name in filter(state.get, _TEXT_FIELDS):
+            given = state[name]
+            sentences = full_sentences(self, [given] if isinstance(given, str) else given)
+            kept += [x for x in sentences if isinstance(x, Problem | Detail)]
+            state[name] = str(given) if isinstance(given, str) else type(given)(map(str, given))
+        state["_sentences"] = tuple(kept)
+
+
+class WithReasons(PlainText):
+    """Base of a public dataclass with the field `reasons`."""
+
+    if TYPE_CHECKING:
+
+        @property
+        def reasons(self) -> list[str]: ...
+
+    @property
+    def reason_kinds(self) -> list[str]:
+        """The kind of each of the `reasons`, as in JSON."""
+        return [reason.kind.value for reason in self.reason_details]
+
+    @property
+    def reason_details(self) -> list[Reason]:
+        """The `reasons`, each with the attributes `kind`, `level`, `fact` and `advice`."""
+        return [as_reason(x, getattr(self, "verdict", "doubtful")) for x in full_reasons(self)]
+
+
+def full_sentences(owner: PlainText, texts: Iterable[str]) -> list[str]:
+    """Texts from a field of an object, each as the `Reason`, `Problem` or `Detail` that it was."""
+    known = {sentence: sentence for sentence in getattr(owner, "_sentences", ())}
+    return [x if isinstance(x, Problem | Detail) else known.get(x, x) for x in texts]
+
+
+def full_reasons(result: WithReasons) -> list[str]:
+    """The reasons of a result with their kinds. A sentence from a user's program stays plain."""
+    return full_sentences(result, result.reasons)
+
+
 def problem_in(source: str | BaseException) -> Problem:
     """The parts of a message or of an exception's. A plain message is all fact."""
     message = source if isinstance(source, str) else next(iter(source.args), "")
@@ -223,8 +287,9 @@ def verdict_of(reasons: Iterable[str], at_least: str = "ok") -> str:
 def doubted(result: T, *reasons: str) -> T:
     """A result with further reasons before its own, and with the verdict that they give."""
     own: Any = result
-    every = [*dict.fromkeys([*reasons, *own.reasons])]
-    return replace(own, verdict=verdict_of(reasons, own.verdict), reasons=every)
+    further = full_sentences(own, reasons)
+    every = [*dict.fromkeys([*further, *own.reasons])]
+    return replace(own, verdict=verdict_of(further, own.verdict), reasons=every)
 
 
 def overruled(result: T, reason: str) -> T:
@@ -236,4 +301,4 @@ def overruled(result: T, reason: str) -> T:
 def reasons_for_json(reasons: Iterable[str]) -> dict[str, list[str]]:
     """The keys of JSON that hold the reasons of a result."""
     texts = [*reasons]
-    return {"reasons": texts, "reason_kinds": [kind_of(text).value for text in texts]}
+    return {"reasons": [*map(str, texts)], "reason_kinds": [kind_of(text).value for text in texts]}

@@ -1,11 +1,11 @@
 """Reasons in files. Releases up to 0.2.0 stored only their sentences, whose kinds are told here."""
 
 import re
-from collections.abc import Iterable, Mapping
-from dataclasses import asdict
+from collections.abc import Mapping
+from dataclasses import fields, is_dataclass
 from typing import Any
 
-from ._reasons import Kind, Reason, as_reason
+from ._reasons import Kind, Reason, WithReasons
 
 # Patterns in the sentences of those releases; the first that is found counts. This table is frozen:
 # it does not follow a message that is reworded.
@@ -59,15 +59,21 @@ def restored(text: str, level: str, kind: str = "") -> Reason:
 
 def with_details(record: Any) -> dict[str, Any]:
     """A dataclass as a table for JSON, with all parts of the `reasons` at any depth."""
+    content = {x.name: _stored(getattr(record, x.name)) for x in fields(record)}
+    if isinstance(record, WithReasons):
+        content[_DETAILS] = [
+            [x.kind.value, x.fact, x.advice, x.level] for x in record.reason_details
+        ]
+    return content
 
-    def table(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
-        content = dict(pairs)
-        if "reasons" in content:
-            reasons = (as_reason(x, content["verdict"]) for x in content["reasons"])
-            content[_DETAILS] = [[x.kind.value, x.fact, x.advice, x.level] for x in reasons]
-        return content
 
-    return asdict(record, dict_factory=table)
+def _stored(value: Any) -> Any:
+    """The value of a field, with each dataclass in it as `with_details` gives it."""
+    if is_dataclass(value):
+        return with_details(value)
+    if isinstance(value, Mapping):
+        return {key: _stored(x) for key, x in value.items()}
+    return [*map(_stored, value)] if isinstance(value, list | tuple) else value
 
 
 def with_reasons(table: Mapping[str, Any]) -> dict[str, Any]:

@@ -99,7 +99,7 @@ def test_the_pressure_sharpens_a_modulus_and_shows_a_wrong_shape(sampled):
     assert run.reweight("compressibility").mean == pytest.approx(1 / result.mean)
     along_z = Column("Pzz", "bar", 1.3 * run.table.column("pressure_md").values)
     stiff = replace(run, table=replace(run.table, columns=[*run.table.columns, along_z]))
-    assert stiff.reweight("bulk_modulus").reasons[0].kind == "strained"
+    assert stiff.reweight("bulk_modulus").reason_kinds[0] == "strained"
 
 
 ARGON = """

@@ -57,7 +57,7 @@ def test_short_runs_are_not_ok_and_hardly_too_low(run_of):
     rng = np.random.default_rng(1)
     results = [run_of(M=debye(rng, 400, 20)).reweight(NAME, method="cumulant") for _ in range(60)]
     assert np.mean([x.verdict == "ok" for x in results]) < 0.1
-    assert not any(reason.kind == "turning_dipole" for x in results for reason in x.reasons)
+    assert not any(reason.kind == "turning_dipole" for x in results for reason in x.reason_details)
     means = np.array([x.mean for x in results])  # the plain variance is 9 % too low
     assert abs(means.mean() - 1 - 20 * PER_VARIANCE) < 2 * means.std() / np.sqrt(60)
 
@@ -121,7 +121,7 @@ def test_a_box_that_switches_between_domains_is_not_ok(run_of, directions):
     domains = 10 * rng.choice(np.r_[directions, -directions], 1000)
     noise = rng.normal(size=(1000, 3))
     result = run_of(M=domains + 2 * noise).reweight(NAME)
-    assert result.verdict == "doubtful" and result.reasons[0].kind == "turning_dipole"
+    assert result.verdict == "doubtful" and result.reason_kinds[0] == "turning_dipole"
     assert run_of(M=domains[0] + noise * [1, 1, 5]).reweight(NAME).verdict == "ok"
 
 

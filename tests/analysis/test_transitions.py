@@ -23,7 +23,7 @@ HEAT, CROSSING = ("heat_capacity", "peak"), ("q", 0.5)
 
 
 def kinds(result):
-    return {reason.kind for reason in result.reasons}
+    return {*result.reason_kinds}
 
 
 def with_column(runs, name, values_of):

@@ -32,7 +32,7 @@ STORED = {
 
 
 def kinds(result):
-    return [reason.kind for reason in result.reasons]
+    return result.reason_kinds
 
 
 @pytest.mark.parametrize("stored", STORED.values(), ids=STORED)

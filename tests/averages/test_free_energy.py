@@ -114,7 +114,7 @@ def test_verdicts():
     first = free_energies(wide + np.array([2.4, -0.6, -1.8]), kT_eV=KT, order=1)
     assert first.verdict == "invalid" and "use order=2" in first.reasons[0]
     direct = free_energies(wide, kT_eV=KT, method="direct")
-    assert direct.verdict == "invalid" and direct.reasons[0].kind == "few_effective_samples"
+    assert direct.verdict == "invalid" and direct.reason_kinds[0] == "few_effective_samples"
     narrow = free_energies(V * (1 + np.array([-0.01, 0.0, 0.01])), kT_eV=KT)
     assert narrow.verdict == "ok"
 
@@ -167,7 +167,7 @@ def test_members_with_known_melting_points():
     assert result.statistical_error_K == pytest.approx(3.0)
     assert result.verdict == "ok"
     far = shifted_melting_point(1000.0, 0.01, shift_of(4 * offsets))
-    assert far.verdict == "doubtful" and far.reasons[-1].kind == "members_out_of_range"
+    assert far.verdict == "doubtful" and far.reason_kinds[-1] == "members_out_of_range"
 
 
 def test_root_of_a_scan_with_its_errors():
@@ -192,7 +192,7 @@ def test_root_of_a_scan_with_its_errors():
     exact = melting_point(T, curved, 1e-7 * np.ones(4), shifts, degree=2)
     assert exact.temperature_K == pytest.approx(T_m, abs=1e-3)
     straight = melting_point(T, curved, 1e-5 * np.ones(4), shifts)
-    assert straight.verdict == "doubtful" and straight.reasons[0].kind == "uneven_states"
+    assert straight.verdict == "doubtful" and straight.reason_kinds[0] == "uneven_states"
 
 
 def test_errors_that_are_too_small_are_found_by_the_scatter():
@@ -204,7 +204,7 @@ def test_errors_that_are_too_small_are_found_by_the_scatter():
         mu = entropy * (T - T_m) + 8e-4 * rng.normal(size=8)
         result = melting_point(T, mu, np.full(8, 1e-4), None)
         z.append((result.temperature_K - T_m) / result.statistical_error_K)
-        assert result.verdict == "doubtful" and result.reasons[0].kind == "uneven_states"
+        assert result.verdict == "doubtful" and result.reason_kinds[0] == "uneven_states"
     # an error from eight points has Student's t, of variance 6/4
     assert_unit_normal(np.array(z) / 1.5**0.5, high=1.2)
 
@@ -223,6 +223,6 @@ def test_no_melting_is_a_sentence():
     with pytest.raises(QuorumError, match="errors_eV: got 0, expected positive"):
         melting_point(T, 1e-4 * (T - 1000), 0 * errors, shifts)
     outside = melting_point(T, 1e-4 * (T - 1200), errors, shifts)
-    assert outside.verdict == "doubtful" and outside.reasons[0].kind == "extrapolated"
+    assert outside.verdict == "doubtful" and outside.reason_kinds[0] == "extrapolated"
     with pytest.raises(QuorumError, match="enthalpy_of_fusion_eV: got -0.1"):
         shifted_melting_point(1000.0, -0.1, shifts[0])

@@ -28,7 +28,7 @@ def averaged(observable, energies, h, n_modes):
 
 
 def doubts_members(result):
-    return any(reason.kind in OF_MEMBERS for reason in result.reasons)
+    return any(reason.kind in OF_MEMBERS for reason in result.reason_details)
 
 
 @pytest.mark.parametrize("n_modes", SIZES)

@@ -32,7 +32,9 @@ def test_an_average_has_the_exact_linear_response_and_its_noise():
     for seed in range(10):
         branches, members_eV = crystal(seed)
         result = reweight(branches[:, 0], members_eV, kT_eV=KT_EV)
-        assert all(reason.kind == "drift" for reason in result.reasons)  # by chance, in one run
+        assert all(
+            reason.kind == "drift" for reason in result.reason_details
+        )  # by chance, in one run
         assert result.members.mean() == pytest.approx(result.mean)
         errors.append(result.model_error)
         misses.append(result.members - result.mean - exact)
@@ -55,7 +57,7 @@ def test_members_that_hardly_differ_are_not_reweighted_directly_either():
 
 def test_a_large_second_order_is_a_doubt():
     branches, members_eV = crystal(changes=3 * CHANGES, n=100_000)
-    (reason,) = reweight(branches[:, 0], members_eV, kT_eV=KT_EV).reasons
+    (reason,) = reweight(branches[:, 0], members_eV, kT_eV=KT_EV).reason_details
     assert (reason.kind, reason.level) == ("higher_orders", "doubtful")
 
 

@@ -20,7 +20,7 @@ def ringing(seed, tau):
 
 def is_short(x, weights=None):
     result = reweight(x, np.zeros((len(x), 1)), kT_eV=1.0, weights=weights)
-    return "short_run" in [reason.kind for reason in result.reasons]
+    return "short_run" in result.reason_kinds
 
 
 def pool(runs, pressures, target):

@@ -105,9 +105,9 @@ def test_verdicts_on_a_large_change():
     assert doubtful.verdict == "doubtful"
     assert "% of the first (limit 30 %)" in doubtful.reasons[0]
     direct = reweight(V, V[:, None] * (1 + 0.45 * np.array([-1, 1])), kT_eV=KT, method="direct")
-    assert direct.verdict == "invalid" and direct.reasons[0].kind == "few_effective_samples"
+    assert direct.verdict == "invalid" and direct.reason_kinds[0] == "few_effective_samples"
     short = reweight(V[:10], V[:10, None] * (1 + 0.01 * np.array([-1, 1])), kT_eV=KT)
-    assert short.verdict != "ok" and short.reasons[0].kind == "short_run"
+    assert short.verdict != "ok" and short.reason_kinds[0] == "short_run"
 
 
 def test_model_error_above_the_noise_floor():
@@ -255,7 +255,7 @@ def test_the_method_follows_from_the_data():
         for order in (1, 2):
             expansion = reweight(s, energies, kT_eV=KT, method="cumulant", order=order)
             assert expansion.verdict == ("ok" if kT_apart < 1 else "invalid")
-    assert expansion.reasons[0].kind == "higher_orders"
+    assert expansion.reason_kinds[0] == "higher_orders"
     # other large differences between members leave no effective samples, and hide the third order
     rest = rng.normal(size=(4000, 3)) @ (2 * KT * rng.normal(size=(3, 8)))
     hidden = reweight(s, KT * np.outer(s, 2 * shape) + rest, kT_eV=KT, reference=np.zeros(4000))

@@ -12,6 +12,7 @@ from test_transport import KAPPA, axes, liquid_mixture, relaxing, table
 
 import hangs
 from lammps_tools import BIN
+from quorum_md._reasons import full_sentences
 from quorum_md.analysis._species import species_in
 from quorum_md.analysis.transport import (
     CONDUCTIVITY,
@@ -64,7 +65,7 @@ def test_long_runs_are_ok_and_short_ones_are_not():
             if measured.verdict == "ok":
                 z.append((value - KAPPA * power) / error)
             elif time == 50:
-                assert measured.doubts[0].kind == "short_run"
+                assert full_sentences(measured, measured.doubts)[0].kind == "short_run"
             elif time == 3:  # by chance, in one of 200 such runs
                 assert seed == 6 and error > value / 3 and len(measured.doubts) == 1
     assert verdicts[3].count("ok") == 11 and "ok" not in verdicts[50] + verdicts[300]
@@ -113,9 +114,8 @@ def test_a_solid_must_have_vibrated_often(period, expected):
         + 10 * np.cos(2 * np.pi * np.arange(3000) / period)
         + 0.1 * lfilter([1, -1], [1, -1.6, 0.8], NOISE[0])
     )
-    assert [
-        x.kind for x in conductivity(table(axes(CURRENT) | {"Temp": kelvins})).doubts
-    ] == expected
+    measured = conductivity(table(axes(CURRENT) | {"Temp": kelvins}))
+    assert [x.kind for x in full_sentences(measured, measured.doubts)] == expected
 
 
 def test_a_stress_that_stays_gives_no_viscosity():

@@ -83,7 +83,7 @@ def test_one_frame_that_makes_an_error():
         (reason,) = result.reasons
         assert result.verdict != "ok" and "of what members differ by" in reason and advice in reason
         outlier[place] = 40.0
-        assert "of the sampling error" in average(outlier).reasons[0].fact
+        assert "of the sampling error" in average(outlier).reason_details[0].fact
 
 
 @pytest.mark.slow

@@ -7,7 +7,6 @@ import pytest
 from scipy.stats import chi2
 
 from exact_series import KT, ar1, assert_unit_normal
-from quorum_md._reasons import kind_of
 from quorum_md.averages import (
     bias_weights,
     heat_capacity,
@@ -194,7 +193,7 @@ def test_a_temperature_too_far_away_is_invalid():
     far = temperature_weights(V, kT_eV=KT, target_kT_eV=0.5 * KT)
     result = reweight(V, energies, kT_eV=0.5 * KT, weights=far, reference=V)
     assert result.verdict == "invalid"
-    assert "few_weighted_frames" in map(kind_of, result.reasons)
+    assert "few_weighted_frames" in result.reason_kinds
     farther = temperature_weights(V, kT_eV=KT, target_kT_eV=0.01 * KT)
     with pytest.raises(QuorumError, match="one frame carries all the weight; choose a closer"):
         reweight(V, energies, kT_eV=0.01 * KT, weights=farther, reference=V)

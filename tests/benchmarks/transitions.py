@@ -87,7 +87,7 @@ def main(which, n_seeds="20", first="0"):
         found = [locate(model.runs(states, n_frames, seed, **own), *feature) for seed in seeds]
         z = np.array([(x.mean - exact) / x.sampling_error for x in found])
         verdicts, known = [x.verdict for x in found], z[np.isfinite(z)]
-        kinds = Counter(kind for x in found for kind in {reason.kind.value for reason in x.reasons})
+        kinds = Counter(kind for x in found for kind in {*x.reason_kinds})
         of_all = f"{known.mean():5.2f} {np.sqrt(np.mean(known**2)):5.2f}" if len(known) else "–"
         print(row(name, verdicts, z), "", of_all, dict(kinds), flush=True)
         every_verdict, every_z = every_verdict + verdicts, [*every_z, *z]

@@ -221,11 +221,11 @@ def test_records_of_a_replica_exchange_know_the_state_that_left(cold, tmp_path, 
         == 1
     )
     cool, hot = read_records(next(tmp_path.glob("*/records.h5")), discard=0)
-    assert not cool.departures and hot.reweight("potential").reasons[0].kind == "outside_data"
+    assert not cool.departures and hot.reweight("potential").reason_kinds[0] == "outside_data"
     for run, is_outside in ((cool, False), (hot, True)):
         write_records(tmp_path / "state.h5", [run])
         energies = free_energies_of([tmp_path / "state.h5"])
-        assert ("outside_data" in [x.kind for x in energies.reasons]) == is_outside
+        assert ("outside_data" in energies.reason_kinds) == is_outside
 
 
 def test_the_log_has_the_scale_of_a_member(tmp_path):

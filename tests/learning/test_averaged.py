@@ -79,7 +79,7 @@ def test_a_melt_that_has_frozen_has_no_average(tmp_path):
     run = replace(run_of("lammps", tmp_path), _setup=_Setup(is_melt=True))
     run.go_on(1000)
     for _ in ("from its frames", "from its mark"):
-        assert run.value().reasons[0].kind == "does_not_flow" and run.has_left
+        assert run.value().reason_kinds[0] == "does_not_flow" and run.has_left
 
 
 def test_a_crystal_that_turns_into_another_has_no_average(tmp_path):
@@ -87,7 +87,7 @@ def test_a_crystal_that_turns_into_another_has_no_average(tmp_path):
     fcc = bulk("Mo", "fcc", a=4.0, cubic=True) * 2
     run = replace(run_of("lammps", tmp_path, fcc), _setup=_Setup("aniso"))
     run.go_on(2000)
-    assert run.value().reasons[0].kind == "transforms" and run.value().is_unknown
+    assert run.value().reason_kinds[0] == "transforms" and run.value().is_unknown
     assert replace(run, _setup=_Setup("iso"))._shape == "aniso"
 
 

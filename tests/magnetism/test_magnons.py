@@ -44,7 +44,7 @@ def coupled(atoms, reach, exchange, dm=None, members=(1.0,)):
 
 
 def kinds(result):
-    return {reason.kind for reason in result.reasons}
+    return {*result.reason_kinds}
 
 
 @pytest.mark.parametrize(

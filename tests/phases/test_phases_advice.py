@@ -169,7 +169,7 @@ def test_dissipation_sets_the_length_of_the_switches(tmp_path, monkeypatch):
         assert found.verdict == "ok"
     assert rms(scores) < 1.5
     cut = diagram_of(tmp_path / "cut", line, state, "[goal]\nmost_steps = 1")
-    assert [x.kind for x in cut.free_energy("melt", 1300).reasons] == ["irreversible"]
+    assert cut.free_energy("melt", 1300).reason_kinds == ["irreversible"]
 
 
 def test_figure_has_the_transition_and_at_one_temperature_both_errors(tmp_path, monkeypatch):

@@ -207,7 +207,7 @@ def test_file_that_stands_for_all_arrangements_is_doubtful(tmp_path):
     cell.write(tmp_path / "cell.xyz")
     lines = [f'x{k} = {{ file = "cell.xyz", residual_entropy_k = {k} }}' for k in (0, 1)]
     diagram = diagram_of(write(tmp_path, "\n".join(lines), more="[run]\natoms = 32"))
-    assert [x.kind for x in diagram.free_energy("x1", 900).reasons] == ["one_arrangement"]
+    assert diagram.free_energy("x1", 900).reason_kinds == ["one_arrangement"]
     assert diagram.free_energy("x0", 900).verdict == "ok"
 
 

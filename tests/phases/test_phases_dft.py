@@ -18,7 +18,6 @@ from test_phases_binary import SOLUTIONS, eutectic, molten, potentials, regular
 
 from described_keys import undescribed
 from quorum_md import QuorumError
-from quorum_md._reasons import kind_of
 from quorum_md.cli import main
 from quorum_md.figures import save
 from quorum_md.units import EV_A3_GPA
@@ -328,10 +327,10 @@ def test_the_command_in_two_steps_while_the_run_goes_on(melting, tmp_path, capsy
 def test_a_shift_beyond_the_range_asks_for_a_wider_one(melting, tmp_path):
     code = melting(-0.02)
     (result,) = verify_transitions("phases.toml", code).results.values()
-    assert result.verdict == "invalid" and "extrapolated" in map(kind_of, result.reasons)
+    assert result.verdict == "invalid" and "extrapolated" in result.reason_kinds
     diagram_of(tmp_path, FCC + BCC + MELT, "temperatures_K = [1000, 1350]")
     (result,) = verify_transitions("phases.toml", code).results.values()
-    assert result.verdict == "doubtful" and result.reasons[0].kind == "far_from_dft"
+    assert result.verdict == "doubtful" and result.reason_kinds[0] == "far_from_dft"
     assert abs(score(result, 1250 - 0.02 / 1.2 / K)) < 3
 
 
@@ -362,7 +361,7 @@ def test_a_phase_without_single_points_may_replace_a_crystal(use, tmp_path, abov
     truths = changed(models, melt=lambda *_: 0.003)
     (result,) = verify_transitions("phases.toml", dft(models, truths)).results.values()
     assert result.verdict == verdict
-    assert [kind_of(x) for x in result.reasons] == ["few_single_points"] * (verdict != "ok")
+    assert result.reason_kinds == ["few_single_points"] * (verdict != "ok")
     for reason in result.reasons:
         assert float(re.findall(r"only (\S+) ±", reason)[0]) == pytest.approx(1.7, abs=1.2)
 

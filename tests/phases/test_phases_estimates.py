@@ -11,7 +11,6 @@ from made_up_phases import Alone, K, Model, diagram_of, rms, use, write
 from scipy.optimize import brentq, fsolve
 
 from quorum_md._material.stability import BOILS, FREEZES, MELTS, SHEARS
-from quorum_md._reasons import kind_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import _plan, _workflow, analyse, run
@@ -59,7 +58,7 @@ def test_a_crossing_of_parallel_free_energies_is_doubtful(monkeypatch, tmp_path)
         found += analyse(path).transitions
     assert (
         len(found) > 1
-        and sum("unresolved_crossing" in map(kind_of, x.reasons) for x in found) > len(found) / 2
+        and sum("unresolved_crossing" in x.reason_kinds for x in found) > len(found) / 2
     )
 
 
@@ -171,7 +170,7 @@ def test_skewed_members_are_doubted(melting, tmp_path):
     melting |= with_members(np.linspace(-0.004, 0.004, 12), 0.015, skew=1.0)
     (found,) = diagram_of(tmp_path, TWO, RANGE).transitions
     assert found.verdict != "ok"
-    assert found.reasons[0].kind == "higher_orders"
+    assert found.reason_kinds[0] == "higher_orders"
 
 
 def test_members_that_do_not_cross_are_not_dropped(melting, tmp_path):
@@ -200,7 +199,7 @@ def test_unseen_change_opens_the_loop_of_two_anchors(melting, tmp_path):
     melting["fcc"] = replace(FCC, anchor_offset=lambda T, P, x: 0.01 * (T > 1300))
     (found,) = diagram_of(tmp_path, TWO, RANGE).transitions
     assert found.verdict != "ok"
-    assert found.reasons[0].kind == "open_cycle"
+    assert found.reason_kinds[0] == "open_cycle"
 
 
 @pytest.mark.parametrize(("short", "verdict"), [(_plan._SHORT, "ok"), (0, "doubtful")])
@@ -247,7 +246,7 @@ def test_only_the_first_failed_integration_says_what_to_do(melting, tmp_path, mo
 def test_periods_that_scatter_beyond_their_dissipation_widen_the_error(melting, tmp_path):
     melting["melt"] = replace(MELT, jumps_eV=0.01)
     (found,) = diagram_of(tmp_path, TWO, RANGE, "[goal]\nerror_K = 10").transitions
-    assert "irreversible" in map(kind_of, found.reasons)
+    assert "irreversible" in found.reason_kinds
     assert abs(score(found, 1300)) < 3
 
 
@@ -450,5 +449,5 @@ def test_a_melt_outside_the_data(melting, tmp_path, monkeypatch, share, verdict)
     monkeypatch.setattr(_workflow, "run_state", run_state)
     diagram = diagram_of(tmp_path, TWO, RANGE)
     (found,) = diagram.transitions
-    assert found.verdict == verdict and "outside_data" in map(kind_of, found.reasons)
+    assert found.verdict == verdict and "outside_data" in found.reason_kinds
     assert diagram.free_energy("fcc", 1300).verdict == "ok"

@@ -19,7 +19,6 @@ from quorum_md._material import stability
 from quorum_md._material.potential import ForceField
 from quorum_md._material.stability import BOILS, DOES_NOT_FLOW, FREEZES, MELTS
 from quorum_md._material.symmetry import is_disordered
-from quorum_md._reasons import kind_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.lammps import plugin
@@ -123,7 +122,7 @@ def test_melt_of_two_alike_elements_has_the_entropy_of_mixing_and_their_masses(t
     exact = K * 100 * (np.log(0.5) + 0.75 * np.log(39.948 / 83.798))
     change = mixed - pure
     assert abs(change.mean - exact) < 3 * change.sampling_error < 0.1 * abs(exact)
-    assert pure.reasons[0].kind == "finite_size"
+    assert pure.reason_kinds[0] == "finite_size"
 
 
 def changes_of(diagram):
@@ -338,7 +337,7 @@ def test_atoms_that_stick_in_one_anchor_spoil_all(tmp_path, monkeypatch, stuck_l
     run(path := write(tmp_path, ARGON, state, melt), MPI.COMM_WORLD)
     found = analyse(path).free_energy("melt", 120)
     assert found.verdict == ("ok" if stuck_looks == 1 else "invalid")
-    assert ("sticks" in map(kind_of, found.reasons)) == (stuck_looks == 2)
+    assert ("sticks" in found.reason_kinds) == (stuck_looks == 2)
 
 
 @pytest.mark.slow

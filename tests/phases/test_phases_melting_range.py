@@ -149,7 +149,7 @@ def test_end_at_which_a_phase_does_not_hold_is_not_ok(tmp_path, monkeypatch):
         return ORDERS if name == "melt" and targets[3] > 0.42 else ""
 
     (found,) = made_up(tmp_path, monkeypatch, change=change).melting_ranges
-    assert {x.kind for x in found.solidus.reasons} >= {"extrapolated", "orders"}
+    assert {*found.solidus.reason_kinds} >= {"extrapolated", "orders"}
     assert found.partition_at_solidus.verdict != "ok"
     diagram = made_up(tmp_path / "none", monkeypatch, change=lambda *_: ORDERS)
     assert not diagram.melting_ranges

@@ -24,7 +24,6 @@ from test_phases_lammps import write as write_for_lammps
 
 import hangs
 from quorum_md._material.stability import MELTS
-from quorum_md._reasons import kind_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import _additions, _workflow, analyse, run
@@ -144,7 +143,7 @@ def test_one_folder_serves_all_three_kinds_of_nuclei(drawn, tmp_path, capsys):
         assert run(path, Alone()) == 0
         (found,) = (diagram := analyse(path)).transitions
         assert abs(found.mean - melting_K(order)) < 3 * found.sampling_error < 0.9
-        assert ("quantum_orders" in map(kind_of, found.reasons)) == (nuclei == FIRST)
+        assert ("quantum_orders" in found.reason_kinds) == (nuclei == FIRST)
         assert not shortfalls(diagram._landscape)
     assert all(x.read_bytes() == content for x, content in kept.items())
     assert main(["phases", path, "--analyse", "--json", "--plot", str(tmp_path / "a.png")]) == 0

@@ -151,7 +151,7 @@ def harmonic_score(folder, pressure_GPa, goal_meV, seed=1):
     more = f"[goal]\nvacancy_meV = {goal_meV}\n[run]\natoms = 32\nseed = {seed}"
     found = diagram_of_lammps(folder, SCRIPT, state, ARGON, more).vacancy("fcc", 40)
     assert found.sampling_error < 1e-3 * goal_meV
-    assert found.reasons[0].kind == "finite_size"
+    assert found.reason_kinds[0] == "finite_size"
     return (found.mean - vacancy_eV(40, pressure_GPa)) / found.sampling_error
 
 

@@ -143,7 +143,7 @@ def test_two_melts_have_no_tangent(tmp_path):
     away, own = report.branches
     assert report.liquidus is None and away.at_melting is None
     assert "members by covariance alone" in "\n".join(lines(report))
-    assert away.melting.reasons[-1].kind == "members_by_covariance"
+    assert away.melting.reason_kinds[-1] == "members_by_covariance"
     assert own.at_melting is not None and not any("alone" in r for r in own.melting.reasons)
     x = away.melt_fraction
     exact = [melt.root(x, melt.member(k)) for k in range(4)]
@@ -272,7 +272,7 @@ def test_a_melt_that_is_not_regular():
         skew = 0.3 * (one.liquid_fraction - 0.5) ** 3
         points = [replace(p, delta_mu_eV=p.delta_mu_eV + skew) for p in one.points]
         off.append(replace(one, points=points))
-    assert liquidus(off, 0.5).reasons[0].kind == "uneven_states"
+    assert liquidus(off, 0.5).reason_kinds[0] == "uneven_states"
 
 
 def test_composition_matters():

@@ -94,7 +94,7 @@ def test_enthalpies_of_temperatures_that_are_refused():
         z.append((found.temperature_K - model.T_m) / found.statistical_error_K)
     assert_unit_normal(z)
     # an error of Δμ itself would go unseen so far away
-    assert found.verdict == "doubtful" and found.reasons[0].kind == "extrapolated"
+    assert found.verdict == "doubtful" and found.reason_kinds[0] == "extrapolated"
 
 
 def test_slope_of_the_points_against_the_enthalpies():

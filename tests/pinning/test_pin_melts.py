@@ -150,7 +150,7 @@ def test_melts_that_are_none_make_no_tangent(how):
     alone = point([pinned], solid, melts[1], melts[1:], discard=0)
     assert found.fusion == alone.fusion and not found.refused
     np.testing.assert_array_equal(found.shift.members_eV, alone.shift.members_eV)
-    assert found.reasons[0].kind == "refused_run" and found.verdict == "doubtful"
+    assert found.reason_kinds[0] == "refused_run" and found.verdict == "doubtful"
     # a crystal's own melt needs no other
     own = point([pinned_melt(melt, 0.5, T, 1)], solid, melts[2], melts, discard=0)
     assert own.reasons == [] and own.fusion is not None

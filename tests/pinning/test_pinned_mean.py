@@ -90,7 +90,7 @@ def test_seeds_that_disagree_are_doubtful():
     jobs = [pinned_job(model, T, 0, number=k, delta_mu=mu) for k, mu in enumerate((0.0, 0.005))]
     found = point(jobs, solid, liquid, [liquid], discard=0)
     found = widened(found, scatter([found]))
-    assert found.verdict == "doubtful" and found.reasons[0].kind == "runs_disagree"
+    assert found.verdict == "doubtful" and found.reason_kinds[0] == "runs_disagree"
     assert found.error_eV > 3 * min(run.mean.error_eV for run in found.runs)
 
 

@@ -130,7 +130,7 @@ def test_free_energies_have_the_doubt(runs):
     options = {"member_columns": ["PotEng", "E_pair"], "driven_by": 0}
     result = free_energies_of(["log.lammps"], **options)
     assert result.verdict != "ok"
-    assert [x.kind for x in result.reasons[:2]] == ["wrong_ensemble", "changing_bias"]
+    assert result.reason_kinds[:2] == ["wrong_ensemble", "changing_bias"]
 
 
 @pytest.mark.parametrize(

@@ -35,7 +35,7 @@ def run_of(folder, commands="", n=400, stride=10, drifts=False, volume_A3=8000):
 
 
 def kinds(run, name, **options):
-    return [reason.kind for reason in average(run, name, **options).reasons]
+    return average(run, name, **options).reason_kinds
 
 
 @pytest.mark.parametrize(
@@ -94,9 +94,12 @@ def test_a_spectrum_needs_two_frames_in_a_period_and_no_rows(tmp_path, stride, i
     run = run_of(tmp_path, n=8, stride=100 * stride)
     result = average(run, "vibrations", trajectories=path)
     assert result.n_frames == 40
-    assert any("about 9 fs" in x for x in result.reasons if x.kind == "rare_frames") == is_aliased
+    assert (
+        any("about 9 fs" in x for x in result.reason_details if x.kind == "rare_frames")
+        == is_aliased
+    )
     if not is_aliased:
-        assert "rare_frames" not in [x.kind for x in result.reasons]
+        assert "rare_frames" not in result.reason_kinds
         committee = replace(run, energies_eV=run.energies_eV + [-0.1, 0.1])
         assert "no_reweighting" in kinds(committee, "vibrations", trajectories=path)
 

@@ -257,7 +257,7 @@ def test_the_stress_sharpens_and_checks_the_constants():
     sharp, other = run.reweight(name), replace(run, reference=0).reweight(name)
     assert (sharp.sampling_error < other.sampling_error / 3).all()  # not another potential's stress
     hot = replace(run, temperature_K=450.0).reweight(name)
-    assert hot.verdict == "doubtful" and hot.reasons[0].kind == "fluctuations_disagree"
+    assert hot.verdict == "doubtful" and hot.reason_kinds[0] == "fluctuations_disagree"
 
 
 def test_box_and_stress_of_i_pi():

@@ -314,7 +314,7 @@ def test_runs_that_may_not_be_canonical(files, tmp_path, old, new, beads, kind):
     text = path.read_text().replace(old, new)
     path.write_text(text.replace("nbeads='1'", f"nbeads='{beads}'"))
     result = load_run(files[0], [files[1]] * beads, input_path=path).reweight("potential")
-    assert result.verdict != "ok" and result.reasons[0].kind == kind
+    assert result.verdict != "ok" and result.reason_kinds[0] == kind
 
 
 LADDER_K = (300, 390)

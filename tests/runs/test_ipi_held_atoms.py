@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 
 from ipi_like import INPUT, harmonic_run, write_run
+from quorum_md._reasons import full_sentences
 from quorum_md.runs._assembly import heat_ratio
 from quorum_md.runs.ipi import load_run
 from quorum_md.runs.records import read_records, write_records
@@ -55,7 +56,8 @@ def test_a_canonical_run_passes(tmp_path, n_atoms, n_held, text):
 
 
 def test_another_ensemble_still_fails(tmp_path):
-    assert [x.kind for x in run_of(tmp_path, 2, 3, INPUT, False).doubts] == ["wrong_ensemble"]
+    run = run_of(tmp_path, 2, 3, INPUT, False)
+    assert [x.kind for x in full_sentences(run, run.doubts)] == ["wrong_ensemble"]
 
 
 def test_atoms_that_a_file_holds_are_not_counted(tmp_path):

@@ -272,7 +272,7 @@ def test_running_averages_are_no_samples(logs, tmp_path):
         assert frames.names() == ["PotEng", "f_block"]
         for name in ("f_mean", "f_window[2]", "v_eta"):
             result = frames.reweight(name)
-            assert result.verdict == "invalid" and result.reasons[0].kind == "running_average"
+            assert result.verdict == "invalid" and result.reason_kinds[0] == "running_average"
 
 
 @pytest.mark.parametrize("thermo", [10, 1])  # with 1, the log has a row for the odd frame

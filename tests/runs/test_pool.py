@@ -128,7 +128,7 @@ def test_two_runs_of_one_temperature(tmp_path):
     columns = [replace(c, values=c.values + 0.1) if c.name == "x" else c for c in table.columns]
     off = replace(runs[1], table=replace(table, columns=columns))
     wrong = pooled([runs[0], off]).reweight("x")
-    assert wrong.verdict == "doubtful" and wrong.reasons[0].kind == "runs_disagree"
+    assert wrong.verdict == "doubtful" and wrong.reason_kinds[0] == "runs_disagree"
 
 
 def test_runs_that_do_not_belong_together(tmp_path):

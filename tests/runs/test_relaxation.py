@@ -41,7 +41,7 @@ def squares_A2(growth, n=400):
 
 
 def kinds(run, name="pe", **options):
-    return [reason.kind for reason in average(run, name, **options).reasons]
+    return average(run, name, **options).reason_kinds
 
 
 def test_a_slow_part_is_found_below_what_follows_the_temperature():
@@ -52,7 +52,7 @@ def test_a_slow_part_is_found_below_what_follows_the_temperature():
 
 def test_another_column_shows_the_run_too_short_and_the_advice_cures_it(tmp_path):
     assert not kinds(log(tmp_path / "log"))
-    (reason,) = average(log(tmp_path / "log", v_size=noise(400, 0.95, 1)), "pe").reasons
+    (reason,) = average(log(tmp_path / "log", v_size=noise(400, 0.95, 1)), "pe").reason_details
     assert reason.kind == "short_run" and "v_size" in reason.fact
     n = int(re.search(r"(\d+) steps", reason.advice)[1]) // 10
     assert 800 <= n <= 4000 and not kinds(log(tmp_path / "log", n, v_size=noise(n, 0.95, 1)))
@@ -66,7 +66,7 @@ def test_a_run_that_changes_its_state_half_way_is_too_short(tmp_path, n_rows, ex
 
 def test_seeds_do_not_add_up_to_a_long_run(tmp_path):
     logs = [log(tmp_path / f"log.{k}", seed=k, v_size=noise(400, 0.97, 9 + k)) for k in range(6)]
-    (reason,) = average(load_runs(logs[0], pool=logs[1:]), "pe").reasons
+    (reason,) = average(load_runs(logs[0], pool=logs[1:]), "pe").reason_details
     assert reason.kind == "short_run" and reason.advice.endswith("in each run")
 
 
@@ -83,14 +83,14 @@ def at(kelvin, path, seed, **columns):
 def test_each_state_that_carries_weight_must_have_flowed(tmp_path, target_K, is_ok):
     """At 319 K the run at 300 K has most of the weight, but not nearly all."""
     runs = at(300, tmp_path, 1, c_a4=squares_A2(3)), at(350, tmp_path, 2, c_a4=squares_A2(0.2))
-    reasons = pooled(runs, target_K).reweight("PotEng").reasons
+    reasons = pooled(runs, target_K).reweight("PotEng").reason_details
     assert [x.kind for x in reasons] == ([] if is_ok else ["slow_diffusion"])
     assert all("steps at 350 K" in x.advice for x in reasons)
 
 
 def test_the_advice_names_the_temperatures_of_the_runs(tmp_path):
     runs = at(300, tmp_path, 1), at(350, tmp_path, 2)
-    (reason,) = pooled(runs, 450).reweight("PotEng").reasons
+    (reason,) = pooled(runs, 450).reweight("PotEng").reason_details
     assert "a closer temperature (the runs have 300 to 350 K), or pool" in reason.advice
 
 
@@ -157,7 +157,9 @@ def test_a_trajectory_shows_the_motion(tmp_path, phase, expected):
         atoms.wrap()
         atoms.info["step"] = step
     ase.io.write(tmp_path / "run.extxyz", frames)
-    reasons = average(log(tmp_path / "log"), "pe", trajectories=tmp_path / "run.extxyz").reasons
+    reasons = average(
+        log(tmp_path / "log"), "pe", trajectories=tmp_path / "run.extxyz"
+    ).reason_details
     assert [x.kind for x in reasons] == expected and all("(Ag)" in x.fact for x in reasons)
 
 
@@ -167,7 +169,7 @@ def test_free_energies_need_a_liquid_that_has_flowed(tmp_path, growth, expected)
     path = log(
         tmp_path / "log", c_a4=squares_A2(growth), c_m1=energies + gaps, c_m2=energies - gaps
     )
-    assert [x.kind for x in free_energies_of([path], member_columns=["c_m"]).reasons] == expected
+    assert free_energies_of([path], member_columns=["c_m"]).reason_kinds == expected
 
 
 def test_a_doubt_on_the_members_leaves_the_mean_standing(tmp_path, capsys):

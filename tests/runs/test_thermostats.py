@@ -124,7 +124,7 @@ def test_limits_of_each_observable(tmp_path):
     def spoiled(run, names):
         (section,) = averages_of(run, names, trajectories=trajectory)
         return [
-            result.verdict == "invalid" and result.reasons[0].kind == "disturbed_dynamics"
+            result.verdict == "invalid" and result.reason_kinds[0] == "disturbed_dynamics"
             for _, result in section.results
         ]
 

@@ -287,7 +287,7 @@ def test_extremes_serve_their_own_observable_only(here):
     assert own.verdict == "ok"
     assert abs(own.mean - LENGTH * own.of_model.mean) < 3 * own.sampling_error
     (other,) = verify("log.small", "free_energy", done, **OF_SMALL).results.values()
-    assert other.verdict == "doubtful" and other.reasons[0].kind == "biased_frames"
+    assert other.verdict == "doubtful" and other.reason_kinds[0] == "biased_frames"
 
 
 def test_frames_of_the_training_data_are_refused(here, monkeypatch):

@@ -46,7 +46,7 @@ def outputs(run, tmp_path, monkeypatch):
 
 def verified(run, dft, **options):
     verification = verify(*run[0], dft, **run[1], **options)
-    reasons = verification.results["free_energy"].reasons
+    reasons = verification.results["free_energy"].reason_details
     return verification, {reason.kind: reason for reason in reasons}
 
 

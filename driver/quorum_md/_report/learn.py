@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterator
 from dataclasses import replace
 
-from .._reasons import without_advice
+from .._reasons import full_reasons, without_advice
 from ..learning._inner import Folder, LearnFile, errors_figure, make_plan, model_of
 from ..phases._inner import Landscape, read_landscape
 from . import papers
@@ -71,7 +71,9 @@ def _results(folder: Folder) -> list[Table]:
     for value, dft, _ in folder.rounds.compared(folder.rounds.rounds[-1]):
         title = _title(folder, value.origin.name, value.temperature_K)
         if dft is None:
-            of_committee.append((title, replace(value, reasons=without_advice(value.reasons))))
+            of_committee.append(
+                (title, replace(value, reasons=without_advice(full_reasons(value))))
+            )
         else:
             of_dft.append((title, dft.result()))
     return [
@@ -157,7 +159,7 @@ def _rounds(folder: Folder) -> list[Table]:
     values = [
         (
             f"round {k}: {_title(folder, x.origin.name, x.temperature_K)}",
-            replace(x, reasons=without_advice(x.reasons)),
+            replace(x, reasons=without_advice(full_reasons(x))),
         )
         for k, entry in rounds
         for x, _, _ in folder.rounds.compared(entry)

@@ -15,7 +15,7 @@ from typing import Any
 
 import numpy as np
 
-from .._reasons import OF_MEMBERS, Detail, kind_of, verdict_of
+from .._reasons import OF_MEMBERS, Detail, full_reasons, full_sentences, kind_of, verdict_of
 from ..arrays import Array
 from ..averages._fluctuations import Response, average_response, pressure_slope
 from ..averages.reweighting import Reweighted, reweight
@@ -80,8 +80,8 @@ class ControlVariates:
             sharp = reweight(values, self._run.energies_eV, **options)
         if np.sum(sharp.model_error_noise) >= np.sum(result.model_error_noise):
             return result
-        reasons = [x for x in result.reasons if kind_of(x) not in OF_MEMBERS]
-        reasons += [x for x in sharp.reasons if kind_of(x) in OF_MEMBERS]
+        reasons = [x for x in full_reasons(result) if kind_of(x) not in OF_MEMBERS]
+        reasons += [x for x in full_reasons(sharp) if kind_of(x) in OF_MEMBERS]
         is_covered = np.all(sharp.model_error < 1.25 * result.model_error_or_bound)
         if reasons and result.verdict == "ok" and is_covered:
             return result  # the doubts are on the sharper estimate, which confirms the plain one
@@ -92,7 +92,7 @@ class ControlVariates:
             members_statistical_error=noise + np.zeros_like(sharp.members),
             verdict=verdict_of(reasons),
             reasons=reasons,
-            notes=[*sharp.notes, _NOTE],
+            notes=[*full_sentences(sharp, sharp.notes), _NOTE],
             **{name: getattr(sharp, name) for name in _OF_MEMBERS},
         )
 

@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 
 from .._electric import CHARGES, names_model
-from .._reasons import Detail, Kind, Reason
+from .._reasons import Detail, Kind, Reason, full_sentences
 from ..errors import QuorumError, warn
 from ..observables import (
     MOVING,
@@ -168,7 +168,7 @@ class TrajectoryObservables:
         notes = [f"{name}: {note}" for note in _merged([series.notes for series in ordered])]
         if runs[0].energies_eV.shape[1] == 1:  # there are no members to differ
             notes = [note for note in notes if note != f"{name}: {DYNAMICS}"]
-        own = [note for series in ordered for note in series.notes]
+        own = [note for series in ordered for note in full_sentences(series, series.notes)]
         doubts = {note.kind: note for note in own if isinstance(note, Reason)}
         details = [f"{name}: {note}" for note in own if isinstance(note, Reason | Detail)]
         if len(values) < self._n_frames and recipe not in MOVING:

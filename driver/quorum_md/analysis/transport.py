@@ -3,13 +3,13 @@
 import hashlib
 import math
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import InitVar, dataclass, field
 from itertools import combinations, product
 from typing import Any
 
 import numpy as np
 
-from .._reasons import Kind, Reason, verdict_of
+from .._reasons import Kind, PlainText, Reason, Sentences, full_sentences, verdict_of
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import PlainResult, from_members
@@ -32,7 +32,7 @@ _BLOCKS = 500  # blocks whose means give the correlation of currents at frequenc
 
 
 @dataclass(frozen=True)
-class Coefficient:
+class Coefficient(PlainText):
     """A transport coefficient, measured in one or more runs."""
 
     # Pairs of value and sampling error. A conductivity has four: the mean over the axes, x, y and
@@ -43,6 +43,7 @@ class Coefficient:
     doubts: Sequence[str] = ()  # those of the notes that speak against the values
     verdict: str = "ok"
     _samples: Sequence[Sample] = field(default=(), repr=False, compare=False)  # the runs that count
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
 
 @dataclass(frozen=True, eq=False)
@@ -178,7 +179,11 @@ def _with_members(
             raise QuorumError("--member: the files have different --scale; add a run of the mean")
         values, errors = value + (values - value) / scales, errors / scales
     measured = [x for x in (mean, *members) if x.values]
-    reasons = list(dict.fromkeys([*(doubt for x in measured for doubt in x.doubts), *doubts]))
+    reasons = list(
+        dict.fromkeys(
+            [*(doubt for x in measured for doubt in full_sentences(x, x.doubts)), *doubts]
+        )
+    )
     noise = np.sqrt((errors**2).mean()) if len(errors) else np.nan  # the runs are independent
     verdict = worst(verdict_of(doubts), *(x.verdict for x in measured))
     result = from_members(

@@ -5,12 +5,21 @@ from __future__ import annotations
 import hashlib
 import operator
 from collections.abc import Callable, Hashable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import InitVar, dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
-from .._reasons import Kind, Reason, as_reason, reasons_for_json, verdict_of
+from .._reasons import (
+    Kind,
+    Reason,
+    Sentences,
+    WithReasons,
+    as_reason,
+    full_reasons,
+    reasons_for_json,
+    verdict_of,
+)
 from .._unit_symbols import same_unit, unit_product
 from ..arrays import Array
 from ..checks import nearest
@@ -48,7 +57,7 @@ def error_or_bound(model_error: Any, bound: Any) -> Any:
     return np.where(is_bound(model_error), bound, model_error)[()]
 
 
-class Result:
+class Result(WithReasons):
     """A number or an array of shape "…", with both errors and a verdict. Every result is one.
 
     Results combine by ``+ - * / **``, with each other and with numbers. Member k of one is paired
@@ -63,7 +72,8 @@ class Result:
             that noise hides it, and NaN without a committee.
         members: (K, …) value for each member; fewer than two without a committee.
         verdict: "ok", "doubtful" or "invalid".
-        reasons: a sentence on each doubt, with the attributes `kind`, `level`, `fact`, `advice`.
+        reasons: a sentence on each doubt.
+        reason_kinds: the kind of each of the `reasons`, such as "short_run".
     """
 
     __array_ufunc__ = None  # numpy leaves `array * result` to this class
@@ -82,8 +92,6 @@ class Result:
         def members(self) -> Array: ...
         @property
         def verdict(self) -> str: ...
-        @property
-        def reasons(self) -> list[str]: ...
         @property
         def origin(self) -> Origin: ...
 
@@ -131,7 +139,7 @@ class Result:
             "sampling_error": self.sampling_error,
             **(of_members if self._n_members else dict.fromkeys(of_members)),
             "verdict": self.verdict,
-            **reasons_for_json(self.reasons),
+            **reasons_for_json(full_reasons(self)),
             "origin": self.origin.sources(),
         }
 
@@ -228,6 +236,7 @@ class PlainResult(Result):
     verdict: str
     reasons: list[str]
     origin: Origin = field(repr=False)
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
 
 def from_members(
@@ -281,7 +290,9 @@ def _as_combined(result: Result) -> _Combined:
     in_steps = np.stack([error, noise], axis=-1) / np.where(step > 0, step, 1.0)[..., None]
     key = hashlib.sha256(b"".join(x.tobytes() for x in (mean, error, members))).digest()
     term = _Term(mean + step, mean - step, in_steps, frozenset([key, *origin.runs]))
-    reasons: list[str] = [as_reason(x, result.verdict).about(origin.name) for x in result.reasons]
+    reasons: list[str] = [
+        as_reason(x, result.verdict).about(origin.name) for x in full_reasons(result)
+    ]
     errors = error, result.model_error, result.model_error_noise
     return _Combined(mean, *errors, members, result.verdict, reasons, origin, [], {key: term})
 
@@ -418,7 +429,9 @@ def _combined(
         members,
         np.sqrt(noise2),
         verdict=worst(*(x.verdict for x in operands), verdict_of(doubts)),
-        reasons=list(dict.fromkeys([*(reason for x in operands for reason in x.reasons), *doubts])),
+        reasons=list(
+            dict.fromkeys([*(reason for x in operands for reason in full_reasons(x)), *doubts])
+        ),
         origin=origin,
     )
     notes = [_SHARED] if any(len(group) > 1 for group in groups) else []

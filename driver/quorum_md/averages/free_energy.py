@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import InitVar, dataclass, field, fields
 from operator import attrgetter
 from typing import Any
 
@@ -12,7 +12,7 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from .. import former
-from .._reasons import Kind, Reason, verdict_of
+from .._reasons import Kind, Reason, Sentences, full_reasons, verdict_of
 from ..arrays import Array
 from ..checks import expect
 from ..errors import QuorumError
@@ -52,6 +52,7 @@ class FreeEnergies(Result):
     verdict: str
     reasons: list[str]
     origin: Origin = field(default=Origin("free energy", "eV"), repr=False, compare=False)
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     mean = property(attrgetter("mean_eV"))
     members = property(attrgetter("members_eV"))
@@ -77,7 +78,7 @@ class FreeEnergies(Result):
 def for_json(result: FreeEnergies | MeltingPoint) -> dict[str, Any]:
     """All numbers of a result by name: those of every result, and its own with their unit."""
     common, unit = result.numbers(), "K" if isinstance(result, MeltingPoint) else "eV"
-    numbers = {name: value for name, value in vars(result).items() if name != "origin"}
+    numbers = {x.name: getattr(result, x.name) for x in fields(result) if x.name != "origin"}
     numbers[f"model_error_bound_{unit}"] = common["model_error_bound"]
     if not len(result.members):
         numbers |= {f"model_error_{unit}": None, f"model_error_uncorrected_{unit}": None}
@@ -117,7 +118,7 @@ def combined(parts: Sequence[tuple[FreeEnergies, float]]) -> FreeEnergies:
         effective_samples=np.min([part.effective_samples for part, _ in parts], axis=0),
         sigma_h=np.max([part.sigma_h for part, _ in parts], axis=0),
         verdict=worst(*(part.verdict for part, _ in parts)),
-        reasons=[reason for part, _ in parts for reason in part.reasons],
+        reasons=[reason for part, _ in parts for reason in full_reasons(part)],
         origin=joined_origin(origins, origins[0].name, origins[0].unit),
     )
 
@@ -361,6 +362,7 @@ class MeltingPoint(Result):
     reasons: list[str]
     noise_K: float
     origin: Origin = field(default=Origin(*_MELTING_POINT), repr=False, compare=False)
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     mean = property(attrgetter("temperature_K"))
     members = property(attrgetter("members_K"))
@@ -421,7 +423,7 @@ def shifted_melting_point(
         slope_eV_K=slope,
         slope_error_eV_K=math.hypot(enthalpy_error_eV, slope * temperature_error_K) / temperature_K,
         verdict=worst(shift.verdict, verdict_of(doubts)),
-        reasons=shift.reasons + doubts,
+        reasons=full_reasons(shift) + doubts,
         noise_K=shift.noise_eV / slope,
         origin=joined_origin([shift.origin], *_MELTING_POINT),
     )
@@ -502,7 +504,7 @@ def melting_point(
     by_slope = root - share @ (own - mean_shift[:, None]) / slope
     members = np.array([pair[0] if pair else by_slope[k] for k, pair in enumerate(roots)])
     scatter = excess_scatter(curve.chi2, curve.freedom)
-    reasons = list(dict.fromkeys(reason for shift in shifts for reason in shift.reasons))
+    reasons = list(dict.fromkeys(reason for shift in shifts for reason in full_reasons(shift)))
     doubts = _doubts(T, curve, scatter, root, members, roots.count(None))
     verdict = worst(*(shift.verdict for shift in shifts), verdict_of(doubts))
     model = uncorrected = noise = 0.0

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import InitVar, dataclass, field, replace
 from typing import Any
 
 import numpy as np
 from numpy.typing import ArrayLike
 
-from .._reasons import Detail
+from .._reasons import Detail, Sentences, full_reasons
 from ..arrays import Array
 from ..checks import expect
 from ..errors import QuorumError
@@ -85,6 +85,7 @@ class Reweighted(Result):
     order: int
     independent_frames: float = np.nan
     origin: Origin = field(default=Origin(), repr=False, compare=False)
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     @property
     def sampling_error(self) -> Any:
@@ -191,7 +192,9 @@ def by_method(method: str, average: Callable[[str], Reweighted]) -> Reweighted:
     both.sort(key=lambda result: (severity(result.verdict), len(result.reasons)))
     better, other = both
     if better.method == "direct":
-        return replace(better, reasons=list(dict.fromkeys(better.reasons + other.reasons)))
+        return replace(
+            better, reasons=list(dict.fromkeys(full_reasons(better) + full_reasons(other)))
+        )
     return better
 
 

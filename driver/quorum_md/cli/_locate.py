@@ -6,7 +6,7 @@ from typing import Any
 
 import numpy as np
 
-from .._reasons import Detail
+from .._reasons import Detail, full_sentences
 from .._report.reweight import positions_page
 from .._text_table import aligned
 from ..analysis._transitions import Transition, report_of_transitions, transitions_of
@@ -62,7 +62,7 @@ def run_locate(args: argparse.Namespace, runs: Sequence[Run], reading: Mapping[s
     if args.json and write_report(args.json, report_of_transitions(transitions, args.each)):
         return int(is_missed)
     lines = [line for x in transitions for line in _lines(x, names_state=bool(args.each))]
-    notes = dict.fromkeys(note for x in transitions for note in x.notes)
+    notes = dict.fromkeys(note for x in transitions for note in full_sentences(x, x.notes))
     lines += _wrapped([x for x in notes if args.verbose or not isinstance(x, Detail)])
     print("\n".join(lines).rstrip())
     if args.require is not None:

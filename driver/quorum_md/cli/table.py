@@ -6,7 +6,17 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from .._reasons import CURED_BY_LENGTH, OF_MEMBERS, Detail, Kind, Reason, as_reason, kind_of
+from .._reasons import (
+    CURED_BY_LENGTH,
+    OF_MEMBERS,
+    Detail,
+    Kind,
+    Reason,
+    as_reason,
+    full_reasons,
+    full_sentences,
+    kind_of,
+)
 from .._text_table import aligned
 from .._unit_symbols import split_per
 from ..analysis._sections import Section, notes_on
@@ -76,10 +86,10 @@ def _reasons(sections: Sequence[Section]) -> list[str]:
     standing = []  # rows whose only doubts are on the members
     for section in sections:
         for observable, result in section.results:
-            row, kinds = (observable.name, section.name), {*map(kind_of, result.reasons)}
+            row, kinds = (observable.name, section.name), {*map(kind_of, full_reasons(result))}
             if kinds and kinds <= OF_MEMBERS and result.n_members > 1:
                 standing += [row] if section.frames.reference_name == "mean" else []
-            for reason in map(as_reason, result.reasons):
+            for reason in map(as_reason, full_reasons(result)):
                 if not kinds.isdisjoint(_IMPLIED_BY.get(reason.kind, ())):
                     continue
                 key = reason.kind if reason.kind in CURED_BY_LENGTH | OF_MEMBERS else reason
@@ -215,7 +225,7 @@ def _facts(section: Section, default: bool) -> list[str]:
         lines += [
             Detail(x) if x in observable._details else x for x in observable.note.splitlines()
         ]
-        for note in result.notes:
+        for note in full_sentences(result, result.notes):
             text = f"{observable.name}: {note}"
             lines.append(Detail(text) if isinstance(note, Detail) else text)
     driving = frames.roles.driving

@@ -12,7 +12,7 @@ from .._dft.inputs import K_POINTS, MOMENTS, mesh_of, stated
 from .._dft.labeller import NeedsPerson
 from .._dft.trial import time_calculation
 from .._material.symmetry import symmetry_of
-from .._reasons import without_advice
+from .._reasons import full_reasons, without_advice
 from .._remedies import worded
 from ..checks import _duration_words
 from ..errors import QuorumError, few
@@ -69,7 +69,7 @@ def numbers(file: LearnFile) -> dict[str, Any]:
 
 def _numbers_of(value: Value, dft: DftValue | None) -> dict[str, Any]:
     """The keys of a value of the committee. `dft` has those of `quorum verify`."""
-    own = value.numbers() | {"reasons": without_advice(value.reasons)}
+    own = value.numbers() | {"reasons": [*map(str, without_advice(full_reasons(value)))]}
     more: dict[str, Any] = {"dft": None}
     more |= {"dft_shift": value.dft_shift, "dft_shift_error": value.dft_shift_error}
     if dft is not None:

@@ -22,7 +22,6 @@ import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
-from .._reasons import problem_in
 from .._remedies import worded
 from ..errors import QuorumError, progress
 from ..files import CONTINUE, lock, writing
@@ -422,7 +421,7 @@ def _check_leaving(rounds: Sequence[Round], folder: Path) -> None:
         if len(left) == n_rounds and all(flags and which(flags) for flags in left):
             value = next(value for value in rounds[-1].values[::-1] if value.is_unknown)
             raise NeedsPerson(
-                f"{folder}: at {value.temperature_K:g} K {problem_in(value.reasons[0]).fact}, and "
+                f"{folder}: at {value.temperature_K:g} K {value.reason_details[0].fact}, and "
                 "the "
                 f"{n_rounds - 1} rounds before had no value either; is this phase stable at that "
                 "temperature, with this time step?"

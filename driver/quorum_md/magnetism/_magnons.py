@@ -10,7 +10,7 @@ import numpy as np
 from .. import _limits
 from .._limits import at_most
 from .._material.symmetry import is_disordered, symmetry_of
-from .._reasons import verdict_of
+from .._reasons import full_reasons, verdict_of
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import Result, from_members
@@ -155,7 +155,7 @@ def magnons(
         per_volume,
         coefficient(f"{name} along the axes", unit, 1e3, 0, slice(1, None)),
         long.axes,
-        _result(f"undamped {name}", unit, 1e3 * long.plain, 0.0, slope.reasons),
+        _result(f"undamped {name}", unit, 1e3 * long.plain, 0.0, full_reasons(slope)),
         long.range_A,
         long.is_damped,
         is_random,

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import InitVar, dataclass, field
 
 import numpy as np
 from numpy.typing import NDArray
 
+from .._reasons import Sentences
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import Result
@@ -40,6 +41,7 @@ class Estimate(Result):
     verdict: str = "ok"
     reasons: list[str] = field(default_factory=list)
     origin: Origin = field(default=Origin(), repr=False, compare=False)
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     @property
     def mean(self) -> Array:

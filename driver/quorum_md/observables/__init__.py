@@ -27,7 +27,7 @@ import numpy as np
 
 from .. import former
 from .._electric import CHARGES, DIPOLE, POLARISABILITY, known_sources
-from .._reasons import Problem
+from .._reasons import Problem, full_sentences
 from ..arrays import Array
 from ..checks import nearest
 from ..errors import QuorumError
@@ -314,7 +314,7 @@ def compute_many(
         rows = match_steps(*named, least=1)
         values = np.mean([bead.values[at] for bead, at in zip(series, rows, strict=True)], axis=0)
         notes = (
-            *dict.fromkeys(x for bead in series for x in bead.notes),
+            *dict.fromkeys(x for bead in series for x in full_sentences(bead, bead.notes)),
             f"mean over {len(beads)} beads",
         )
         means.append(replace(series[0], steps=series[0].steps[rows[0]], values=values, notes=notes))

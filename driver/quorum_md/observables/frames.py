@@ -1,13 +1,13 @@
 """Series of observables, and pairs of atoms within a cutoff."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import InitVar, dataclass, field
 from typing import Any
 
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from .._reasons import Problem, problem_in
+from .._reasons import PlainText, Problem, Sentences, full_sentences, problem_in
 from ..arrays import Array, Integers
 from ..checks import expect
 from ..errors import QuorumError
@@ -49,7 +49,7 @@ class PerFrame:
 
 
 @dataclass(frozen=True)
-class Series:
+class Series(PlainText):
     """An observable along a trajectory."""
 
     name: str  # as requested
@@ -57,12 +57,13 @@ class Series:
     values: Array  # (n, …)
     unit: str  # "1" for a pure number
     axes: tuple[Axis, ...] = ()  # one per dimension after the first
-    # conventions, assumptions, frames that were left out; one with a `kind` enters the verdict
+    # conventions, assumptions, frames that were left out; a `Reason` enters the verdict
     notes: tuple[str, ...] = ()
     committee: str | None = None  # as in `tables.Column`; members are the second axis
     span: int = 0  # number of steps after its own over which a value follows the atoms
     mass_Da: float | None = None  # mean mass of the atoms, if the values are of their displacements
     undefined: str = ""  # the reason for values that are NaN, if there may be any
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     def match(self, steps: ArrayLike) -> tuple[NDArray[np.intp], Array]:
         """Find the frames that this series shares with a run, given the run's steps (N,).
@@ -88,7 +89,7 @@ class Series:
         """Raise `QuorumError` unless all of these rows have a value; with `anywhere`, one."""
         if not self.undefined:
             return
-        problem = problem_in(self.undefined)
+        problem = problem_in(*full_sentences(self, [self.undefined]))
         missing = rows[np.isnan(self.values[rows].reshape(len(rows), -1)).any(axis=1)]
         if len(missing) == len(rows):
             raise QuorumError(problem.about(self.name))

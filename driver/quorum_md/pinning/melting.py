@@ -4,13 +4,21 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import InitVar, dataclass, field, replace
 from typing import Any
 
 import numpy as np
 from scipy.special import xlogy
 
-from .._reasons import Kind, Reason, kind_of, verdict_of
+from .._reasons import (
+    Kind,
+    Reason,
+    Sentences,
+    WithReasons,
+    full_reasons,
+    kind_of,
+    verdict_of,
+)
 from ..arrays import Array
 from ..averages import free_energy
 from ..averages.free_energy import FreeEnergies, MeltingPoint, free_energies
@@ -60,7 +68,7 @@ class Scatter:
 
 
 @dataclass
-class Point:
+class Point(WithReasons):
     """Δμ = μ_solid − μ_liquid per atom at one temperature, seeds combined."""
 
     temperature_K: float
@@ -77,6 +85,7 @@ class Point:
     shift_noise_eV: dict[str, Array] = field(default_factory=dict)
     seeds: Scatter = Scatter()
     reasons: list[str] = field(default_factory=list)  # reasons for doubt
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     @property
     def verdict(self) -> str:
@@ -86,7 +95,10 @@ class Point:
     def _all_reasons(self) -> list[str]:
         """The reasons, and the refusals if these leave no value."""
         refused = self.refused if self.delta_mu_eV is None else []
-        return [*self.reasons, *(Reason(Kind.REFUSED_RUN, x, level="invalid") for x in refused)]
+        return [
+            *full_reasons(self),
+            *(Reason(Kind.REFUSED_RUN, x, level="invalid") for x in refused),
+        ]
 
     @property
     def refused(self) -> list[str]:
@@ -159,6 +171,7 @@ def point(
         result.shift = free_energy.combined(shifts) if shifts else None
     if good:
         _add_delta_mu(result, good)
+    result._make_plain()
     return result
 
 
@@ -305,7 +318,7 @@ def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
         degree=2 if len({h.temperature_K for h in fusion}) > 1 else 1,
         enthalpies=[(h.temperature_K, h.enthalpy_eV.value, h.enthalpy_eV.error) for h in fusion],
     )  # fmt: skip
-    doubts = [*dict.fromkeys([*_outside_data(points), *(x for p in used for x in p.reasons)])]
+    doubts = [*dict.fromkeys([*_outside_data(points), *(x for p in used for x in full_reasons(p))])]
     if shifts and by_covariance:
         doubts += [
             Reason(
@@ -320,7 +333,7 @@ def _melting(used: list[Point], points: list[Point]) -> MeltingPoint:
 def _outside_data(points: Iterable[Point]) -> list[str]:
     """The reasons of points that say that one of their runs left the data of the model."""
     kinds = Kind.OUTSIDE_DATA, Kind.BRIEFLY_OUTSIDE_DATA
-    return [*dict.fromkeys(x for p in points for x in p.reasons if kind_of(x) in kinds)]
+    return [*dict.fromkeys(x for p in points for x in full_reasons(p) if kind_of(x) in kinds)]
 
 
 def _add_bulk(result: Branch, used: list[Point], melting: MeltingPoint) -> None:
@@ -373,7 +386,7 @@ _GRID = 61
 
 
 @dataclass(frozen=True)
-class Liquidus:
+class Liquidus(WithReasons):
     """The liquidus of a regular solution fitted to all points, over the range of their melts."""
 
     solid_fraction: float
@@ -387,6 +400,7 @@ class Liquidus:
     chi2: float  # of the fit
     freedom: int
     reasons: list[str]  # reasons for doubt
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
 
 def ideal(x: Array, x_s: float) -> Array:

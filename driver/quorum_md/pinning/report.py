@@ -14,7 +14,7 @@ import numpy as np
 
 from .. import former
 from .._model_notes import notes_on_tuning
-from .._reasons import as_reason, reasons_for_json
+from .._reasons import as_reason, full_reasons, reasons_for_json
 from ..averages._rounding import rounded
 from ..averages.free_energy import MeltingPoint, for_json
 from ..checks import expect
@@ -262,7 +262,7 @@ def _melting_lines(report: Report, branch: Branch) -> list[str]:
     if fit.verdict != "ok" or fit.reasons:
         text.append(f"  {fit.verdict}:")
     # longer or further runs do not help against an invalid one, so that its reason comes first
-    reasons = sorted(fit.reasons, key=lambda x: as_reason(x).level != "invalid")
+    reasons = sorted(full_reasons(fit), key=lambda x: as_reason(x).level != "invalid")
     return text + [line for reason in _collapsed(reasons) for line in _wrapped(reason)]
 
 
@@ -323,7 +323,7 @@ def numbers(report: Report) -> dict[str, Any]:
         "melting": report.melting and for_json(report.melting),
         "branches": [_branch(branch) for branch in report.branches],
         "liquidus": report.liquidus
-        and asdict(report.liquidus) | reasons_for_json(report.liquidus.reasons),
+        and asdict(report.liquidus) | reasons_for_json(full_reasons(report.liquidus)),
         "controls": [{"z": z, "point": _point(p)} for p, z in report.controls],
     }
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import numpy as np
 
 from .._electric import CHARGES
-from .._reasons import Kind, Reason, kind_of
+from .._reasons import Kind, Reason, full_reasons, kind_of
 from ..averages.reweighting import Reweighted
 from ._departures import outside_data
 from ._dielectric import CONSTANT, TENSOR
@@ -151,7 +151,7 @@ _LARGEST_OF_LIQUIDS = 200.0  # dielectric constant; N-methylformamide has 180
 
 def conduction(name: str, result: Reweighted, traits: frozenset[Trait]) -> Reason | None:
     """The reason against the dielectric constant of a fluid whose dipole drifts as that of ions."""
-    drifts = any(kind_of(reason) == Kind.SHORT_RUN for reason in result.reasons)
+    drifts = any(kind_of(reason) == Kind.SHORT_RUN for reason in full_reasons(result))
     if not (drifts and name.partition(":")[0] in (CONSTANT, TENSOR)):
         return None
     if Trait.IONS not in traits and np.max(result.mean) < _LARGEST_OF_LIQUIDS:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import numpy as np
 
-from .._reasons import Kind, Problem, Reason, doubted, overruled
+from .._reasons import Kind, Problem, Reason, doubted, full_reasons, overruled
 from ..arrays import Array
 from ..averages import _elasticity, _fluctuations
 from ..averages._fluctuations import Response, average_response, response_and_noise
@@ -286,7 +286,7 @@ def _sharpened(of_box: Reweighted, noise: Array, of_stress: Reweighted) -> Rewei
     `noise` (K, m) is the sampling error of these differences.
     """
     change, error = of_stress.mean - of_box.mean, of_stress.sampling_error
-    verdict, reasons = of_box.verdict, of_box.reasons
+    verdict, reasons = of_box.verdict, full_reasons(of_box)
     if _is_off(change, np.abs(of_stress.mean).max(), np.hypot(error, of_box.sampling_error)):
         verdict = worst(verdict, "doubtful")
         reasons = [

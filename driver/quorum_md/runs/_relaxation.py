@@ -14,7 +14,7 @@ from typing import Literal, NamedTuple, TypeVar
 
 import numpy as np
 
-from .._reasons import Kind, Reason, as_reason, doubted, kind_of
+from .._reasons import Kind, Reason, as_reason, doubted, full_reasons, kind_of
 from ..arrays import Array
 from ..averages.free_energy import FreeEnergies
 from ..averages.reweighting import Reweighted
@@ -98,7 +98,9 @@ class Relaxation:
 
         `is_of_cell` says that the observable is a function of the cell.
         """
-        own: list[Reason] = [as_reason(x) for x in result.reasons if kind_of(x) == Kind.SHORT_RUN]
+        own: list[Reason] = [
+            as_reason(x) for x in full_reasons(result) if kind_of(x) == Kind.SHORT_RUN
+        ]
         frames: float = self.independent * self.n_runs
         if isinstance(result, Reweighted):  # it may be known in a part of the rows only
             frames = result.independent_frames * max(1.0, self.n_rows / result.n_frames)

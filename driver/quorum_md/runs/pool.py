@@ -12,6 +12,7 @@ from itertools import pairwise
 
 import numpy as np
 
+from .._reasons import full_sentences
 from ..arrays import Array
 from ..averages import ensemble
 from ..averages.canonical import fluctuation_doubt, growth_ratio
@@ -103,7 +104,10 @@ def pooled(
     def enthalpy(pressure_bar: float) -> Array:
         return driving + pressure_bar / EV_A3_BAR * volume
 
-    doubts, starts = [doubt for run in runs for doubt in run.doubts], np.cumsum(lengths)[:-1]
+    doubts, starts = (
+        [doubt for run in runs for doubt in full_sentences(run, run.doubts)],
+        np.cumsum(lengths)[:-1],
+    )
     is_free = not biases and not first.biases
     for k, (cold, hot) in enumerate(pairwise(map(_state, runs))):
         if is_free and cold[0] < hot[0] and cold[1] == hot[1]:  # two temperatures, one pressure

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._reasons import as_reason
+from .._reasons import as_reason, full_sentences
 from .._stored_reasons import restored
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError
@@ -131,7 +131,7 @@ def _write(group: h5py.Group, run: Run) -> None:
     if run._n_held:
         group.attrs["n_held"] = run._n_held
     group.attrs["traits"] = sorted(trait.value for trait in run._traits)
-    doubts = map(as_reason, run.doubts)
+    doubts = map(as_reason, full_sentences(run, run.doubts))
     group.attrs["doubts"] = json.dumps([[x.kind.value, x.fact, x.advice, x.level] for x in doubts])
     if Trait.SHARED_KICKS in run._traits:
         group.attrs["shares_kicks"] = True
@@ -139,7 +139,7 @@ def _write(group: h5py.Group, run: Run) -> None:
     if masses := run._masses and run._masses():
         group.attrs["masses"] = masses.as_json()
     group.attrs["driven_by"] = run.reference_name
-    group.attrs["notes"] = [str(note) for note in run.notes]  # h5py takes no subclass of str
+    group.attrs["notes"] = list(run.notes)
     group.attrs["trajectories"] = [os.path.abspath(file) for file in run.trajectories]
     group.attrs["potentials"] = list(run.potentials)
     group.attrs["biases"] = json.dumps([asdict(bias) for bias in run.biases])

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import InitVar, dataclass, field, replace
 from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, Any
@@ -16,7 +16,17 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._reasons import OF_MEMBERS, Kind, Reason, as_reason, doubted, overruled
+from .._reasons import (
+    OF_MEMBERS,
+    Kind,
+    PlainText,
+    Reason,
+    Sentences,
+    as_reason,
+    doubted,
+    full_sentences,
+    overruled,
+)
 from .._unit_symbols import symbol
 from ..arrays import Array, Integers
 from ..averages import ensemble
@@ -47,7 +57,7 @@ _OF_CELL = ("volume", "density", "lattice_parameter", "cell", "unit_cell", "a", 
 
 
 @dataclass(frozen=True)
-class Observable:
+class Observable(PlainText):
     """Values of one observable in all frames."""
 
     name: str  # name of the column; "cell_h[0]" for one component of a vector
@@ -61,6 +71,7 @@ class Observable:
     _doubts: tuple[Reason, ...] = ()  # reasons against its average that its values do not show
     _details: tuple[str, ...] = ()  # lines of `note` that change nothing for a reader
     _sharpened: Callable[..., Reweighted] | None = None  # applies control variates to its average
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -108,7 +119,7 @@ class Bias:
 
 
 @dataclass(frozen=True)
-class Run:
+class Run(PlainText):
     """Frames of one simulation with the energies of its committee. Unknown settings are None."""
 
     table: Table  # a row for each frame
@@ -152,8 +163,10 @@ class Run:
     _relaxation: Relaxation | None = None  # of all its rows; None for a replica exchange
     # finds the masses of its atoms, which takes further files and is seldom needed
     _masses: Callable[[], Masses] | None = field(default=None, compare=False)
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
-    def __post_init__(self) -> None:
+    def __post_init__(self, _sentences: Sentences = ()) -> None:
+        super().__post_init__(_sentences)
         if not self._has_one_temperature:
             object.__setattr__(self, "_traits", self._traits | {Trait.MODE_TEMPERATURES})
         if self._shares_kicks:
@@ -276,7 +289,7 @@ class Run:
         if outside := reason_of(self.departures, self.steps):
             return overruled(result, outside)  # all other reasons would advise to run longer
         if observable.fault:
-            return overruled(result, observable.fault)
+            return overruled(result, *full_sentences(observable, [observable.fault]))
         name, relaxation = observable.name, self._relaxation
         own = (x for x in observable._doubts if result.n_members > 1 or x.kind not in OF_MEMBERS)
         doubts = [*self._doubts_on(name), *own]
@@ -294,7 +307,10 @@ class Run:
         has_members, dipoles = self.energies_eV.shape[1] > 1, self.roles._point_dipoles
         # a column is of all atoms, whatever the trajectory has
         traits = self._traits - {Trait.SOME_ATOMS} if self.table.has(name) else self._traits
-        return [*self.doubts, *broken_conditions(name, traits, dipoles, has_members)]
+        return [
+            *full_sentences(self, self.doubts),
+            *broken_conditions(name, traits, dipoles, has_members),
+        ]
 
     def _is_of_bulk(self, observable: Observable, *, energy: bool = True) -> bool:
         """True for a function of the cell and, with `energy`, of the total energy."""

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from ase import Atoms
 
-from .._reasons import OF_MEMBERS, as_reason, kind_of, verdict_of
+from .._reasons import OF_MEMBERS, as_reason, full_reasons, kind_of, verdict_of
 from ..arrays import Array
 from ..averages import Result
 from ..checks import nearest
@@ -147,7 +147,7 @@ def _chosen_average(
     if np.size(before.mean) > 1:
         first = (*before.origin.parts, "0")[0]
         raise target.refusal(f"has several numbers; name one, as in '{observable}[{first}]'")
-    _check_verdict(target, source, own.of_driving.reasons)
+    _check_verdict(target, source, full_reasons(own.of_driving))
     if not np.ptp(values := own.values[:, column]) > 1e-7 * np.abs(values).max():
         raise target.refusal(f"is constant in {source}; give a run in which it is free to change")
     return before, target.wanted(before, study.sample.n_atoms), values
@@ -206,7 +206,7 @@ def chosen_transition(target: Target, source: str, diagram: Landscape) -> Transi
         names = [name_of(x, diagram) for x in diagram.transitions if x.kind != "critical"]
         advice = nearest(target.name, [*names, MELTING_POINT]) if names else "widen its range"
         raise target.refusal(f"{source} has no such transition; {advice}")
-    _check_verdict(target, source, found[0].reasons)
+    _check_verdict(target, source, full_reasons(found[0]))
     value, _ = target.wanted(found[0])
     if found[0].unit == "K" and value <= 0:
         raise target.refusal(f"got {value:g} K, expected a temperature above 0")

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ..._reasons import CURED_BY_LENGTH, Kind, as_reason
+from ..._reasons import CURED_BY_LENGTH, Kind
 from ...arrays import Array
 from ...averages import _passes
 from ...averages._position import Root, Shifts, shifts_of
@@ -39,7 +39,7 @@ def judge_sampling(
 
     Returns the passes in both directions.
     """
-    found.reasons += [x for x in map(as_reason, average.reasons) if x.kind not in _OF_AVERAGE_ONLY]
+    found.reasons += [x for x in average.reason_details if x.kind not in _OF_AVERAGE_ONLY]
     weights, pool = curve.weights(root.x), curve.pool
     around = found.states_around(root.x)
     # a plain run passes most often at the transition itself

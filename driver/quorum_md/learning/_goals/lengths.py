@@ -9,7 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from ..._reasons import CURED_BY_LENGTH, OF_MEMBERS, kind_of, problem_in
+from ..._reasons import (
+    CURED_BY_LENGTH,
+    OF_MEMBERS,
+    full_reasons,
+    kind_of,
+    problem_in,
+)
 from .._runs.averaged import AveragedRun
 from .._state.rounds import Value
 from ..labels import NeedsPerson
@@ -27,7 +33,7 @@ class Sampled(NamedTuple):
 
 def _is_too_short(value: Value) -> bool:
     return value.verdict != "ok" and any(
-        kind_of(reason) in CURED_BY_LENGTH - OF_MEMBERS for reason in value.reasons
+        kind_of(reason) in CURED_BY_LENGTH - OF_MEMBERS for reason in full_reasons(value)
     )
 
 
@@ -50,7 +56,7 @@ def need_of(value: Value, error: float, length: float) -> str | None:
         return "sampling noise hides its model error" if length < LONGEST else None
     if value.verdict == "ok":
         return ""
-    is_curable = all(kind_of(reason) in CURED_BY_LENGTH for reason in value.reasons)
+    is_curable = all(kind_of(reason) in CURED_BY_LENGTH for reason in full_reasons(value))
     return "its model error is in doubt" if is_curable and length < _LONGEST_FOR_MEMBERS else None
 
 
@@ -103,7 +109,9 @@ def _check_within_reach(value: Value, error: float, n_steps: int, steps: int) ->
     if n_steps < LONGEST * steps and needed < 2 * LONGEST * steps:
         return
     where = f"{value.origin.name} at {value.temperature_K:g} K is {value} after {n_steps} steps"
-    why = f"± {error:g} needs about {_rough(needed)}" if needed > n_steps else value.reasons[0]
+    why = (
+        f"± {error:g} needs about {_rough(needed)}" if needed > n_steps else full_reasons(value)[0]
+    )
     more = _rough(max(needed, 2 * n_steps) / (LONGEST / 4))
     raise NeedsPerson(
         f"{where}, and {problem_in(why).fact}; set steps = {more} in [run], or allow a larger error"

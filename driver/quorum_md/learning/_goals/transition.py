@@ -13,7 +13,7 @@ import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
-from ..._reasons import as_reason, problem_in
+from ..._reasons import as_reason, full_reasons, problem_in
 from ...verification._inner import DiagramStudy, Judged, SmallCells, Start, UselessCells, alone
 from .._plan import Plan
 from .._runs.by_phases import PhasesRun, nearest_transition
@@ -146,7 +146,7 @@ class Transition(Goal):
             (((there, (shift, doubts), _),),) = study.moved()
             there = with_brief_departures_allowed(there)
             if there.verdict not in ("ok", transition.verdict):  # at the temperature of DFT
-                doubts = [*doubts, *map(as_reason, there.reasons)]
+                doubts = [*doubts, *map(as_reason, full_reasons(there))]
             further = math.sqrt(max(0.0, there.sampling_error**2 - transition.sampling_error**2))
             return [correction_of(values[0], Judged(shift, doubts), 0, further)]
 

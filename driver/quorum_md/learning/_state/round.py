@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, field, replace
+from dataclasses import InitVar, dataclass, field, replace
 from typing import Any, TypeVar
 
 import numpy as np
 
-from ..._reasons import Kind, kind_of, verdict_of
+from ..._reasons import Kind, Sentences, full_reasons, kind_of, verdict_of
 from ...averages._origin import Origin
 from ...averages._result import Result, is_bound
 from ..input import MEMBERS_MIN, Average
@@ -41,8 +41,10 @@ class Value(Result):
     model_error_noise: float = math.nan
     model_error_is_bound: bool = False
     origin: Origin = field(default_factory=Origin, repr=False)  # its name tells numbers apart
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
-    def __post_init__(self) -> None:
+    def __post_init__(self, _sentences: Sentences = ()) -> None:
+        super().__post_init__(_sentences)
         given: Any = self.origin
         if isinstance(given, dict):  # from JSON
             parts: Any = {key: tuple(x) if isinstance(x, list) else x for key, x in given.items()}
@@ -76,7 +78,7 @@ def with_brief_departures_allowed(result: R) -> R:
     and then in any long run of the loop. New DFT results test the last committee in its place.
     """
     own: Any = result
-    rest = [x for x in result.reasons if kind_of(x) != Kind.BRIEFLY_OUTSIDE_DATA]
+    rest = [x for x in full_reasons(result) if kind_of(x) != Kind.BRIEFLY_OUTSIDE_DATA]
     return (
         result if rest == result.reasons else replace(own, verdict=verdict_of(rest), reasons=rest)
     )
@@ -98,7 +100,7 @@ def _values_of(result: Result, temperature_K: float, observable: str) -> list[Va
             sampling,
             model,
             result.verdict,
-            list(result.reasons),
+            full_reasons(result),
             result.unit,
             own,
             observable=observable,

@@ -9,7 +9,7 @@ from pathlib import Path
 from statistics import stdev
 from typing import Any
 
-from ..._reasons import without_advice
+from ..._reasons import full_reasons, without_advice
 from ..._stored_reasons import with_details, with_reasons
 from ...averages.explain import rounded
 from ...errors import QuorumError
@@ -299,7 +299,7 @@ class Rounds:
 
     def _lines_of(self, value: Value, error: float, start: str) -> list[str]:
         """A value, with the doubts on it. Their advice is left out: the loop acts by itself."""
-        facts = without_advice(value.reasons)
+        facts = without_advice(full_reasons(value))
         text = "; ".join(facts) if math.isnan(value.mean) else value._with_errors()
         state = "reached" if value.is_met(error) else value.verdict.replace("ok", "not reached")
         name = self.average._transition or f"{value.temperature_K:g} K"

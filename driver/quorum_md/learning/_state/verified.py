@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, field, replace
+from dataclasses import InitVar, dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
-from ..._reasons import OF_MEMBERS, OF_REFERENCE, kind_of, without_advice
+from ..._reasons import (
+    OF_MEMBERS,
+    OF_REFERENCE,
+    Sentences,
+    WithReasons,
+    full_reasons,
+    kind_of,
+    without_advice,
+)
 from ..._stored_reasons import with_reasons
 from ...averages import Result
 from ...averages.explain import rounded
@@ -38,7 +46,7 @@ def settings_of_verification(dft: Dft) -> list[int]:
 
 
 @dataclass
-class Correction:
+class Correction(WithReasons):
     """DFT less the committee, for one number at one temperature."""
 
     name: str  # as in the origin of its value
@@ -48,6 +56,7 @@ class Correction:
     run_error: float  # of the small run, of the orders that are left out, and of the size
     verdict: str = "ok"
     reasons: list[str] = field(default_factory=list)
+    _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
 
 @dataclass
@@ -72,7 +81,9 @@ class Record:
     @property
     def doubts_on_reference(self) -> list[str]:
         """The reasons against the settings of DFT, which no further round answers."""
-        return [x for own in self.corrections for x in own.reasons if kind_of(x) in OF_REFERENCE]
+        return [
+            x for own in self.corrections for x in full_reasons(own) if kind_of(x) in OF_REFERENCE
+        ]
 
     def of(self, value: Result, temperature_K: float) -> DftValue | None:
         """A value of the round at the level of DFT; None if it is not verified."""
@@ -96,7 +107,9 @@ class DftValue(NamedTuple):
     @property
     def doubts_on_run(self) -> list[str]:
         """Reasons against the run itself. Those against the model error no longer count."""
-        return [reason for reason in self.of_model.reasons if kind_of(reason) not in OF_MEMBERS]
+        return [
+            reason for reason in full_reasons(self.of_model) if kind_of(reason) not in OF_MEMBERS
+        ]
 
     @property
     def verdict(self) -> str:
@@ -130,7 +143,7 @@ class DftValue(NamedTuple):
             model_error_noise=math.nan,
             members=np.empty(0),
             verdict=self.verdict,
-            reasons=without_advice(own.reasons + self.doubts_on_run),
+            reasons=without_advice(full_reasons(own) + self.doubts_on_run),
             origin=replace(value.origin, models={}, potentials=("DFT",)),
             single_point_error=own.single_point_error,
             run_error=self.run_error,
