@@ -2,10 +2,10 @@
 
 import math
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
-from typing import Any
+from typing import Any, SupportsFloat
 
 from .errors import QuorumError
 
@@ -125,6 +125,12 @@ def _counts_of(text: str) -> dict[str, int]:
     for element, number in re.findall(r"([A-Z][a-z]?)(\d*)", text):
         counts[element] = counts.get(element, 0) + int(number or 1)
     return counts
+
+
+def _format_formula(amounts: Mapping[str, SupportsFloat]) -> str:
+    """Write a formula such as Al0.3CoNi2, with at most five decimals."""
+    numbers = {x: f"{float(n):.5f}".rstrip("0").rstrip(".") for x, n in amounts.items()}
+    return "".join(x if number == "1" else x + number for x, number in numbers.items())
 
 
 @cache

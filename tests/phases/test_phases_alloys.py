@@ -11,6 +11,7 @@ import pytest
 from ase import Atoms
 from ase.build import bulk
 from ase.neighborlist import neighbor_list
+from ase.spacegroup import crystal
 from made_up_phases import Alone, K, rms, use
 from mpi4py import MPI
 from scipy.special import xlogy
@@ -222,3 +223,20 @@ def test_rounding_must_not_charge_the_box(tmp_path):
     path.write_text(path.read_text().replace("[state]", 'atom_style = "charge"\n[state]'))
     with pytest.raises(QuorumError, match="changes its charge"):
         run(str(path), MPI.COMM_WORLD)
+
+
+@pytest.mark.slow
+def test_one_element_on_two_sublattices_has_their_ideal_entropy(tmp_path):
+    """Of the corners of γ′, 40 % have the element of the faces. 27 corners round that."""
+    sites = [(0, 0, 0), (0, 0, 0), (0, 0.5, 0.5)]
+    cell = {"spacegroup": 221, "cellpar": [3.6] * 3 + [90] * 3, "onduplicates": "keep"}
+    crystal(["Al", "Ni", "Ni"], sites, occupancies=[0.6, 0.4, 1], **cell).write(tmp_path / "x.cif")
+    lines = alloy("fcc", "Ni"), 'x = { file = "../x.cif", formula = "Ni0.85Al0.15" }'
+    pure, mixed = (
+        diagram_of(write(tmp_path / str(k), x, more="[run]\natoms = 100")).free_energy("x", 900)
+        for k, x in enumerate(lines)
+    )
+    exact_eV = K * 900 * (xlogy(0.6, 0.6) + xlogy(0.4, 0.4)) / 4
+    error_eV = np.hypot(pure.sampling_error, mixed.sampling_error)
+    assert abs(mixed.mean - pure.mean - exact_eV) < 3 * error_eV < 0.005
+    assert mixed.verdict == "ok"

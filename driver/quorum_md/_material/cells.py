@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -15,11 +15,12 @@ from ase.symbols import string2symbols
 
 from .. import elements
 from .._reasons import Problem
-from ..elements import _counts_of
+from ..elements import _counts_of, _format_formula
 from ..errors import QuorumError, warn
 from ..neighbours import NeighborList, periodic_box
 from ..structures.read import _read_sites
 from ..toml_input import InputFile
+from .composition import read_atomic_fractions
 
 # lattices of two elements
 COMPOUNDS = ("zincblende", "rocksalt", "cesiumchloride", "fluorite", "wurtzite")
@@ -99,6 +100,14 @@ def _order_for_fluorite(formula: str) -> str:
     return "".join(sorted(symbols, key=counts.__getitem__))
 
 
+def correct_former_formula(structure: str, formula: str) -> str:
+    """Return SiMg2 for Mg2Si as fluorite, which had wrong sites up to 0.3.0; "" for any other."""
+    counts = _counts_of(formula)
+    if structure != "fluorite" or [*counts.values()] != [2, 1]:
+        return ""
+    return _format_formula(dict(reversed(counts.items())))
+
+
 def sites_of(atoms: Atoms) -> Atoms:
     """A periodic copy with nothing but elements, positions and cell."""
     return Atoms(atoms.numbers, atoms.positions, cell=atoms.cell, pbc=True)
@@ -140,7 +149,11 @@ def check_melt(file: InputFile[Any], table: str, crystal: Atoms) -> None:
         return
     own = Counter(crystal.symbols)
     with suppress(QuorumError):
-        counts = _counts_of(elements.formula(formula, len(own) == 1))
+        counts: Mapping[str, float]
+        if "%" in formula:
+            counts = read_atomic_fractions(formula)
+        else:
+            counts = _counts_of(elements.formula(formula, len(own) == 1))
         wanted = {x: len(crystal) * n / max(1, sum(counts.values())) for x, n in counts.items()}
         if own.keys() == wanted.keys() and all(abs(own[x] - wanted[x]) < 1 for x in own):
             return

@@ -19,8 +19,9 @@ from .._remedies import Remedy, worded
 from ..elements import _counts_of
 from ..errors import QuorumError, warn
 from ..structures import _ice
+from ..structures._sublattices import find_sublattices
 from ..structures._supercells import barely_repeated, repeated
-from ._alloy.formula import is_plain, sites_in, whole_counts
+from ._alloy.formula import is_plain, merged, sites_in, whole_counts
 from ._alloy.sites import Alloy, arrangements, occupied, on_cell, on_lattice, symbols_of
 from ._input import ICES, PhasesFile, PhaseTable
 from ._molecular.molecules import (
@@ -52,34 +53,37 @@ def crystal_of(file: PhasesFile, name: str, table: PhaseTable) -> Phase:
         atoms = repeated(unit, table.atoms or file.settings.run.least_atoms)
         counts = _counts_of(table.formula or unit.get_chemical_formula())
         if alloy:
-            atoms = next(arrangements(occupied(atoms, alloy.sites), alloy, file.settings.run.seed))
+            atoms = next(arrangements(occupied(atoms, alloy), alloy, file.settings.run.seed))
             counts = whole_counts(alloy.sites)
     except QuorumError as error:
         raise file.error("phases", f"{name}: {error}") from error
-    freedom = "volume" if table.hold_shape else freedom_of(unit)
-    return _at_its_volume(
-        file, Phase(name, table, atoms, unit, freedom, counts, (), molecule, of_file, alloy)
-    )
+    phase = Phase(name, table, atoms, unit, "volume", counts, (), molecule, of_file, alloy)
+    if not table.hold_shape:
+        phase = replace(phase, freedom=freedom_of(phase.lattice))
+    return _at_its_volume(file, phase)
 
 
 def tight_box(crystal: Phase, n_atoms: int) -> Atoms:
     """The sites of a crystal in the smallest box of `n_atoms` or more, whose edges may differ."""
     atoms = barely_repeated(crystal.unit, n_atoms)
-    return occupied(atoms, crystal.alloy.sites) if crystal.alloy else atoms
+    return occupied(atoms, crystal.alloy) if crystal.alloy else atoms
 
 
 def _unit_of(table: PhaseTable, of_file: Atoms | None) -> tuple[Atoms, Alloy | None]:
     """The cell that a crystal repeats, and the alloy on its sites if it is one."""
     if not table.is_alloy:
         return _unit_of_file(of_file, table) if of_file else _named_unit(table), None
+    is_quenched = table.order != "equilibrium"
     if of_file:
-        unit, sites = on_cell(_unit_of_file(of_file, table), table.formula)
+        cell = _unit_of_file(of_file, table)
+        unit, alloy = on_cell(cell, find_sublattices(of_file), table.formula, is_quenched)
     else:
         unit, sites = on_lattice(table.structure, table.formula, table.lattice_A, table.c_A)
-    if not (alloy := Alloy(tuple(sites), table.order != "equilibrium")).groups:
+        alloy = Alloy(tuple(sites), is_quenched)
+    if not alloy.groups:
         raise QuorumError(
             f'formula: "{table.formula}" has no elements that share a site; put them into '
-            "parentheses, or leave the formula out"
+            "parentheses, or give an ordered cell without a formula"
         )
     return unit, alloy
 
@@ -124,9 +128,7 @@ def _named_unit(table: PhaseTable) -> Atoms:
 
 
 def _cell_of_file(file: PhasesFile, table: PhaseTable) -> Atoms:
-    with worded(
-        {Remedy.MIXED_SITES: "give an ordered cell, or the formula of the alloy beside the file"}
-    ):
+    with worded({Remedy.MIXED_SITES: "give an ordered cell, or that formula beside the file"}):
         return read_cell(file, table.file, bool(table.formula))
 
 
@@ -139,9 +141,11 @@ def _unit_of_file(atoms: Atoms, table: PhaseTable) -> Atoms:
         cell = atoms.cell.array  # with the user's order of the axes
     unit = Atoms(atoms.symbols, atoms.positions, cell=cell * np.sign(np.linalg.det(cell)), pbc=True)
     if table.fractions:
-        if len(set(unit.numbers)) > 1:
-            text = f"{where}: got {unit.get_chemical_formula()}, but a solution mixes on all sites"
+        sublattices = find_sublattices(atoms)
+        if len(sublattices.occupancies) > 1:
+            text = f"{where}: got {sublattices}, but a solution mixes on all sites"
             raise QuorumError(f"{text}; give a cell of one element, or no formula and fractions")
+        unit.numbers[:] = unit.numbers[0]  # of equal occupancies, ASE takes either element
     elif table.residual_entropy_k is None and not table.is_alloy and is_disordered(unit):
         raise QuorumError(
             f"{where}: is disordered, and the dynamics keep this one arrangement; for the random "
@@ -158,6 +162,7 @@ def melt_of(file: PhasesFile, name: str, table: PhaseTable, crystals: list[Phase
     freedom = "fixed" if file.settings.state.volume_A3 else "volume"
     if not table.fractions:
         counts = _as_in_a_crystal(name, counts, [x for x in crystals if not x.alloy])
+        counts = _as_in_occupancies(counts, crystals)
     melt = Phase(name, table, Atoms(), Atoms(), freedom, counts)
     if table.molecular:
         return _molecular_melt(file, melt, n_atoms)
@@ -178,9 +183,10 @@ def _box_of_melt(melt: Phase, crystal: Phase | None, n_atoms: int) -> tuple[Atom
     if crystal and not crystal.alloy:
         return repeated(crystal.unit, n_atoms), None
     if crystal and crystal.alloy and len(crystal.alloy.sites) > 1:
-        alloy = Alloy(crystal.alloy.sites)
-        box = occupied(repeated(crystal.unit, n_atoms), alloy.sites)
-        return next(arrangements(box, alloy, 0)), alloy
+        alloy = crystal.alloy
+        box = occupied(repeated(crystal.unit, n_atoms), alloy)
+        sites = (merged(alloy.sites),) if alloy.sites_of_cell else alloy.sites
+        return next(arrangements(box, alloy, 0)), Alloy(sites)
     if "(" in melt.table.melt and not crystal:
         raise QuorumError(
             f'melt: "{melt.table.melt}" has parentheses, but no crystal has this composition; give '
@@ -206,6 +212,15 @@ def _as_in_a_crystal(name: str, counts: dict[str, int], crystals: list[Phase]) -
                 formula = crystal.unit.get_chemical_formula()
                 warn(f"{name}: takes the composition of {crystal.name}, {formula}")
                 return dict(crystal.counts)
+    return counts
+
+
+def _as_in_occupancies(counts: dict[str, int], crystals: list[Phase]) -> dict[str, int]:
+    """The atoms of a melt's formula, or those of a CIF whose occupancies that formula rounds."""
+    reduced = whole_counts([{element: Fraction(n) for element, n in counts.items()}])
+    for crystal in (x for x in crystals if x.alloy and x.counts != reduced):
+        if whole_counts(sites_in(crystal.table.formula)) == reduced:
+            return dict(crystal.counts)
     return counts
 
 

@@ -15,7 +15,7 @@ from .._material.symmetry import is_disordered
 from ..arrays import Array
 from ..files import _fingerprint
 from ..structures import _ice
-from ._alloy.sites import Alloy, transmutations
+from ._alloy.sites import Alloy, Transmutation, transmutations
 from ._input import ICES, PhaseTable
 from ._molecular.molecules import Molecule
 
@@ -58,6 +58,11 @@ class Phase:
         """True for an alloy whose atoms are exchanged, to bring their order to equilibrium."""
         return self.table.order == "equilibrium"
 
+    @property
+    def has_split_element(self) -> bool:
+        """True for an alloy that has an element on several sublattices."""
+        return self.alloy is not None and bool(self.alloy.sites_of_cell)
+
     @cached_property
     def is_one_arrangement(self) -> bool:
         """True for a file of an alloy that is to stand for all its arrangements."""
@@ -65,7 +70,7 @@ class Phase:
         return bool(has_entropy) and is_disordered(self.unit)
 
     @cached_property
-    def transmutations(self) -> list[tuple[str, str, float]]:
+    def transmutations(self) -> list[Transmutation]:
         """The changes that lead from the atoms of the box to the fractions of the formula."""
         return transmutations(self.atoms, self.alloy, self.composition) if self.alloy else []
 
@@ -130,6 +135,17 @@ class Phase:
             keys += " and hold_shape = true"
         return f"it may last longer with {keys} in its line, under a new name"
 
+    @property
+    def former_fault(self) -> str:
+        """How releases up to 0.3.0 may have built another crystal from the same line; or ""."""
+        sites = self.alloy.sites if self.alloy else ()
+        sizes = [sum(site.values()) for site in sites] or [*self.counts.values()]
+        if self.table.structure == "fluorite" and sizes[0] > sizes[-1]:
+            return "up to 0.3.0, an antifluorite had its atoms on the wrong sites"
+        if self.of_file and "occupancy" in self.of_file.info and len(sites) > 1:
+            return "up to 0.3.0, the occupancies of a CIF were ignored"
+        return ""
+
     def composition_at(self, x: Array) -> dict[str, Array]:
         """Fraction of each element at the fractions x."""
         if self.is_solution:
@@ -142,7 +158,11 @@ class Phase:
         shape = self.atoms.cell.array / self.atoms.get_volume() ** (1 / 3)
         held = np.round(shape + 1e-6, 3).tolist() if self.freedom in ("fixed", "volume") else None
         symbols = self.axis if self.is_solution else self.atoms.get_chemical_symbols()
-        alloy = [self.finds_order, sorted(self.counts.items())] if self.alloy else []
+        alloy: list[object] = [self.finds_order, sorted(self.counts.items())] if self.alloy else []
+        if self.alloy and self.alloy.sites_of_cell:
+            alloy.append(
+                [(x, str(n)) for site in self.alloy.sites for x, n in sorted(site.items())]
+            )
         return _fingerprint((self.is_melt, symbols, places, self.freedom, held, *alloy), 12)
 
     @property
@@ -151,4 +171,7 @@ class Phase:
 
         The cell of an alloy has one element for each kind of site.
         """
+        if self.alloy and self.alloy.sites_of_cell:  # two sublattices may have one main element
+            numbers = np.add(self.alloy.sites_of_cell, 1)
+            return Atoms(numbers, self.unit.positions, cell=self.unit.cell, pbc=True)
         return self.unit[::3] if self.table.structure in ICES else self.unit

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from ..elements import ISOTOPES_DA, _set_isotopes, symbol
+from ..elements import ISOTOPES_DA, _set_isotopes, atomic_number, symbol
 from ..errors import QuorumError, warn
 from ..text import PathLike
 
@@ -36,6 +36,9 @@ _SUFFIX = re.compile(r"(?i)\s*(?::|\(?\s*origin\D*)\s*([12HR])\)?$|(?<=\S)\s*(?-
 _FORMER_NAMES = {"abm2": "aem2", "aba2": "aea2", "cmca": "cmce", "cmma": "cmme", "ccca": "ccce"}
 _SAME_SITE_A = 0.1  # images of a site within this distance differ by the rounding of its numbers
 _ASE_MERGES = 9e-4  # difference of fractional coordinates below which ASE sees one site
+_OCCUPANCY = "_atom_site_occupancy"
+_SHARE = r"(?P<share>[01]?\.\d+)(?:\(\d+\))?"
+_ELEMENT = "(?P<element>[A-Z][a-z]?)"
 _LIST = "list its symmetry operations, or write all atoms in P 1"
 
 
@@ -57,6 +60,7 @@ def _structure(tags: Tags, path: PathLike) -> Atoms:
     """The atoms of a block. Of two origins that it leaves open, its formula chooses one."""
     from ase.spacegroup.spacegroup import parse_sitesym
 
+    tags = _split_shared_sites(tags, path)
     listed = _first(tags, _OPERATIONS)
     if listed or "_cell_length_a" not in tags:
         operations = [parse_sitesym(np.atleast_1d(listed or "x,y,z").tolist())]
@@ -165,6 +169,47 @@ def _settings(tags: Tags, path: PathLike) -> list[int]:
 # --- Atoms ----------------------------------------------------------------------------------------
 
 
+def _split_shared_sites(tags: Tags, path: PathLike) -> Tags:
+    """Give each element of a site such as '0.7Cu + 0.3Ni' a row of its own, with its occupancy."""
+    names = tags.get("_atom_site_type_symbol") or tags["_atom_site_label"]
+    shares = [_read_shares(str(name), path) for name in names]
+    if not any(shares):
+        return tags
+    stated = [1.0 if x in ("?", ".") else x for x in tags.get(_OCCUPANCY, ["?"] * len(names))]
+    if "_atom_site_type_symbol" not in tags:
+        names = [*map(_element, names)]
+    rows = [
+        (k, element, stated[k] * share)
+        for k, name in enumerate(names)
+        for element, share in (shares[k] or {name: 1.0}).items()
+    ]
+    columns = {
+        key: [column[k] for k, _, _ in rows]
+        for key, column in tags.items()
+        if key.startswith("_atom_site_") and isinstance(column, list) and len(column) == len(names)
+    }
+    columns["_atom_site_type_symbol"] = [element for _, element, _ in rows]
+    columns[_OCCUPANCY] = [share for _, _, share in rows]
+    return tags | columns
+
+
+def _read_shares(name: str, path: PathLike) -> dict[str, float]:
+    """Read the occupancies in the name of a site, '0.7Cu + 0.3Ni' or Cu0.7Ni0.3; empty if none."""
+    text = re.sub(r"[\s+,/]", "", name)
+    # a single number behind an element is a charge or a label
+    for term, least in ((_SHARE + _ELEMENT, 1), (_ELEMENT + _SHARE, 2)):
+        terms = [*re.finditer(term, text)]
+        if len(terms) >= least and "".join(x[0] for x in terms) == text:
+            return {x["element"]: float(x["share"]) for x in terms}
+    elements = {x for x in map(_element, re.split("[+,/]", name)) if atomic_number(x)}
+    if len(elements) > 1:
+        raise QuorumError(
+            f"{path}: the site {name!r:.40} has several elements, expected their shares as in "
+            f"'0.7Cu + 0.3Ni'; give each a row with its {_OCCUPANCY}"
+        )
+    return {}
+
+
 def _placed(tags: Tags, rotations: Any, translations: Any) -> Atoms:
     """All images of the sites of a block under some operations."""
     from ase.io.cif import CIFBlock
@@ -195,7 +240,9 @@ def _placed(tags: Tags, rotations: Any, translations: Any) -> Atoms:
         rotations=rotations,
         translations=translations,
     )
-    shares = tags.get("_atom_site_occupancy")
+    shares = tags.get(_OCCUPANCY)
+    if not shares and len(np.unique(sites.positions, axis=0)) < len(sites):
+        shares = [1.0] * len(sites)  # the default; without it ASE drops all but one element there
     shares = shares and [1.0 if share in ("?", ".") else share for share in shares]
     atoms: Atoms = crystal(sites, spacegroup=group, occupancies=shares, onduplicates="keep")
     return atoms

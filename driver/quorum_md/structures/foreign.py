@@ -13,7 +13,14 @@ import numpy as np
 
 from .._limits import ATOM_TYPES, at_most
 from .._remedies import Remedy
-from ..elements import _set_isotopes, atomic_number, element_of_mass, spelled, symbol
+from ..elements import (
+    _format_formula,
+    _set_isotopes,
+    atomic_number,
+    element_of_mass,
+    spelled,
+    symbol,
+)
 from ..errors import QuorumError, warn
 from ..text import PathLike, open_text, plain_file
 from ..units import LAMMPS_UNITS
@@ -21,6 +28,7 @@ from ._cif import read_cif
 from ._dft_outputs import DFT_FORMATS, read_dft_output, read_without_ase
 from ._dpdata import dpdata_format, read_with_dpdata
 from ._pdb import read_pdb
+from ._sublattices import find_sublattices
 from ._training_sets import IS_ML_AB, IS_MTP, read_ml_ab, read_mtp
 from .formats import Unusable
 
@@ -178,11 +186,14 @@ def _check_sites(atoms: Atoms, path: PathLike, may_mix: bool = False) -> None:
     ASE puts one of the elements there.
     """
     sites = atoms.info.get("occupancy")
-    for parts in sites.values() if isinstance(sites, dict) else ():
+    for written in sites.values() if isinstance(sites, dict) else ():
+        parts = {name: share for name, share in written.items() if share} or written
         is_full = abs(sum(parts.values()) - 1) <= 0.0101
         if not is_full or (len(parts) > 1 and not may_mix):
             shares = ", ".join(f"{name} {share:g}" for name, share in parts.items())
             advice = Remedy.MIXED_SITES if is_full else "give a cell with its vacancies in place"
+            if is_full:
+                shares += f" (the cell is {_format_formula(find_sublattices(atoms).amounts)})"
             raise QuorumError(
                 f"{path}: a site has the occupancy {shares}, expected one element at each site; "
                 f"{advice}"

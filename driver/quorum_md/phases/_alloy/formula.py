@@ -22,6 +22,11 @@ def is_plain(text: str) -> bool:
     return not set(text) & set(".(),")
 
 
+def is_one_parenthesis(text: str) -> bool:
+    """True for a formula such as (Ni3Al), which states that all its elements share all sites."""
+    return bool(re.fullmatch(rf"\([^()]+\){_NUMBER}", text))
+
+
 def sites_in(text: str) -> list[Site]:
     """The kinds of sites of a formula; raises `QuorumError` if it is none.
 
@@ -60,7 +65,10 @@ def total_of(site: Site) -> Fraction:
 
 def merged(sites: Iterable[Site]) -> Site:
     """All elements on one kind of site."""
-    return {element: n for site in sites for element, n in site.items()}
+    amounts: Site = {}
+    for site in sites:
+        amounts |= {element: amounts.get(element, 0) + n for element, n in site.items()}
+    return amounts
 
 
 def whole_counts(sites: Iterable[Site]) -> dict[str, int]:

@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from ..._material.composition import Composition
 from ...averages._result import Result
 from ...averages.verdict import worst
 from ...figures import DARK, plain
 from ...figures._colors import error_bands
 from .._boundaries.melting_range import MeltingRange
 from .._landscape import Landscape
+from .._phase import Phase
 from .._system import System
 from .additions import Table
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
+
+_CONVERTED = (0.1, 0.25, 0.5, 0.75, 0.9)  # fractions x of a T–x diagram that a note gives in wt%
 
 
 def alloy_tables(diagram: Landscape, cells: Callable[[Result], list[str]]) -> Iterator[Table]:
@@ -42,23 +46,70 @@ def alloy_tables(diagram: Landscape, cells: Callable[[Result], list[str]]) -> It
         yield [head, *rows], [[] for _ in rows]
 
 
+def _find_composition(system: System, phase: Phase) -> Composition | None:
+    """The composition of a solid or molten alloy; None for an element, compound or solution."""
+    if phase.is_solution or phase.molecule or len(phase.counts) < 2:
+        return None
+    if not phase.is_melt:
+        if phase.alloy:
+            return Composition(phase.alloy.sites)
+        return Composition([phase.counts], has_sites=False) if phase.is_one_arrangement else None
+    crystals = [x for x in system.phases if not x.is_melt and x.composition == phase.composition]
+    if crystals and not any(_find_composition(system, x) for x in crystals):
+        return None
+    return Composition([phase.counts], has_sites=False)
+
+
+def alloy_numbers(system: System, phase: Phase) -> dict[str, Any] | None:
+    """The composition of a phase for JSON; None unless it is an alloy of one composition."""
+    composition = _find_composition(system, phase)
+    return composition.numbers() if composition else None
+
+
+def describe_compositions(system: System) -> Iterator[str]:
+    """Write the atomic and weight per cent of each alloy, and which elements share a site."""
+    shown = []
+    for phase in sorted(system.phases, key=lambda x: x.is_melt):
+        composition = _find_composition(system, phase)
+        if composition and not (phase.is_melt and phase.composition in shown):
+            shown.append(phase.composition)
+            yield composition.describe(phase.name)
+    if system.axis:
+        first, second = system.axis
+        percents = (Composition([{first: 1 - x, second: x}]).weight_percent for x in _CONVERTED)
+        weights = ", ".join(f"{x[second]:.3g}" for x in percents)
+        note = f"x counts atoms: {', '.join(map(str, _CONVERTED))} are {weights} wt% of {second}"
+        solutions = ", ".join(x.name for x in system.phases if x.is_solution and not x.is_melt)
+        yield f"{note}; both elements share all sites of {solutions}" if solutions else note
+
+
+def _describe_order(phase: Phase) -> str:
+    if phase.finds_order:
+        return "has its order in equilibrium"
+    has_sublattices = phase.alloy and len(phase.alloy.sites) > 1
+    return "is random within each sublattice" if has_sublattices else "is the random alloy"
+
+
 def box_notes(system: System) -> Iterator[str]:
-    """For each alloy, what its box stands for."""
+    """For each alloy, its composition and what its box stands for."""
+    yield from describe_compositions(system)
     for phase in (x for x in system.phases if x.alloy):
-        kind = "has its order in equilibrium" if phase.finds_order else "is the random alloy"
+        kind = _describe_order(phase)
         start = f"the box of {phase.name}" if phase.is_melt else f"{phase.name} {kind}; its box"
         rounding = ", and is corrected to the fractions of its formula" * bool(phase.transmutations)
         yield f"{start} has {phase.atoms.get_chemical_formula()}{rounding}"
 
 
 def alloy_notes(diagram: Landscape) -> Iterator[str]:
-    """Remarks on random alloys, and on T₀."""
+    """Remarks on compositions, on random alloys, and on T₀."""
+    yield from describe_compositions(diagram.system)
     for survey in (x for x in diagram.surveys if x.phase.is_quenched and x.anchors):
         n_periods = sum(x.n_periods for x in survey.anchors.values())
         scatter_meV = 1e3 * survey.scatter_eV
         yield (
-            f"{survey.phase.name} is the random alloy: G has the ideal entropy of mixing, and is "
-            f"the mean of {n_periods} arrangements, which scatter by {scatter_meV:.2g} meV"
+            f"{survey.phase.name} {_describe_order(survey.phase)}: G has the ideal entropy of "
+            f"mixing, and is the mean of {n_periods} arrangements, which scatter by "
+            f"{scatter_meV:.2g} meV"
         )
     if any(x.is_t0 for x in diagram.transitions):
         note = "at T₀ two phases of the same composition have the same G"
