@@ -30,6 +30,7 @@ from ._input import (
     read_phases,
 )
 from ._landscape import Landscape, read_landscape, responses_of
+from ._output.alloys import describe_compositions
 from ._output.figure import draw_boundaries, draw_committee, draw_invariants, figure, write_values
 from ._output.report import (
     describe,
@@ -90,6 +91,7 @@ __all__ = [
     "common_mass_Da",
     "crossing_beyond",
     "describe",
+    "describe_compositions",
     "draw_boundaries",
     "draw_committee",
     "draw_invariants",

@@ -9,6 +9,7 @@ from typing import Annotated
 from .. import _limits
 from .._limits import at_most
 from .._material.cells import COMPOUNDS, PHASE_NAME
+from .._material.composition import to_atomic_formula
 from .._material.potential import PotentialTable
 from ..checks import at_least, duration_s, expect, one_of
 from ..elements import _counts_of, formula
@@ -31,7 +32,7 @@ class PhaseTable:
     # or ice-Ih or ice-Ic, with disordered protons and their entropy
     structure: Annotated[str, str.lower] = ""
     # chemical formula of that lattice, "Cu" or "GaAs"; or of an alloy on it or on the sites of a
-    # file: "NbMoTaW", "Al0.3CoCrFeNi", "(TiZr)C"
+    # file: "NbMoTaW", "Al0.3CoCrFeNi", "(TiZr)C". Numbers count atoms, except in "Ti-6Al-4V wt%"
     formula: str = ""
     file: FilePath = ""  # file of one cell with ideal sites, in any format of ASE
     melt: str = ""  # chemical formula of a melt
@@ -103,7 +104,9 @@ class PhaseTable:
         is_single = bool(self.structure) and self.structure not in (*COMPOUNDS, *ICES)
         text = getattr(self, key)
         try:
+            text = to_atomic_formula(text)
             if not is_plain(text):
+                object.__setattr__(self, key, text)
                 sites_in(text)
                 good = not (self.fractions or self.molecular)
                 expect(good, "fractions and molecular", text, "a formula of whole numbers")

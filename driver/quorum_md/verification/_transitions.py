@@ -11,7 +11,13 @@ from ase import Atoms
 from .._reasons import Kind, Problem, kind_of
 from ..errors import QuorumError, progress
 from ..phases import Transition
-from ..phases._inner import Landscape, first_jobs, kelvins_of_table, read_landscape
+from ..phases._inner import (
+    Landscape,
+    describe_compositions,
+    first_jobs,
+    kelvins_of_table,
+    read_landscape,
+)
 from ..tables import PathLike
 from ._boundaries import Boundary, Moved, boundaries_of, moved
 from ._cells import Tell, UselessCells, folder_of_cells
@@ -126,7 +132,8 @@ def _check_alloys(diagram: Landscape, starts: Mapping[str, Start]) -> None:
         "verify free_energy of a run of each phase, all with the same atoms, and divide their "
         "difference by Δs"
     )
-    if other := [x.name for x in alloys if x.finds_order or x.axis]:
+    other = [x.name for x in alloys if x.finds_order or x.axis or x.has_split_element]
+    if other:
         raise NoCells(Problem(f"the alloy {other[0]} has no small cells", advice, path))
     # the zeros of energy of DFT cancel only between cells of one composition
     formulas = {x.atoms.get_chemical_formula(empirical=True) for x in starts.values()}
@@ -225,7 +232,7 @@ class DiagramStudy:
     def _notes(self, results: dict[str, Verified]) -> list[str]:
         """Sentences on what is not verified, and on transitions that change their order."""
         diagram = self.cells.diagram
-        notes = [*dict.fromkeys(self.left_out)]
+        notes = [*dict.fromkeys(self.left_out), *describe_compositions(diagram.system)]
         if self._critical and not self._has_tie_lines:
             notes.append("a critical point is not verified; leave out --no-tie-lines")
         if others := sorted(set(diagram.phases) - {place.phase for place in self.samples}):

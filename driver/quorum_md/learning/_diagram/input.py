@@ -242,6 +242,9 @@ def system_for(file: DiagramFile) -> System:
     if system.axis and (alloys := [x.name for x in system.phases if x.alloy]):
         fact = f"{alloys[0]}: an alloy of one composition in a T–x diagram is not verified"
         raise file.error("phases", f"{fact}; give it fractions, or an ordered cell as a file")
+    for phase in (x for x in system.phases if x.has_split_element):
+        fact = f"{phase.name}: an alloy with an element on several sublattices is not verified"
+        raise file.error("phases", f"{fact}; give an ordered cell, or [potential] without [dft]")
     return system
 
 

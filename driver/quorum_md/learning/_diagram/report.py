@@ -15,7 +15,7 @@ from ...errors import QuorumError, few
 from ...figures import DARK
 from ...figures.draw import mark_verdicts
 from ...files import STOPPED
-from ...phases._inner import draw_committee, kelvins_of_json, write_values
+from ...phases._inner import describe_compositions, draw_committee, kelvins_of_json, write_values
 from ...phases._inner import figure as figure_of_diagram
 from ...phases._inner import numbers as numbers_of_diagram
 from ...toml_input import _check_all_keys
@@ -99,7 +99,11 @@ def _check_input(file: DiagramFile, tell: Tell) -> int:
     tell("\n".join(aligned([["phase", "atoms in its runs", "in a cell for DFT"], *rows])))
     if not (dft.atoms or state.n_atoms):
         tell("the cells get twice as many atoms if a calculation is quick")
-    for sentence in [*describe_coverage(loop.reference), *_outdated(loop)]:
+    for sentence in [
+        *describe_compositions(system),
+        *describe_coverage(loop.reference),
+        *_outdated(loop),
+    ]:
         tell(sentence)
     tell(
         f"budget: {loop.labels.n_done} of {dft.calculations} calculations are done; a diagram "
@@ -155,6 +159,7 @@ def notes_on(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
     """Remarks on the results that change no verdict."""
     diagram = verified.diagram
     notes = [f"x is the fraction of {diagram.system.axis[1]}"] if diagram.system.axis else []
+    notes += describe_compositions(diagram.system)
     if loop.is_done and (number := loop.state.n_verified) < len(loop.state.rounds):
         notes.append(f"the values are of round {number}, as later fits gave no valid result")
     points: list[Any] = [x.of_model for _, x in verified.titled()]

@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 from ..._material.cells import COMPOUNDS
+from ..._material.composition import is_in_percent
 from ..._material.potential import PotentialTable
 from ...errors import QuorumError
 from ...phases._inner import PhasesInput, PhaseTable, StateTable, entries_of, system_of
@@ -27,7 +28,7 @@ def for_formula(template: str, formula: str, structure: str, has_k_points: bool)
             for name, x in _phases(formula, structure).items()
         ]
         return re.sub(r"(?s)\[search\].*?\n\n", "\n".join(["[phases]", *lines, "\n"]), template)
-    if not any(prototypes_of(elements_in(formula))):
+    if is_in_percent(formula) or not any(prototypes_of(elements_in(formula))):
         raise QuorumError(
             f"formula: no prototype fits {formula}; for a random alloy add --structure fcc, or "
             "take another formula and put your cell into [phases]"
@@ -37,7 +38,7 @@ def for_formula(template: str, formula: str, structure: str, has_k_points: bool)
 
 def _phases(formula: str, structure: str) -> dict[str, PhaseTable]:
     """A lattice with its melt; for "Cu-Ag" at all compositions."""
-    fractions = (0.0, 1.0) if "-" in formula else ()
+    fractions = (0.0, 1.0) if "-" in formula and not is_in_percent(formula) else ()
     text = "".join(elements_in(formula)) if fractions else formula
     if fractions and structure in COMPOUNDS:
         raise QuorumError(f"structure: {structure} is no solution; give the formula of a compound")

@@ -40,7 +40,7 @@ from .additions import (
     advice_on_nuclei,
     left_to_add,
 )
-from .alloys import alloy_notes, alloy_shortfalls, alloy_tables, box_notes
+from .alloys import alloy_notes, alloy_numbers, alloy_shortfalls, alloy_tables, box_notes
 
 _ROOM = 0.5  # part of a goal that the box may take, and the time step too
 _N_ROWS = 5  # of the tables of stable phases and of tie lines
@@ -538,6 +538,7 @@ def _phase_numbers(diagram: Landscape, survey: Survey) -> dict[str, Any]:
     size = survey.phase.size
     return {
         "n_atoms": survey.phase.n_atoms,
+        "alloy": alloy_numbers(diagram.system, survey.phase),
         "folder": survey.store.path.name,
         "n_molecules": survey.phase.n_atoms // size if size > 1 else None,
         "steps": survey.steps,

@@ -112,7 +112,7 @@ def _check_charges(box: Box) -> None:
     if potential.table.atom_style != "charge":
         return
     own_e = {box.bench.symbols_of(np.array([k]))[0]: x for k, x in box.charges_e().items()}
-    if any(own_e[old] != own_e[new] for old, new, _ in phase.transmutations):
+    if any(own_e[old] != own_e[new] for old, new, *_ in phase.transmutations):
         raise QuorumError(
             f"{phase.name}: its box {phase.atoms.get_chemical_formula()} rounds the formula, which "
             "changes its charge; give fractions or atoms with which all numbers are whole"

@@ -114,9 +114,9 @@ def _attempt(
 def _transmutations_eV(box: Box) -> Array:
     """(transmutations, 2, 2) mean energy and its variance for each, forward and backward."""
     found = []
-    for *elements, _ in box.bench.store.phase.transmutations:
+    for *elements, atoms, _ in box.bench.store.phase.transmutations:
         old, new = box.bench.types_of(elements).tolist()
-        both = [changes_eV(box, *pair, _N_CHANGED) for pair in ((old, new), (new, old))]
+        both = [changes_eV(box, *pair, _N_CHANGED, atoms) for pair in ((old, new), (new, old))]
         # an element may have a single atom
         variance = max((x.var(ddof=1) for x in both if len(x) > 1), default=1.0)
         found.append([(x.mean(), variance / len(x)) for x in both])

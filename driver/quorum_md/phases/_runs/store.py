@@ -97,6 +97,8 @@ class Store:
                 is_plain = isinstance(value, int | float)
                 was = f"{key} {stored.get(key)}, not {value}" if is_plain else f"another {key}"
                 was += ", formula or order" * (key == "structure" and self.phase.alloy is not None)
+                if key == "structure" and self.phase.former_fault:
+                    was += f" ({self.phase.former_fault})"
                 cure = "give the phase a new name" if key in ("atoms", "structure") else cure
                 changed = "the potential" if key == "potential" else self._input
                 raise QuorumError(

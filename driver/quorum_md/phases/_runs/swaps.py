@@ -74,10 +74,13 @@ def _has_partial_style(potential: ForceField, types: list[int]) -> bool:
     return any(len(pairs) < n_pairs for pairs in pairs_of.values())
 
 
-def changes_eV(box: Box, old: int, new: int, n_atoms: int) -> Array:
+def changes_eV(box: Box, old: int, new: int, n_atoms: int, among: Integers | None = None) -> Array:
     """The energies of giving single atoms of one type another, for the first `n_atoms` of them."""
     energy_eV, found = box.set_up(), []
-    for atom in np.flatnonzero(box.look()[0].types == old)[:n_atoms] + 1:
+    atoms = np.flatnonzero(box.look()[0].types == old)
+    if among is not None:  # the indices of one sublattice
+        atoms = np.intersect1d(atoms, among)
+    for atom in atoms[:n_atoms] + 1:
         box.do(f"set atom {atom} type {new}")
         found.append(box.set_up() - energy_eV)
         box.do(f"set atom {atom} type {old}")
