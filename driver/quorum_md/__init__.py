@@ -20,8 +20,9 @@ if TYPE_CHECKING:
     from .analysis.select import select_frames
     from .analysis.transport import transport_of
     from .averages import Result, reweight
-    from .errors import QuorumError
-    from .learning import learn
+    from .diagram import Diagram
+    from .errors import QuorumError, UnfinishedError
+    from .learning import learn, phase_diagram
     from .models import load_potential
     from .models.calibrate import calibrate
     from .models.density.fit import fit_potential
@@ -31,10 +32,11 @@ if TYPE_CHECKING:
 _MODULES = {
     **dict.fromkeys(("average", "averages_of", "combine", "load_runs", "locate"), "analysis"),
     **dict.fromkeys(("Result", "reweight"), "averages"),
-    "QuorumError": "errors",
+    **dict.fromkeys(("QuorumError", "UnfinishedError"), "errors"),
+    **dict.fromkeys(("learn", "phase_diagram"), "learning"),
+    "Diagram": "diagram",
     "calibrate": "models.calibrate",
     "fit_potential": "models.density.fit",
-    "learn": "learning",
     "load_potential": "models",
     "score": "analysis.score",
     "select_frames": "analysis.select",
@@ -43,8 +45,10 @@ _MODULES = {
     "verify": "verification",
 }
 __all__ = [
+    "Diagram",
     "QuorumError",
     "Result",
+    "UnfinishedError",
     "average",
     "averages_of",
     "calibrate",
@@ -54,6 +58,7 @@ __all__ = [
     "load_potential",
     "load_runs",
     "locate",
+    "phase_diagram",
     "reweight",
     "score",
     "select_frames",

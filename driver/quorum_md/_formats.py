@@ -20,7 +20,10 @@ class Format(NamedTuple):
 
     def read(self, path: Path, advice: str) -> dict[str, Any]:
         """The content of a file without format and version; raises `QuorumError` for others."""
-        content = read_json(path, advice)
+        return self.check(read_json(path, advice), path, advice)
+
+    def check(self, content: dict[str, Any], path: object, advice: str) -> dict[str, Any]:
+        """The same for a table that has been read from a file."""
         name, version = content.pop("format", self.name), content.pop("version", 0)
         if name != self.name:
             raise QuorumError(f'{path}: has the format "{name}", expected "{self.name}"; {advice}')

@@ -17,6 +17,18 @@ class QuorumError(ValueError):
     """Input that cannot be used; the message is one sentence that says what to do."""
 
 
+class UnfinishedError(QuorumError):
+    """A run has ended without its result. Its work is kept, and the message says how to go on.
+
+    Attributes:
+        result: what it has found so far, or None.
+    """
+
+    def __init__(self, message: str, result: Any = None) -> None:
+        super().__init__(message)
+        self.result = result
+
+
 class QuorumWarning(UserWarning):
     """A warning for the user; the message is one sentence."""
 

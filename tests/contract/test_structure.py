@@ -24,6 +24,7 @@ ORDER = [
     "ipi",
     "_material",
     "figures",
+    "diagram",
     "exchange",
     "magnetism",
     "pinning",
@@ -44,7 +45,7 @@ WORKFLOWS = {
     "learning": ("pinning", "phases", "verification"),
 }
 # parts that import nothing of `HEAVY`
-FREE = {"averages", "structures", "observables", "order_parameters", "runs", "swaps"}
+FREE = {"diagram", "averages", "structures", "observables", "order_parameters", "runs", "swaps"}
 HEAVY = {"torch", "ipi", "lammps", "metatomic", "metatensor", "mpi4py"}
 
 
@@ -99,6 +100,13 @@ def test_a_workflow_is_used_through_one_door():
                 assert inside[0] in ("", "_inner"), (module, name)
 
 
+def test_a_diagram_knows_no_engine_and_no_run_file():
+    unwanted = {"_dft", "_material", "ipi", "lammps", "models", "runs", "toml_input", "tomllib"}
+    for module in (name for name in MODULES if name.startswith("quorum_md.diagram")):
+        parts = {name.removeprefix("quorum_md.").partition(".")[0] for name in imports(module)}
+        assert not parts & unwanted, module
+
+
 def test_no_code_searches_the_text_of_a_reason():
     """Code that judges or steers runs decides by the kind of a reason."""
     is_reason = re.compile(r"(reason|doubt|change|sentence|\.fact|\.advice|error\))('\]|s\[0\])?$")
@@ -108,6 +116,7 @@ def test_no_code_searches_the_text_of_a_reason():
             *WORKFLOWS,
             "_material",
             "_report",
+            "diagram",
             "averages",
             "analysis",
             "runs",

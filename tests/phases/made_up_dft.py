@@ -17,14 +17,14 @@ import numpy as np
 from ase.calculators.singlepoint import SinglePointCalculator
 from ase.io import read, write
 from made_up_phases import Alone, K
-from test_phases_dft import NOISE_KT, ZEROS_EV, drawn_sample
+from test_phases_dft import NOISE_KT, ZEROS_EV, drawn_sample, ignore_deficits
 
 from quorum_md._dft import jobs, labeller
 from quorum_md.cli import main
 from quorum_md.learning._diagram import fitter, free_energies, loop, runs, start
 from quorum_md.models.potential import find_model
 from quorum_md.phases import run
-from quorum_md.verification import _boundaries, _phase_cells
+from quorum_md.verification import _correction, _phase_cells
 
 HOT_SCRIPT = 'KEY = "electronic_temperature_K"\ncalculator = None\n'
 VOLUME_A3 = 12.0
@@ -151,7 +151,7 @@ def install(monkeypatch, models, dft):
     monkeypatch.setattr(runs.ShortRuns, "_run", draw_short_run)
     monkeypatch.setattr(free_energies, "run_as_child", lambda path, *_: run(str(path), Alone()))
     monkeypatch.setattr(_phase_cells, "sample_of", drawn_sample)
-    monkeypatch.setattr(_boundaries, "error_of_size", lambda *_: (0.0, []))  # not of made-up cells
+    monkeypatch.setattr(_correction, "measure_deficits", ignore_deficits)
     Path("dft.py").write_text("calculator = None\n" if dft.fixed_kT_eV else HOT_SCRIPT)
 
 

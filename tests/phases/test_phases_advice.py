@@ -10,9 +10,9 @@ from matplotlib.collections import PolyCollection
 from test_phases_estimates import FCC, MELT, RANGE, THREE, TWO, score
 
 from quorum_md._material.stability import BOILS, FREEZES, MELTS, SHEARS
+from quorum_md.diagram._output.figure import make_figure
 from quorum_md.errors import QuorumError
 from quorum_md.phases import _workflow, analyse, run
-from quorum_md.phases._output.figure import figure
 from quorum_md.phases._output.report import lines, numbers, shortfalls
 from quorum_md.phases._runs import state_run
 
@@ -161,7 +161,7 @@ def test_dissipation_sets_the_length_of_the_switches(tmp_path, monkeypatch):
     line, state, scores = 'melt = { melt = "Cu" }', "temperatures_K = 1300", []
     for seed in range(8):
         diagram = diagram_of(tmp_path / str(seed), line, state, f"[run]\nseed = {seed}")
-        found, (phase,) = diagram.free_energy("melt", 1300), diagram._landscape.free_energies
+        found, (phase,) = diagram.free_energy("melt", 1300), diagram._landscape.fits
         at = np.array([1300.0, 0.0, 0.0])
         momenta = phase.known(at) - next(iter(phase.survey.anchors.values())).value_eV
         exact = MELT.g(phase.survey.phase, *at) + momenta
@@ -176,10 +176,10 @@ def test_figure_has_the_transition_and_at_one_temperature_both_errors(tmp_path, 
     members = replace(MELT, offsets=lambda *_: np.linspace(-0.004, 0.004, 4))
     use(monkeypatch, {"fcc": replace(FCC, offsets=lambda *_: np.zeros(4)), "melt": members})
     diagram = diagram_of(tmp_path / "range", TWO, RANGE)
-    (text,) = figure(diagram._landscape).axes[0].texts
+    (text,) = make_figure(diagram._landscape).axes[0].texts
     assert text.get_text().startswith(f"fcc → melt: {diagram.transitions[0].mean:.1f} ± ")
     diagram = diagram_of(tmp_path / "one", TWO, "temperatures_K = 1200")
-    bands = [x for x in figure(diagram._landscape).axes[0].collections if x.get_paths()]
+    bands = [x for x in make_figure(diagram._landscape).axes[0].collections if x.get_paths()]
     sizes = sorted(tuple(np.ptp(x.get_paths()[0].vertices, axis=0)) for x in bands)
     gap = 2e3 * diagram.difference("fcc", "melt", 1200)
     assert np.ravel(sizes[-2:]) == pytest.approx([0.5, gap.sampling_error, 0.5, gap.model_error])
@@ -188,7 +188,7 @@ def test_figure_has_the_transition_and_at_one_temperature_both_errors(tmp_path, 
 def test_phases_without_a_common_state_are_drawn_without_a_transition(tmp_path, monkeypatch):
     use(monkeypatch, melting_at(1400, 0.85, 1.2))
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [1000, 1900]", "[run]\natoms = 200")
-    ax = figure(diagram._landscape).axes[0]
+    ax = make_figure(diagram._landscape).axes[0]
     assert all(np.isnan(x.get_ydata()).all() for x in ax.lines if x.get_linestyle() == "-")
     assert "no second (meta)stable phase" in [x.get_label() for x in ax.findobj(PolyCollection)]
 
@@ -204,6 +204,6 @@ def test_states_that_have_boiled_get_no_boundary(tmp_path, monkeypatch):
     run(path, Alone())
     diagram = analyse(path)
     assert not any(diagram.tie_lines(kelvin) for kelvin in range(1400, 1700, 10))
-    drawn = figure(diagram._landscape)
+    drawn = make_figure(diagram._landscape)
     assert all(np.isnan(x.get_xdata()).all() for x in drawn.axes[0].lines)
     assert "not determined" in [x.get_text() for x in drawn.legends[0].texts]

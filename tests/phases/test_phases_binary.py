@@ -13,9 +13,9 @@ from scipy.special import xlogy
 
 from quorum_md._material.stability import FREEZES, MELTS
 from quorum_md.cli import main
-from quorum_md.phases._boundaries.binary import _judged_if_dilute
-from quorum_md.phases._fit.surface import states_of
-from quorum_md.phases._output.calphad import _names
+from quorum_md.diagram._boundaries.compositions import judge_solubility
+from quorum_md.diagram._output.calphad import _make_names
+from quorum_md.diagram._surface import make_states
 from quorum_md.phases._runs.store import Store
 from quorum_md.verification._transitions import other_points
 
@@ -100,7 +100,7 @@ def test_eutectic_for_every_member(monkeypatch, tmp_path):
     for kelvin in (800, 850, 900):  # the solvus is a tangent, whatever the grid of the hull
         (line,) = diagram.tie_lines(kelvin)
         x = np.add.outer([end.mean for end in line.fractions], [-1e-5, 1e-5])
-        g = diagram._landscape.free_energies[0](states_of(kelvin, 0, x))
+        g = diagram._landscape.free_energies[0](make_states(kelvin, 0, x))
         chord_eV = (g[1, 0] - g[0, 0]) / (x[1, 0] - x[0, 0])
         assert np.ravel(np.diff(g) / np.diff(x)) == pytest.approx(chord_eV, abs=2e-4)
     members = [eutectic(crystal, molten(0.13 + x, 1350, 1230))[0] - exact[0] for x in changes_eV]
@@ -159,7 +159,7 @@ def test_a_melt_that_changes_far_below_its_liquidus(monkeypatch, tmp_path, heat_
     use_in_memory(monkeypatch, {"Ag": regular(0.0), "melt": replace(plain, excess=excess)})
     phases = SOLUTIONS.split("\n")[1] + '\nAg = { structure = "fcc", formula = "Ag" }'
     diagram = diagram_of(tmp_path, phases, "temperatures_K = [600, 1400]", "[goal]\nerror_K = 20")
-    assert bool(diagram._landscape.phase("melt").survey.left_out) == bool(heat_eV)
+    assert bool(diagram._landscape.get_survey("melt").left_out) == bool(heat_eV)
     for kelvin in (800, 1000, 1200):
         end = diagram.tie_lines(kelvin)[0].fractions[0]
         assert end.verdict == "ok"
@@ -198,7 +198,7 @@ def test_compound_melts_congruently_between_two_eutectics(with_compound):
 def test_small_solubility_with_a_large_error_is_doubtful(with_compound):
     end = replace(with_compound.tie_lines(1200)[0].fractions[0], mean=0.999, verdict="ok")
     for error, length, verdict in ((1e-3, 0.5, "doubtful"), (2e-4, 0.5, "ok"), (1e-3, 0.002, "ok")):
-        assert _judged_if_dilute(replace(end, sampling_error=error), length).verdict == verdict
+        assert judge_solubility(replace(end, sampling_error=error), length).verdict == verdict
 
 
 def test_database_has_the_free_energies_and_says_its_misfit(with_compound):
@@ -219,7 +219,7 @@ def test_database_has_the_free_energies_and_says_its_misfit(with_compound):
         misfit = float(re.search(rf"\$ {name}: largest misfit (\S+) J/mol", text)[1])
         assert np.abs(found - own.mean).max() < 1.1 * misfit + 0.1
         assert (np.abs(found - own.mean) < 0.25 * own.sampling_error).all()
-    assert _names(("a-b", "a_b", "3C")) == ["A_B", "A_B_", "PHASE_3C"]
+    assert _make_names(("a-b", "a_b", "3C")) == ["A_B", "A_B_", "PHASE_3C"]
 
 
 def test_pycalphad_finds_the_invariant_points_in_the_database(with_compound):

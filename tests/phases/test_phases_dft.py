@@ -21,13 +21,13 @@ from quorum_md import QuorumError
 from quorum_md.cli import main
 from quorum_md.figures import save
 from quorum_md.units import EV_A3_GPA
-from quorum_md.verification import _boundaries, _phase_cells, frames_of_phases, verify_transitions
+from quorum_md.verification import _correction, _phase_cells, frames_of_phases, verify_transitions
 from quorum_md.verification._cells import UselessCells
+from quorum_md.verification._correction import measure_deficits
 from quorum_md.verification._figure import figure
 from quorum_md.verification._frames import RunFrames
 from quorum_md.verification._phase_cells import SmallCells, small_starts
 from quorum_md.verification._sample import Sample
-from quorum_md.verification._small_run import error_of_size
 from quorum_md.verification._tie_cells import places_of_tie_lines
 
 FCC, BCC = (f'{x} = {{ structure = "{x}", formula = "Cu" }}\n' for x in ("fcc", "bcc"))
@@ -54,6 +54,11 @@ def drawn_sample(engine, cell, tell, most_runs):
     return Sample(cell.name, run, 0.0 * steps, K * cell.temperature_K, None)
 
 
+def ignore_deficits(cells, samples, n_points):
+    """Drawn frames have no enthalpy to compare with that of the large runs."""
+    return np.zeros((len(samples), 2)), np.zeros(len(samples))
+
+
 @pytest.fixture
 def use(monkeypatch, tmp_path):
     def state_block(model, bench, *job, plain=made_up_phases.state_block):
@@ -62,7 +67,7 @@ def use(monkeypatch, tmp_path):
 
     monkeypatch.setattr(made_up_phases, "state_block", state_block)
     monkeypatch.setattr(_phase_cells, "sample_of", drawn_sample)
-    monkeypatch.setattr(_boundaries, "error_of_size", lambda *_: (0.0, []))  # not of made-up cells
+    monkeypatch.setattr(_correction, "measure_deficits", ignore_deficits)
     monkeypatch.chdir(tmp_path)
     return lambda models: made_up_phases.use(monkeypatch, models)
 
@@ -203,13 +208,12 @@ def test_error_of_small_melts_that_are_partly_frozen(
     use(MODELS)
     diagram_of(tmp_path, FCC + MELT, f"temperatures_K = {state}")
     monkeypatch.setattr(_phase_cells, "sample_of", sample_of)
-    found = []
-    monkeypatch.setattr(
-        _boundaries, "error_of_size", lambda *x: found.append(error_of_size(*x)) or found[-1]
-    )
+    (without,) = verify_transitions("phases.toml", code, n=30).results.values()
+    monkeypatch.setattr(_correction, "measure_deficits", measure_deficits)
     (result,) = verify_transitions("phases.toml", code, n=30).results.values()
     whole = 0.004 / (1.2 * K if result.unit == "K" else 3e-3)
-    assert result.run_error > found[0][0] == pytest.approx((1 - part) * whole, rel=0.12)
+    size_error = np.sqrt(result.run_error**2 - without.run_error**2)
+    assert size_error == pytest.approx((1 - part) * whole, rel=0.12)
     assert result.verdict == verdict
 
 

@@ -215,7 +215,7 @@ def test_short_states_that_disagree_are_run_longer(melting, tmp_path, monkeypatc
     monkeypatch.setattr(_plan, "_SHORT", short)
     use(monkeypatch, melting)
     diagram = diagram_of(tmp_path, TWO, "temperatures_K = [800, 1900]", "[goal]\nerror_K = 60")
-    assert diagram._landscape.free_energies[1].is_uneven == (verdict != "ok")
+    assert diagram._landscape.fits[1].is_uneven == (verdict != "ok")
     assert diagram.transitions[0].verdict == verdict
 
 

@@ -9,9 +9,9 @@ from scipy.special import softmax, xlogy
 from test_phases_alloys import ORDERED, alloy, write
 
 from quorum_md._material.stability import ORDERS
+from quorum_md.diagram._output.figure import make_figure
 from quorum_md.phases import _additions, _workflow, analyse, run
-from quorum_md.phases._boundaries.melting_range import Partition
-from quorum_md.phases._output.figure import figure
+from quorum_md.phases._alloy.melting_range import Partition
 from quorum_md.phases._output.report import lines, numbers, shortfalls
 from quorum_md.phases._runs.swaps import KAPPA_KT
 
@@ -129,7 +129,7 @@ def test_melting_range_of_a_subregular_solution_with_both_errors(tmp_path, monke
     text = "\n".join(lines(diagram._landscape))
     assert "T₀ of fcc → melt" in text and "partition coefficient" in text
     assert numbers(diagram._landscape)["melting_ranges"][0]["elements"] == tuple(ELEMENTS)
-    assert len(figure(diagram._landscape).axes) == 2
+    assert len(make_figure(diagram._landscape).axes) == 2
 
 
 @pytest.mark.slow
@@ -168,7 +168,7 @@ def test_one_end_is_given_without_the_other(tmp_path, monkeypatch):
     assert (np.isnan(found.solidus.mean), found.solidus.verdict) == (True, "invalid")
     assert shortfalls(diagram._landscape) == ["the solidus of fcc is not found"]
     assert "no composition of melt" in " ".join(lines(diagram._landscape))
-    assert figure(diagram._landscape)
+    assert make_figure(diagram._landscape)
 
 
 def morse(*kinds):

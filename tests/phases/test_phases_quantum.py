@@ -25,11 +25,11 @@ from test_phases_lammps import write as write_for_lammps
 import hangs
 from quorum_md._material.stability import MELTS
 from quorum_md.cli import main
+from quorum_md.diagram._nuclei import NUCLEI
+from quorum_md.diagram._surface import Stencil, make_states
 from quorum_md.errors import QuorumError
 from quorum_md.phases import _additions, _workflow, analyse, run
-from quorum_md.phases._fit.surface import states_of, value_at
-from quorum_md.phases._nuclei.term import TERM
-from quorum_md.phases._output.additions import added_numbers
+from quorum_md.phases._output.additions import nuclei_numbers
 from quorum_md.phases._output.report import lines, shortfalls, status
 
 COPPER = 'fcc = { structure = "fcc", formula = "Cu" }'
@@ -82,8 +82,8 @@ def drawn(monkeypatch):
 
 def added_eV(diagram, kelvins):
     """The term of the nuclei in the first phase, and its error without the time step's."""
-    term, states = diagram._landscape.free_energies[0].terms[TERM], states_of(kelvins, 0, 0)
-    return term(states), term.variance(value_at(states)) ** 0.5
+    term, states = diagram._landscape.fits[0].nuclei.terms[NUCLEI], make_states(kelvins, 0, 0)
+    return term(states), term.variance(Stencil.at(states)) ** 0.5
 
 
 def melting_K(order):
@@ -119,7 +119,9 @@ def test_nodes_and_beads_leave_less_than_is_allowed_for(drawn, monkeypatch, tmp_
 def test_estimate_of_the_higher_orders_is_right(drawn, tmp_path, kelvin):
     diagram = diagram_of(tmp_path, COPPER, f"temperatures_K = {kelvin}{FIRST}")
     whole_eV, first_eV = exact_eV("fcc", kelvin)
-    estimate_eV = diagram._landscape.free_energies[0].nuclei.left_out_eV(states_of(kelvin, 0, 0))
+    estimate_eV = diagram._landscape.fits[0].nuclei.oscillators.estimate_higher_orders_eV(
+        make_states(kelvin, 0, 0)
+    )
     assert estimate_eV == pytest.approx(whole_eV - first_eV, rel=0.12)
     found = diagram.free_energy("fcc", kelvin)
     missed = (first_eV - whole_eV) / found.sampling_error
@@ -207,7 +209,7 @@ def test_bad_nuclei_start_no_run(tmp_path, state, potential, named):
 
 def score(diagram, masses_Da, order=0):
     """The error of the addition at 40 K, over the one that is stated."""
-    (found,) = added_numbers(diagram._landscape)["nuclei"]["phases"]["fcc"]
+    (found,) = nuclei_numbers(diagram._landscape)["phases"]["fcc"]
     assert found["sampling_error_eV"] < 0.015 * found["added_eV"]
     return (found["added_eV"] - quantum_part_eV(masses_Da, 40)[order]) / found["sampling_error_eV"]
 

@@ -16,11 +16,11 @@ from scipy.signal import lfilter
 from scipy.special import xlogy
 
 from quorum_md._material.stability import Watch
+from quorum_md.diagram._combination import LinearCombination
+from quorum_md.diagram._surface import Stencil, make_states
 from quorum_md.errors import QuorumError
 from quorum_md.phases import analyse, run
-from quorum_md.phases._fit.balance import Balance
 from quorum_md.phases._fit.measurements import _of_swaps, error_of, state_means
-from quorum_md.phases._fit.surface import states_of, value_at
 from quorum_md.phases._grid import State
 from quorum_md.phases._runs.box import Bench
 from quorum_md.phases._runs.potential import read_potential
@@ -88,11 +88,11 @@ def slope_scores(path, kelvin, fractions, exact_eV, monkeypatch):
 
 def mixing(diagram, kelvins, x):
     """G of a solution above the line between its pure ends, as values and errors."""
-    (phase,), states = diagram._landscape.free_energies, states_of(kelvins, 0.0, x).reshape(-1, 3)
+    (phase,), states = diagram._landscape.free_energies, make_states(kelvins, 0.0, x).reshape(-1, 3)
     x = states[:, 2]
-    ends = (value_at(states_of(states[:, 0], 0.0, end)) for end in (0, 1))
-    stencil = value_at(states).plus(next(ends).times(x - 1)).plus(next(ends).times(-x))
-    return Balance([(phase, stencil)]).result(diagram._landscape.origin)
+    ends = (Stencil.at(make_states(states[:, 0], 0.0, end)) for end in (0, 1))
+    stencil = Stencil.at(states).plus(next(ends).times(x - 1)).plus(next(ends).times(-x))
+    return LinearCombination([(phase, stencil)]).make_result(diagram._landscape.origin)
 
 
 @pytest.mark.slow

@@ -13,6 +13,7 @@ def name_calculator(code: Code) -> str:
     """Return the call that makes the calculator, such as "SevenNetCalculator('7net-0')".
 
     If the file makes several, or has a class of its own, it is named as "dft.py:calculator".
+    The file may also state the name, as in METHOD_NAME = "PBE".
     """
     calls: set[str] = set()
     with suppress(OSError, SyntaxError, ValueError):
@@ -23,6 +24,10 @@ def name_calculator(code: Code) -> str:
 def _find_calls(source: bytes) -> set[str]:
     """Return the calls of imported calculators, with the constants that choose their model."""
     nodes = [*ast.walk(ast.parse(source))]
+    for node in nodes:
+        match node:
+            case ast.Assign([ast.Name("METHOD_NAME")], ast.Constant(str(stated))):
+                return {stated}
     if any(isinstance(node, ast.ClassDef) for node in nodes):
         return set()
     imported = {

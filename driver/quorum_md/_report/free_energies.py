@@ -27,13 +27,6 @@ _CHANGES_OF_BOX = {
 }
 
 
-def formula_of(diagram: Landscape) -> str:
-    """The material: "Cu", or "Ag–Cu" for a T–x diagram."""
-    system = diagram.system
-    named = (x.table.formula or x.table.melt for x in system.phases)
-    return "–".join(system.axis) or next(filter(None, named), system.phases[0].formula)
-
-
 def files_of_diagram(diagram: Landscape) -> list[Path]:
     """The files of the potential and of the structures."""
     file, potential = diagram.system.file, diagram.potential
@@ -48,7 +41,7 @@ def digests_of_potential(diagram: Landscape) -> dict[str, str]:
 
 def methods_of_diagram(diagram: Landscape, potential: str = "") -> Iterator[Sentence]:
     """How the free energies were computed. `potential` has words in place of its file's name."""
-    system, surveys = diagram.system, [x.survey for x in diagram.free_energies]
+    system, surveys = diagram.system, [x.survey for x in diagram.fits]
     if not surveys:
         yield Sentence("No phase has a free energy yet")
         return
@@ -61,7 +54,7 @@ def methods_of_diagram(diagram: Landscape, potential: str = "") -> Iterator[Sent
         potential or f"the {'model' if table.model else 'potential of'} {diagram.potential.name}"
     )
     yield Sentence(
-        f"For {formula_of(diagram)}, {kind} free energies of {boxes} were computed at "
+        f"For {diagram.formula}, {kind} free energies of {boxes} were computed at "
         f"{span(system.temperatures_K)} K and {where} with {potential}, by molecular dynamics in "
         "LAMMPS",
         [papers.LAMMPS],
@@ -96,7 +89,7 @@ def methods_of_diagram(diagram: Landscape, potential: str = "") -> Iterator[Sent
 
 def members_of(diagram: Landscape) -> int:
     """The number of members of the committee of a diagram that has a free energy."""
-    return int(diagram.free_energies[0].survey.store.facts({})["n_members"])
+    return int(diagram.fits[0].survey.store.facts({})["n_members"])
 
 
 def _references(surveys: list[Survey]) -> Iterator[Sentence]:
@@ -156,7 +149,7 @@ def _dynamics(diagram: Landscape) -> Iterator[Sentence]:
     of_states, of_switches = (run.timestep_factor * x for x in (ANGLE_OF_STATES, ANGLE_OF_SWITCHES))
     steps_fs = [
         timestep_fs(common_mass_Da(survey.phase), block["stiffness_eV_A2"], of_states)
-        for survey in (x.survey for x in diagram.free_energies)
+        for survey in (x.survey for x in diagram.fits)
         for state in survey.states
         for block in survey.store.blocks("state", state)
     ]
@@ -173,7 +166,7 @@ def _dynamics(diagram: Landscape) -> Iterator[Sentence]:
 
 
 def _alloys(diagram: Landscape) -> Iterator[Sentence]:
-    phases = [x.survey.phase for x in diagram.free_energies]
+    phases = [x.survey.phase for x in diagram.fits]
     sampled = "variance-constrained semi-grand-canonical Monte Carlo"
     if names := listed([x.name for x in phases if x.is_solution]):
         yield Sentence(f"The composition of {names} was sampled by {sampled}", [papers.SEMI_GRAND])
@@ -195,7 +188,7 @@ def _alloys(diagram: Landscape) -> Iterator[Sentence]:
 def _additions(diagram: Landscape) -> Iterator[Sentence]:
     """Sentences on the nuclei and on vacancies."""
     nuclei = diagram.system.file.settings.state.nuclei
-    if beads := [x.n_beads for phase in diagram.free_energies for x in phase.nuclei.done]:
+    if beads := [x.n_beads for phase in diagram.fits for x in phase.nuclei.done]:
         yield Sentence(
             "Nuclear quantum effects were added by thermodynamic integration over the masses, with "
             f"path integrals of {span(beads)} beads in i-PI and a correction for their finite "

@@ -2,18 +2,11 @@
 
 from collections.abc import Iterator
 
-import numpy as np
-
+from ..diagram._output.figure import make_figure, shows_boundaries
+from ..diagram._output.selection import list_table_temperatures_K, name_compositions, rank_phases
+from ..phases import Diagram
 from ..phases._inner import (
     Landscape,
-    State,
-    figure,
-    kelvins_of_table,
-    middle_of,
-    notes_on,
-    shortfalls,
-    stabilities,
-    title_of,
 )
 from ..verification._inner import ends_of_tie_lines
 from .content import Page, Picture, Table
@@ -21,24 +14,24 @@ from .free_energies import (
     digests_of_potential,
     evidence_of_diagram,
     files_of_diagram,
-    formula_of,
     methods_of_diagram,
 )
 from .provenance import text_of
 from .results import Titled, results_table
 
 
-def phases_page(diagram: Landscape) -> Page:
+def phases_page(result: Diagram) -> Page:
     """The results of a phases.toml with a potential."""
+    diagram = result._landscape
     caption = f"{subject_of(diagram)}. Bands show one standard error or one model error."
     script = diagram.potential.table.script
     return Page(
-        f"Free energies and phase stability of {formula_of(diagram)}",
+        f"Free energies and phase stability of {diagram.formula}",
         _tables(diagram),
         [*methods_of_diagram(diagram)],
-        pictures=[Picture(figure(diagram), caption)] if diagram.phases else [],
-        shortfalls=shortfalls(diagram),
-        notes=notes_on(diagram),
+        pictures=[Picture(make_figure(diagram), caption)] if diagram.phases else [],
+        shortfalls=result.shortfalls,
+        notes=result.notes,
         evidence=evidence_of_diagram(diagram),
         inputs=text_of(diagram.system.file.path)
         | (text_of(str(diagram.system.file.place(script))) if script else {}),
@@ -49,10 +42,9 @@ def phases_page(diagram: Landscape) -> Page:
 
 def subject_of(diagram: Landscape) -> str:
     """The subject of the figure of a diagram."""
-    system = diagram.system
-    is_plane = np.ptp(system.temperatures_K) and np.ptp(system.pressures_GPa)
-    is_diagram = diagram.binary or (is_plane and len(diagram.phases) > 1)
-    return f"{'Phase diagram' if is_diagram else 'Free energies'} of {formula_of(diagram)}"
+    return (
+        f"{'Phase diagram' if shows_boundaries(diagram) else 'Free energies'} of {diagram.formula}"
+    )
 
 
 def _tables(diagram: Landscape) -> list[Table]:
@@ -68,11 +60,9 @@ def _tables(diagram: Landscape) -> list[Table]:
 
 
 def _transitions(diagram: Landscape) -> Iterator[Titled]:
-    system = diagram.system
-    is_line = np.ptp(system.pressures_GPa) and np.ptp(system.temperatures_K)
-    for x in diagram.transitions:
-        where = f" at {x.pressure_GPa:.4g} GPa" if x.unit == "K" else f" at {x.temperature_K:.4g} K"
-        yield title_of(x) + (where if is_line else ""), x
+    for point in diagram.transitions:
+        yield diagram.name_transition(point), point
+        yield from name_compositions(point, point.compositions)
 
 
 def _triple_points(diagram: Landscape) -> Iterator[Titled]:
@@ -90,15 +80,15 @@ def _melting_ranges(diagram: Landscape) -> Iterator[Titled]:
 
 
 def _tie_lines(diagram: Landscape) -> Iterator[Titled]:
-    for kelvin in kelvins_of_table(diagram):
+    for kelvin in list_table_temperatures_K(diagram.domain):
         yield from ends_of_tie_lines(diagram.tie_lines(kelvin))
 
 
 def _leads(diagram: Landscape) -> Iterator[Titled]:
     """Without a transition, how far the second phase lies above the first."""
-    for x in [] if any(x.is_stable for x in diagram.transitions) else stabilities(diagram):
-        where = f"{x['temperature_K']:.4g} K and {x['pressure_GPa']:.4g} GPa"
-        yield f"{x['phases'][1]} above {x['phases'][0]} at {where}", x["lead"]
+    for x in [] if any(x.is_stable for x in diagram.transitions) else rank_phases(diagram):
+        where = f"{x.temperature_K:.4g} K and {x.pressure_GPa:.4g} GPa"
+        yield f"{x.phases[1]} above {x.phases[0]} at {where}", x.lead
 
 
 def _vacancies(diagram: Landscape) -> Iterator[Titled]:
@@ -114,6 +104,6 @@ def _vacancies(diagram: Landscape) -> Iterator[Titled]:
 def _free_energies(diagram: Landscape) -> Iterator[Titled]:
     """The free energy of each phase at the state of the terminal's table."""
     for phase in diagram.free_energies:
-        state = State(*middle_of(phase.survey))
-        where = state.words(phase.survey.phase, diagram.system)
+        state = phase.find_middle_state()
+        where = phase.describe(state)
         yield f"{phase.name} at {where}", diagram.free_energy(phase.name, *state)

@@ -1,9 +1,10 @@
 """The report of `quorum phases` for a run file with [dft]."""
 
+from ..diagram._output.figure import make_figure
 from ..learning._inner import DiagramLoop, VerifiedDiagram, diagram_report, model_of
 from ..verification._inner import shifts_in_model_errors
 from .content import Page, Picture, Row, Sentence, Table, count, listed
-from .free_energies import evidence_of_diagram, formula_of, members_of, methods_of_diagram
+from .free_energies import evidence_of_diagram, members_of, methods_of_diagram
 from .phases import subject_of
 from .provenance import files_of
 from .single_points import (
@@ -23,12 +24,12 @@ def verified_phases_page(loop: DiagramLoop, verified: VerifiedDiagram) -> Page:
     model, n_atoms = model_of(file.folder, number), loop.state.rounds[number - 1].check_atoms
     where = f"frames from {count(verified.n_cells, 'run')} of cells with about {n_atoms} atoms"
     caption = (
-        f"{subject_of(diagram)}, corrected to DFT where a phase has single points. Bands show the "
-        "sampling error of the free energies, and bars the total error."
+        f"{subject_of(diagram)}, corrected to DFT where a phase has single points. Bands and bars "
+        "show the total error."
     )
     caption += " The orange band is the committee before the correction." * bool(diagram.binary)
     return Page(
-        f"Phase stability of {formula_of(diagram)} from {_reference_of(loop)}",
+        f"Phase stability of {diagram.formula} from {_reference_of(loop)}",
         tables_of_verification(verification, _reference_of(loop)),
         [
             *_methods_of_search(loop),
@@ -36,7 +37,7 @@ def verified_phases_page(loop: DiagramLoop, verified: VerifiedDiagram) -> Page:
             *methods_of_diagram(diagram, "the mean of this committee"),
             *methods_of_verification(verification, where),
         ],
-        pictures=[Picture(diagram_report.figure(verified), caption)],
+        pictures=[Picture(make_figure(verified.corrected), caption)],
         shortfalls=numbers["shortfalls"],
         notes=[*shifts_in_model_errors(verification), *diagram_report.notes_on(loop, verified)],
         evidence=[

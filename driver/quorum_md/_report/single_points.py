@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from ..verification import Verification
-from ..verification._inner import ends_of_tie_lines, figure
+from ..verification._inner import ends_of_tie_lines, figure, list_results
 from . import papers
 from .content import Picture, Row, Sentence, Table, count, listed
 from .results import dft_table
@@ -13,7 +13,7 @@ from .results import dft_table
 def tables_of_verification(verification: Verification, reference: str = "DFT") -> list[Table]:
     """The results, corrected to the `reference`."""
     return [
-        dft_table(f"Results at the level of {reference}", verification.results.items()),
+        dft_table(f"Results at the level of {reference}", list_results(verification)),
         dft_table(
             f"Tie lines at the level of {reference}", ends_of_tie_lines(verification.tie_lines)
         ),

@@ -144,14 +144,16 @@ def is_report(path: PathLike) -> bool:
     return re.search(r"\.json(\.(gz|xz|bz2))?$", str(path), flags=re.I) is not None
 
 
-def read_report(path: PathLike) -> dict[str, Any]:
+def read_report(
+    path: PathLike, expected: str = "what `quorum reweight --json` wrote", advice: str = SOURCE
+) -> dict[str, Any]:
     """The JSON of a command, from a file in any encoding or compression."""
     try:
-        return from_json(read_text(path, "what `quorum reweight --json` wrote"))
+        return from_json(read_text(path, expected))
     except ValueError as error:
         if isinstance(error, QuorumError):
             raise
-        raise QuorumError(f"{path}: is damaged ({error}); {SOURCE}") from error
+        raise QuorumError(f"{path}: is damaged ({error}); {advice}") from error
 
 
 def sections_in(content: dict[str, Any], path: PathLike) -> list[dict[str, Any]]:
@@ -159,6 +161,8 @@ def sections_in(content: dict[str, Any], path: PathLike) -> list[dict[str, Any]]
     if content.get("temperatures") == [] and "reached" in content:
         raise QuorumError(f"{path}: holds no averages yet; resume `quorum learn`")
     content = _as_averages(content)
+    if is_diagram(content):
+        raise QuorumError(f"{path}: its diagram has no stable transition; give one that has")
     lists = (content.get(key) for key in ("temperatures", "pressures", "potentials"))
     sections = next(filter(None, lists), [content])
     is_list = isinstance(sections, list) and all(isinstance(x, dict) for x in sections)
@@ -180,7 +184,9 @@ def _as_averages(content: dict[str, Any]) -> dict[str, Any]:
     def is_result(entry: Any) -> bool:
         return isinstance(entry, dict) and "sampling_error" in entry
 
-    if is_result(content):  # of free-energy and curie
+    if is_diagram(content):
+        entries = _list_transitions(content)
+    elif is_result(content):  # of free-energy and curie
         entries = [content]
     else:  # of transport, whose released versions wrote "value" alone, and of pin
         entries = [
@@ -194,6 +200,29 @@ def _as_averages(content: dict[str, Any]) -> dict[str, Any]:
     kelvin = entries[0].get("temperature_K") if "value" in entries[0] else None
     observables = [{"paired": False, **x, "members": x["members"] or None} for x in entries]
     return {"inputs": {"temperature_K": kelvin}, "observables": observables}
+
+
+def is_diagram(content: Mapping[str, Any]) -> bool:
+    """True for the JSON of `quorum phases`, and for a saved diagram."""
+    return {"phases", "transitions"} <= content.keys()
+
+
+def _list_transitions(content: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Return the stable transitions of a diagram; if it is verified, those at the level of DFT.
+
+    Each is named by its two phases or by its kind, or by its whole title if that is not unique.
+    """
+    stable = [x for x in content["transitions"] if x["is_stable"] and x.get("dft", x)]
+    names = [x["name"] if len(x["phases"]) == 2 else x["kind"] for x in stable]
+    titles = [x.get("title") for x in stable]
+    entries = []
+    for k, entry in enumerate(stable):
+        name = names[k]
+        if names.count(name) > 1:
+            numbered = f"{name} ({names[: k + 1].count(name)})"
+            name = titles[k] if titles.count(titles[k]) == 1 else numbered
+        entries.append(entry.get("dft", entry) | {"name": name})
+    return entries
 
 
 def result_in(section: Mapping[str, Any], entry: Mapping[str, Any], name: str) -> PlainResult:

@@ -290,6 +290,7 @@ def observables_of(
 def name_among(asked: str, names: Sequence[str]) -> str | None:
     """The one of `names` that is meant: LAMMPS's keyword of a column will do ("pe"), and so will
     an observable without its options if that leaves no doubt."""
+    asked = asked if asked in names else " → ".join(x.strip() for x in asked.split("->"))
     without_options = [name for name in names if name.partition(":")[0] == asked]
     if asked not in names and len(without_options) == 1:
         return without_options[0]

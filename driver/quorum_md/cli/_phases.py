@@ -5,26 +5,19 @@ import time
 from typing import Any
 
 from .._report.phases import phases_page
+from ..diagram._output.files import write_tables
 from ..errors import QuorumError, warn
-from ..figures import save
 from ..files import STOPPED
 from ..mpi import run_on_all
-from ..phases import run
+from ..phases import analyse, run
 from ..phases._inner import (
-    PhasesInput,
-    checked,
-    describe,
-    figure,
+    describe_input,
     lines,
     numbers,
-    read_choices,
     read_landscape,
-    read_phases,
-    shortfalls,
     status,
-    write_tables,
 )
-from ..toml_input import _check_all_keys, _has_teacher
+from ..toml_input import _has_teacher
 from . import write_report
 from ._page_option import asks_for_page, write_page
 from .simulations import tell
@@ -49,11 +42,8 @@ def run_phases(args: argparse.Namespace) -> int:
         raise QuorumError(f"{option}: is for a run file with [dft], which {path} lacks; remove it")
 
     def look(world: Any) -> int:
-        _check_all_keys(path, PhasesInput)
-        file = read_phases(path)
-        system, _, facts = checked(file, read_choices(file.folder), world)
-        if world.rank == 0:
-            print(*describe(system, facts), sep="\n")
+        for line in describe_input(path, world):
+            print(line)
         return 0
 
     def work(world: Any) -> int:
@@ -74,14 +64,15 @@ def run_phases(args: argparse.Namespace) -> int:
 
 
 def _show(args: argparse.Namespace) -> int:
-    diagram = read_landscape(args.input)
-    write_tables(diagram)
-    if not (args.json and write_report(args.json, numbers(diagram))):
-        print(*lines(diagram), sep="\n", flush=True)
+    diagram = analyse(args.input)
+    runs = diagram._landscape
+    write_tables(runs, runs.system.file.folder)
+    if not (args.json and write_report(args.json, numbers(runs) | diagram._pack(args.json))):
+        print(*lines(runs), sep="\n", flush=True)
     if args.plot is not None and diagram.phases:
-        save(figure(diagram), args.plot)
+        diagram.plot(args.plot)
     elif args.plot is not None:
         warn(f"{args.plot}: is not drawn, as no phase has a free energy")
     if asks_for_page(args):
         write_page(args, phases_page(diagram))
-    return int(bool(shortfalls(diagram)))
+    return int(bool(diagram.shortfalls))

@@ -7,10 +7,9 @@ from contextlib import redirect_stdout
 from .. import _early_signal
 from .._report.phases_from_dft import verified_phases_page
 from ..errors import QuorumError, warn
-from ..figures import save
 from ..files import STOPPED
-from ..learning._inner import PERSON, opened_and_run
 from ..learning._inner import diagram_report as report
+from ..learning._inner import opened_and_run
 from . import write_report
 from ._page_option import asks_for_page, write_page
 from .learn import _signals_as_ctrl_c
@@ -35,7 +34,7 @@ def run_from_dft(args: argparse.Namespace) -> int:
                 if args.analyse
                 else opened_and_run(path, None, tell, args.submit)
             )
-            verified = loop.result() if loop and code != PERSON else None
+            verified = loop.result() if loop else None
     except KeyboardInterrupt:
         print("interrupted; resume with the same command", file=sys.stderr)
         return STOPPED
@@ -48,10 +47,12 @@ def run_from_dft(args: argparse.Namespace) -> int:
             warn("--json, --plot and --report: nothing is written, as no diagram is verified")
         return code
     lines, is_lacking = report.lines(loop, verified)
-    if not (args.json and write_report(args.json, report.numbers(loop, verified))):
+    diagram = report.make_diagram(loop, verified)
+    numbers = args.json and report.numbers(loop, verified) | diagram._pack(args.json)
+    if not write_report(args.json, numbers):
         print(*[""] * (not args.analyse), *lines, sep="\n", flush=True)
     if args.plot is not None:
-        save(report.figure(verified), args.plot)
+        diagram.plot(args.plot)
     if asks_for_page(args):
         write_page(args, verified_phases_page(loop, verified))
     return code or int(is_lacking)

@@ -59,7 +59,8 @@ def run_verify(args: argparse.Namespace) -> int:
         return STOPPED
     if args.plot is not None:
         save(figure(verification), args.plot)
-    if not write_report(args.json, verification.report()):
+    packed = verification.diagram._pack(args.json) if verification.diagram and args.json else {}
+    if not write_report(args.json, verification.report() | packed):
         print(*table_of(verification), sep="\n")
     if asks_for_page(args):
         run_file = args.files[0] if is_run_file else None

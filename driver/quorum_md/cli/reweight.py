@@ -13,7 +13,7 @@ from .._commas import split_numbers
 from .._limits import FIGURE_WIDTH_MM, at_most
 from .._report.reweight import averages_page
 from ..analysis import Section, averages_of, load_runs, report_of
-from ..analysis._reports import is_report, report_of_every_state
+from ..analysis._reports import is_diagram, is_report, read_report, report_of_every_state
 from ..analysis._sections import misses, trajectory_of_each
 from ..averages.explain import explain
 from ..checks import expect
@@ -192,6 +192,21 @@ def stated_cell(texts: Sequence[str] | None) -> list[float] | None:
     return cell
 
 
+def _plot_diagram(args: argparse.Namespace) -> None:
+    from ..diagram import Diagram
+    from ..diagram._output.figure import make_figure
+
+    for key in ("at", "part", "atoms", "per_atom", "per_molecule", "label", "ylabel", "legend"):
+        if getattr(args, key):
+            raise QuorumError(f"--{key.replace('_', '-')}: is not for a diagram; leave it out")
+    diagram = Diagram.load(args.files[0])
+    diagram._check_has_phases(args.files[0])
+    figure = make_figure(diagram._equilibria, args.width and args.width / 25.4)
+    figure.axes[0].set_title(args.title)
+    save(figure, args.plot)
+    print(args.plot)
+
+
 def run_plot(args: argparse.Namespace) -> None:
     """Draw averages. For a replica exchange without --observable, draw how its replicas mixed."""
     expect(args.width is None or args.width > 0, "--width", args.width, "a width in mm")
@@ -203,6 +218,9 @@ def run_plot(args: argparse.Namespace) -> None:
             raise QuorumError(f"{first}: has no attempt yet; wait for the first one")
         save(exchange_figure(header, rows, title=args.title), args.plot)
         print(args.plot)
+        return
+    if alone and is_report(first) and is_diagram(read_report(first)):
+        _plot_diagram(args)
         return
     table = TableFile(f"{args.plot}.dat")
     table.check()

@@ -76,6 +76,14 @@ class Loop(ABC):
 
     def run(self) -> int:
         """Steps until the goal is reached, or no more can be done; returns the exit code."""
+        try:
+            return self.run_steps()
+        except NeedsPerson as error:
+            self.tell(f"needs manual action: {error}")
+            return PERSON
+
+    def run_steps(self) -> int:
+        """As `run`, but raises `NeedsPerson`."""
         code = MET
         try:
             self._take_over()
@@ -88,9 +96,6 @@ class Loop(ABC):
             raise
         except OutOfTime:
             code = STOPPED
-        except NeedsPerson as error:
-            self.tell(f"needs manual action: {error}")
-            return PERSON
         finally:
             self.labels._labeller.close()
             self._leave()

@@ -5,9 +5,7 @@ run("phases.toml", MPI.COMM_WORLD)
 print(analyse("phases.toml").transitions[0])
 """
 
-from ._boundaries.binary import TieLine
-from ._boundaries.melting_range import MeltingRange
-from ._boundaries.transitions import Transition, TriplePoint
+from ..diagram import MeltingRange, TieLine, Transition, TriplePoint
 from ._diagram import Diagram, analyse
 from ._workflow import run
 

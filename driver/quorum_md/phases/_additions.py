@@ -9,19 +9,20 @@ from functools import partial
 import numpy as np
 
 from ..arrays import Array
+from ..diagram._nuclei import NUCLEI
+from ..diagram._surface import Stencil
 from ..units import thermal_energy_eV
 from ._alloy.plan import composition_jobs, composition_start
 from ._defects.run import run_vacancy, steps_of_block
 from ._defects.vacancy import COUPLINGS, Vacancy, good_blocks, wanted_states
 from ._defects.vacancy import KIND as VACANCY
 from ._fit.smooth import Datum, factors_for
-from ._fit.surface import value_at
 from ._fit.survey import Survey
 from ._grid import State
 from ._landscape import Landscape
 from ._nuclei.paths import SETTLING_STEPS, MassIntegral
 from ._nuclei.run import run_paths
-from ._nuclei.term import TERM, Nuclei
+from ._nuclei.term import Nuclei
 from ._plan import Aim, Job, slower_jobs
 from ._runs.anchor_run import anchor_start
 from ._runs.box import Bench
@@ -104,7 +105,7 @@ def added_steps(nuclei: Nuclei) -> int:
 def has_spent(diagram: Landscape) -> bool:
     """True if all jobs together have had the most steps that the run file allows."""
     spent = sum(survey.steps for survey in diagram.surveys)
-    spent += sum(added_steps(phase.nuclei) for phase in diagram.free_energies)
+    spent += sum(added_steps(phase.nuclei) for phase in diagram.fits)
     return spent >= diagram.system.file.settings.goal.most_steps
 
 
@@ -133,17 +134,17 @@ def _of_nuclei(diagram: Landscape, aims: Sequence[Aim]) -> tuple[list[Job], str]
 
     All terms together get a part of a goal's variance, and the nuclei a part of what is left of it.
     """
-    measured = [(x, x.nuclei.factor) for x in diagram.free_energies if x.nuclei.factor is not None]
+    measured = [(x, x.nuclei.factor) for x in diagram.fits if x.nuclei.factor is not None]
     if not measured or not aims:
         return [], ""
     data = [(phase.nuclei, datum) for phase, factor in measured for datum in factor.data]
     factors, line = np.ones(len(data)), ""
     for aim in aims:
-        own, stencils = aim.balance.term_variance(TERM), {x.name: y for x, y in aim.balance.parts}
-        others = aim.balance.term_variance() - own
+        own, stencils = aim.balance.sum_variances(NUCLEI), aim.balance.stencils
+        others = aim.balance.fixed_variance - own
         allowed = np.maximum(_NUCLEI_PART * (_TERMS_PART * aim.goal**2 - others), others / 20)
         shares = np.vstack([
-            factor.shares(stencils[x.name].of(x.terms[TERM].basis))
+            factor.shares(stencils[x.name].apply(x.nuclei.terms[NUCLEI].basis))
             if x.name in stencils else np.zeros((len(factor.data), len(own)))
             for x, factor in measured
         ])  # fmt: skip
@@ -179,7 +180,7 @@ def farthest(vacancy: Vacancy) -> tuple[str, float, float]:
     """Name, error and goal in meV of a vacancy at the state that is farthest from its goal."""
     (states, goals_eV), survey = _goals_eV(vacancy), vacancy.survey
     errors_eV = np.sqrt(
-        vacancy.fit.surface.variance(value_at(states)) + vacancy.crystal_variance(states)
+        vacancy.fit.surface.variance(Stencil.at(states)) + vacancy.crystal_variance(states)
     )
     k = int((errors_eV / goals_eV).argmax())
     words = State(*states[k]).words(survey.phase, survey.system)
@@ -190,7 +191,7 @@ def _of_vacancy(vacancy: Vacancy) -> list[Job]:
     """Pairs of blocks, one in each direction, that bring a vacancy to its goal."""
     (states, goals_eV), fit, survey = _goals_eV(vacancy), vacancy.fit, vacancy.survey
     shares = fit.shares(fit.basis(states))
-    rest = fit.surface.variance(value_at(states)) - shares.sum(axis=0)
+    rest = fit.surface.variance(Stencil.at(states)) - shares.sum(axis=0)
     factors = factors_for(fit.data, shares, rest + vacancy.crystal_variance(states), goals_eV**2)
     jobs, longest = [], _MOST_EVALUATIONS / (2 * len(COUPLINGS))
     for datum, factor in zip(fit.data, factors, strict=True):

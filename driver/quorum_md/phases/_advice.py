@@ -11,11 +11,15 @@ import numpy as np
 
 from .. import _limits
 from .._reasons import Kind
+from ..diagram._boundaries.missed import (
+    extrapolate_crossing,
+    find_cut_off_phases,
+    find_unseen_transitions,
+)
 from ..files import CONTINUE, writing
 from ..units import BOLTZMANN_EV_K
-from ._boundaries.missed import crossing_beyond, cut_off_phases, unseen_of
 from ._choices import BoxChoice, Choices, read_choices, write_choices
-from ._fit.survey import HELD, TOO_HOT, Survey
+from ._fit.survey import TOO_HOT, Survey
 from ._landscape import Landscape
 from ._system import System, is_open
 
@@ -177,7 +181,7 @@ def _wanted_K(diagram: Landscape) -> tuple[list[float], str]:
             return [], ""  # no other temperature helps
         is_hot &= not any(x.states for x in own)
         return [middle_K * _FARTHEST ** (-1 if is_hot else 1)], "the melt is unstable"
-    if crossing := crossing_beyond(diagram.system, diagram.competing, melts):
+    if crossing := extrapolate_crossing(diagram.domain, diagram.competing, melts):
         return [crossing.place], crossing.words
     if lacking and not melts:  # a crystal may be stable only when hot, or melt early
         factor = 1 / _FARTHEST if Kind.MELTS in _kinds(lacking[0]) else _FARTHEST
@@ -193,11 +197,16 @@ def _ending_too_soon(diagram: Landscape) -> Iterator[Survey]:
     system, phases = diagram.system, diagram.competing
     if system.axis or not phases:
         return
-    yield from (lost.survey for _, lost, _, _ in unseen_of(system, phases))
-    yield from (phase.survey for phase, _ in cut_off_phases(system, phases))
+    yield from (
+        diagram.get_survey(lost.name)
+        for _, lost, _, _ in find_unseen_transitions(diagram.domain, phases)
+    )
+    yield from (
+        diagram.get_survey(phase.name) for phase, _ in find_cut_off_phases(diagram.domain, phases)
+    )
     for x in (x for x in diagram.transitions if x.is_stable):
-        state, surveys = np.array([x.temperature_K, x.pressure_GPa, 0.0]), diagram.surveys
-        yield from (y for y in surveys if y.phase.name in x.phases and y.standing(state) < HELD)
+        ended = (y for y in phases if y.name in x.phases and not y.has_held(x._state))
+        yield from (diagram.get_survey(phase.name) for phase in ended)
 
 
 def _other_box(survey: Survey) -> Change | None:

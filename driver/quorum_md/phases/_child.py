@@ -48,9 +48,15 @@ def text_of(
     return "\n".join([*lines, ""])
 
 
-def run_as_child(path: Path, ranks: int, tell: Callable[[str], None]) -> int:
-    """Run a phases.toml, and return the exit code. Its news go to `tell`, and to `OUTPUT`."""
-    output, n_told = path.with_name(OUTPUT), 0
+def run_as_child(
+    path: Path, ranks: int, tell: Callable[[str], None], output: Path | None = None
+) -> int:
+    """Run a phases.toml, and return the exit code.
+
+    Its news go to `tell`, and to the file `output`, by default `OUTPUT` beside it.
+    """
+    output = (output or path.with_name(OUTPUT)).resolve()
+    n_told = 0
 
     def relay() -> int:
         nonlocal n_told
@@ -60,6 +66,6 @@ def run_as_child(path: Path, ranks: int, tell: Callable[[str], None]) -> int:
         n_told = len(lines)
         return 0
 
-    process = start([sys.executable, "-m", _ALONE, path.name], path.parent, OUTPUT, ranks)
+    process = start([sys.executable, "-m", _ALONE, path.name], path.parent, str(output), ranks)
     code = watch(process, None, "free energies", "s", relay, is_hidden=True)
     return code or relay()

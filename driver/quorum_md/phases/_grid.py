@@ -10,10 +10,10 @@ from typing import NamedTuple
 
 import numpy as np
 
+from ..diagram._domain import RUNG
 from ._phase import Phase
 from ._system import System
 
-RUNG = 1.08  # ratio of two temperatures
 _FRACTIONS = (0.0, 0.03, 0.1, 0.2, 0.35, 0.5, 0.65, 0.8, 0.9, 0.97, 1.0)
 
 
@@ -31,13 +31,7 @@ class State(NamedTuple):
 
     def words(self, phase: Phase, system: System) -> str:
         """The state in a sentence, without what is the same in all states."""
-        words = self.conditions(system)
-        return f"{words} and x = {self.fraction:.2g}" if phase.is_solution else words
-
-    def conditions(self, system: System) -> str:
-        """The temperature in a sentence, and the pressure if the run has several."""
-        words, has_range = f"{self.temperature_K:.4g} K", len(set(system.pressures_GPa)) > 1
-        return f"{words} and {self.pressure_GPa:.3g} GPa" if has_range else words
+        return system.domain.describe(self, phase.is_solution)
 
 
 def _rung_K(number: int) -> float:

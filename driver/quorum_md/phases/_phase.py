@@ -12,7 +12,7 @@ from ase import Atoms
 
 from .._material.cells import on_grid
 from .._material.symmetry import is_disordered
-from ..arrays import Array
+from ..diagram._free_energy import ElementFractions
 from ..files import _fingerprint
 from ..structures import _ice
 from ._alloy.sites import Alloy, Transmutation, transmutations
@@ -146,11 +146,12 @@ class Phase:
             return "up to 0.3.0, the occupancies of a CIF were ignored"
         return ""
 
-    def composition_at(self, x: Array) -> dict[str, Array]:
-        """Fraction of each element at the fractions x."""
+    @property
+    def composition_at(self) -> ElementFractions:
+        """A function that gives the fraction of each element at the fractions x."""
         if self.is_solution:
-            return {self.axis[0]: 1 - x, self.axis[1]: x}
-        return {element: np.full_like(x, c) for element, c in self.composition.items()}
+            return ElementFractions(self.axis, ())
+        return ElementFractions(tuple(self.composition), tuple(self.composition.values()))
 
     def identity(self) -> str:
         """A digest of sites and elements, and of what the runs may do to them."""

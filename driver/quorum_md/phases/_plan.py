@@ -10,13 +10,14 @@ import numpy as np
 
 from ..arrays import Array
 from ..averages._result import Result
-from ._boundaries.binary import TieLine
-from ._boundaries.transitions import Transition, rivals_of
-from ._fit.balance import Balance
-from ._fit.free_energy import FreeEnergy
+from ..diagram import TieLine, Transition
+from ..diagram._boundaries.transitions import find_rivals
+from ..diagram._combination import LinearCombination
+from ..diagram._domain import HELD
+from ..diagram._surface import TEMPERATURE
+from ._fit.free_energy import PhaseFit
 from ._fit.measurements import MOST_DISSIPATED_KT, Anchor
-from ._fit.surface import TEMPERATURE, value_at
-from ._fit.survey import HELD, Survey
+from ._fit.survey import Survey
 from ._grid import State, temperatures
 from ._landscape import Landscape
 from ._phase import Phase
@@ -110,7 +111,7 @@ class Aim(NamedTuple):
 
     name: str
     unit: str
-    balance: Balance
+    balance: LinearCombination
     goal: float
     is_asked: bool  # the run file names this goal
 
@@ -121,7 +122,7 @@ class Aim(NamedTuple):
     @property
     def allowed(self) -> Array:
         """(m,) variance of the runs; less than a quarter of the fixed one would waste steps."""
-        fixed = self.balance.term_variance()
+        fixed = self.balance.fixed_variance
         return np.maximum(self.goal**2 - fixed, fixed / 4)
 
 
@@ -139,7 +140,7 @@ def aims_of(diagram: Landscape) -> list[Aim]:
         for x in diagram.transitions
         if x.is_stable and x.kind != "critical"
     ]
-    for rival in rivals_of(diagram.competing, diagram.transitions):
+    for rival in find_rivals(diagram.competing, diagram.transitions):
         # as well known as a transition to it would have to be, or until it clearly lies above
         goal_eV = max(_goal_of(diagram, rival.transition) * rival.slope, rival.gap.value[0] / 2.5)
         name = f"{rival.name} above {rival.transition.origin.name}"
@@ -161,10 +162,12 @@ def aims_of(diagram: Landscape) -> list[Aim]:
                 aims.append(
                     Aim(f"{result.origin.name} at {kelvin:.0f} K", "", response, error, False)
                 )
-    for phase in diagram.free_energies if goal.error_meV else ():
+    for phase in diagram.fits if goal.error_meV else ():
         states = np.array([means.state for means in phase.survey.states.values()])
         states[:, 0] = np.clip(states[:, 0], *diagram.system.temperatures_K)
-        balance = Balance([(phase, value_at(states).times(1e3 * diagram.system.size))])
+        balance = LinearCombination.at(diagram.phase(phase.name), states).times(
+            1e3 * diagram.system.size
+        )
         aims.append(Aim(f"G of {phase.name}", "meV", balance, goal.error_meV, True))
     return aims
 
@@ -207,12 +210,14 @@ def _goal_of(diagram: Landscape, transition: Transition) -> float:
 class _Share:
     """The covariance of one phase, as it would be with more steps of its jobs."""
 
-    def __init__(self, phase: FreeEnergy, aims: list[Aim]) -> None:
-        self.phase, root = phase, phase.fit.root
+    def __init__(self, phase: PhaseFit, aims: list[Aim]) -> None:
+        self.phase, root = phase, phase.free_energy.fit.root
         rows = []
         for aim in aims:
             own = [
-                x.of(phase.fit.basis) for part, x in aim.balance.parts if part.name == phase.name
+                x.apply(phase.free_energy.fit.basis)
+                for part, x in aim.balance.parts
+                if part.name == phase.name
             ]
             rows.append(own[0] if own else np.zeros((len(aim.allowed), len(root))))
         # in coordinates in which today's covariance is the unit matrix
@@ -287,18 +292,22 @@ def whole_steps(steps: float) -> int:
     return CHUNK * math.ceil(steps / CHUNK)
 
 
-def _new_pressures(phase: FreeEnergy, aims: list[Aim], is_limited: Any) -> list[Job]:
+def _new_pressures(phase: PhaseFit, aims: list[Aim], is_limited: Any) -> list[Job]:
     """The first jobs at further pressures, if the gaps between those so far limit an error."""
     survey, is_held = phase.survey, []
     for aim in aims:
         own = [x.states for part, x in aim.balance.parts if part.name == phase.name]
-        standings = survey.standing(own[0]).min(axis=1) if own else np.zeros(len(aim.allowed))
+        standings = (
+            phase.free_energy.sampled.classify(own[0]).min(axis=1)
+            if own
+            else np.zeros(len(aim.allowed))
+        )
         is_held.append(standings == HELD)
     states = survey.between_pressures if (is_limited & np.concatenate(is_held)).any() else []
     return [_first_job(survey, state, None) for state in states]
 
 
-def _doubled(phase: FreeEnergy) -> list[Job]:
+def _doubled(phase: PhaseFit) -> list[Job]:
     """Jobs that double the short states of a phase. These do not show a slow relaxation, so that
     their errors are too small."""
     survey, least = phase.survey, least_steps(phase.survey.phase, "state")
@@ -313,23 +322,21 @@ def further_jobs(diagram: Landscape, aims: list[Aim]) -> tuple[list[Job], int]:
     """The jobs of the next round, and the steps that the goals would still take."""
     if not aims:
         return [], 0
-    shares = [_Share(phase, aims) for phase in diagram.free_energies]
+    shares = [_Share(phase, aims) for phase in diagram.fits]
     # no steps tell of states at which a phase does not hold
     floors = [2 * share.least_variances() for share in shares]
     wanted = np.concatenate([aim.allowed for aim in aims])
     spent = sum(survey.steps for survey in diagram.surveys)
     most = min(_GROWTH * spent, diagram.system.file.settings.goal.most_steps - spent)
     if most > 0 and (sum(share.variances for share in shares) > wanted).any():
-        pairs = zip(diagram.free_energies, floors, strict=True)
+        pairs = zip(diagram.fits, floors, strict=True)
         if jobs := [job for x, own in pairs for job in _new_pressures(x, aims, own > wanted)]:
             return jobs, sum(job.steps for job in jobs) * len(
                 temperatures(*diagram.system.temperatures_K)
             )
     allowed = np.maximum(wanted, sum(floors))
     if (sum(share.variances for share in shares) <= allowed).all():
-        jobs = [
-            job for phase in diagram.free_energies if phase.is_uneven for job in _doubled(phase)
-        ]
+        jobs = [job for phase in diagram.fits if phase.is_uneven for job in _doubled(phase)]
         steps = sum(job.steps for job in jobs)
         return (jobs, steps) if steps <= most else ([], 0)
     total, of_round = 0.0, [share.added.copy() for share in shares]

@@ -11,6 +11,7 @@ from .._formats import Format
 from .._material.isotopes import with_isotopes
 from .._material.potential import ForceField
 from .._material.symmetry import FREEDOMS, freedom_of
+from ..diagram._domain import Domain
 from ..files import _fingerprint
 from ..units import LAMMPS_UNITS
 from ._boxes import crystal_of, melt_of
@@ -46,7 +47,7 @@ class System:
 
     @property
     def per(self) -> str:
-        return "molecule" if self.size > 1 else "atom"
+        return self.domain.per
 
     @property
     def energy_unit_eV(self) -> float:
@@ -62,6 +63,20 @@ class System:
     def pressures_GPa(self) -> tuple[float, float]:
         ends = self.file.settings.state.pressure_GPa
         return ends[0], ends[-1]
+
+    @property
+    def domain(self) -> Domain:
+        """The ranges and axes of its diagram."""
+        has_fixed_volume = bool(self.file.settings.state.volume_A3)
+        return Domain(
+            self.temperatures_K, self.pressures_GPa, self.axis, self.size, has_fixed_volume
+        )
+
+    @property
+    def formula(self) -> str:
+        """The material: "Cu", or "Ag–Cu" for a T–x diagram."""
+        named = (x.table.formula or x.table.melt for x in self.phases)
+        return "–".join(self.axis) or next(filter(None, named), self.phases[0].formula)
 
     def fixed(self, potential: ForceField, phase: Phase) -> dict[str, Any]:
         """The input that must stay the same in all runs of a phase."""

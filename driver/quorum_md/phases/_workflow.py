@@ -16,18 +16,19 @@ from typing import Any
 from .._groups import Groups, dealt
 from .._material.potential import ForceField
 from ..checks import _duration_words, nearest
+from ..diagram._output.files import write_tables
 from ..errors import QuorumError, progress
 from ..files import STOPPED, sha256_of
+from ..toml_input import _check_all_keys
 from ._additions import failure, first_additions, further_additions, has_spent, runner, start_of
 from ._advice import early_range, first_range, next_change
 from ._choices import Choices, read_choices, write_choices
 from ._fit.survey import Survey
-from ._input import PhasesFile, read_phases
+from ._input import PhasesFile, PhasesInput, read_phases
 from ._landscape import Landscape, surveys_of
 from ._molecular.anchor import molecular_start, run_molecular_anchor
 from ._nuclei.term import Nuclei
-from ._output.report import first_pass, standing
-from ._output.tables import write_tables
+from ._output.report import describe, first_pass, standing
 from ._plan import Job, aims_of, first_jobs, further_jobs
 from ._runs.anchor_run import anchor_start, run_anchor
 from ._runs.box import Bench, StoppedError
@@ -121,7 +122,7 @@ class _Workflow(Groups):
         if jobs or only:
             return jobs
         diagram = Landscape(self.system, self.potential, surveys, is_rough=True)
-        write_tables(diagram)
+        write_tables(diagram, self.system.file.folder)
         if not has_spent(diagram) and (change := next_change(diagram)):
             return self._end_for(*change)
         aims = aims_of(diagram)
@@ -241,6 +242,14 @@ def run(
                 return code
         choices = workflow.choices
     return 0
+
+
+def describe_input(path: str, world: Any) -> list[str]:
+    """Try the phases of a run file, and return lines on their boxes; raises `QuorumError`."""
+    _check_all_keys(path, PhasesInput)
+    file = read_phases(path)
+    system, _, facts = checked(file, read_choices(file.folder), world)
+    return describe(system, facts) if world.rank == 0 else []
 
 
 def checked(

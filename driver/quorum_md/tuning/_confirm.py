@@ -7,10 +7,10 @@ from pathlib import Path
 
 import numpy as np
 
+from ..diagram import Transition
 from ..errors import QuorumError
 from ..files import CONTINUE, STOPPED, write_atomically, writing
 from ..lammps._running import first_error
-from ..phases import Transition
 from ..phases._inner import (
     OUTPUT,
     Landscape,

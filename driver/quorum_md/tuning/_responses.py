@@ -15,11 +15,11 @@ from .._reasons import OF_MEMBERS, as_reason, full_reasons, kind_of, verdict_of
 from ..arrays import Array
 from ..averages import Result
 from ..checks import nearest
+from ..diagram import Transition
 from ..errors import QuorumError, warn
-from ..phases import Transition
-from ..phases._inner import Landscape, title_of
+from ..phases._inner import Landscape
 from ..runs.run import Run
-from ..verification._inner import Sample, SmallCells, Study, alone, study_of
+from ..verification._inner import Sample, SmallCells, Study, make_boundary, study_of
 from ._layer import LastLayer
 from ._least_change import block_means
 from ._targets import Target
@@ -166,16 +166,6 @@ def _check_verdict(target: Target, source: str, reasons: Sequence[str]) -> None:
 # --- Transitions ----------------------------------------------------------------------------------
 
 
-def name_of(transition: Transition, diagram: Landscape) -> str:
-    """The title of a transition; that of a point on a line has its state."""
-    system, title = diagram.system, title_of(transition)
-    if not (np.ptp(system.temperatures_K) and np.ptp(system.pressures_GPa)):
-        return title
-    if transition.unit == "K":
-        return f"{title} at {transition.pressure_GPa:.4g} GPa"
-    return f"{title} at {transition.temperature_K:.4g} K"
-
-
 def _plain(name: str) -> str:
     return re.sub(r"[\s_]|\(metastable\)", "", name.replace("->", "→")).lower()
 
@@ -184,13 +174,13 @@ def transitions_named(name: str, diagram: Landscape) -> list[Transition]:
     """The transitions with this name or kind, or whose name begins with these phases."""
     wanted, (phases, at, state) = _plain(name), name.partition(" at ")
     every = [x for x in diagram.transitions if x.kind != "critical"]
-    if exact := [x for x in every if _plain(name_of(x, diagram)) == wanted]:
+    if exact := [x for x in every if _plain(diagram.name_transition(x)) == wanted]:
         return exact
 
     def has_words(x: Transition) -> bool:
-        melts = [diagram.phase(own).survey.phase.is_melt for own in x.phases] == [False, True]
+        melts = [diagram.phase(own).is_melt for own in x.phases] == [False, True]
         words = "→".join(x.phases), x.kind, MELTING_POINT * (melts and x.is_stable)
-        is_there = _plain(name_of(x, diagram)).endswith(_plain(at + state))
+        is_there = _plain(diagram.name_transition(x)).endswith(_plain(at + state))
         return _plain(phases) in map(_plain, words) and is_there
 
     return [*filter(has_words, every)]
@@ -200,10 +190,10 @@ def chosen_transition(target: Target, source: str, diagram: Landscape) -> Transi
     """The one transition that a target names; raises `QuorumError`."""
     found = transitions_named(target.name, diagram)
     if len(found) > 1:
-        listed = "; ".join(name_of(x, diagram) for x in found)
+        listed = "; ".join(diagram.name_transition(x) for x in found)
         raise target.refusal(f"{source} has several of these; name one of: {listed}")
     if not found:
-        names = [name_of(x, diagram) for x in diagram.transitions if x.kind != "critical"]
+        names = [diagram.name_transition(x) for x in diagram.transitions if x.kind != "critical"]
         advice = nearest(target.name, [*names, MELTING_POINT]) if names else "widen its range"
         raise target.refusal(f"{source} has no such transition; {advice}")
     _check_verdict(target, source, full_reasons(found[0]))
@@ -222,9 +212,10 @@ class PhaseEnsembles:
 
     def response(self, target: Target, transition: Transition) -> Response:
         """The response of a transition of this diagram."""
-        name = name_of(transition, self.cells.diagram)
-        boundary, terms = alone(transition, name, self.cells), []
-        for place, factor in boundary.factors(self.cells).items():
+        name = self.cells.diagram.name_transition(transition)
+        boundary = make_boundary(transition, self.cells)
+        terms = []
+        for place, factor in boundary.weigh_places(self.cells, boundary.nodes[0]).items():
             if place not in self.ensembles:
                 sample = self.cells.sample(place, boundary.latent_eV)
                 self.ensembles[place] = ensemble_of(self._layer, sample)

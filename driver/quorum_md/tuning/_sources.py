@@ -9,7 +9,10 @@ from typing import Any
 
 from .._reasons import problem_in
 from ..analysis import load_runs
+from ..analysis._reports import is_report
+from ..diagram._file import read_diagram_file
 from ..errors import QuorumError, few
+from ..phases._inner import read_landscape
 from ..runs.run import Run
 from ..toml_input import _command_of
 from ..verification._inner import NoCells, folder_of_cells, small_cells
@@ -109,7 +112,7 @@ def read_sources(
     reading: Mapping[str, Any],
 ) -> Sources:
     """Sort files into runs and diagrams; `loading` and `reading` are as in `Sources`."""
-    runs = [x for x in dict.fromkeys(files) if not x.endswith(".toml")]
+    runs = [x for x in dict.fromkeys(files) if not (x.endswith(".toml") or is_report(x))]
     if len(trajectories) not in (0, len(runs)):
         raise QuorumError(
             f"--trajectory: got {len(trajectories)} for {len(runs)} runs; give one for each log, "
@@ -123,8 +126,9 @@ def read_sources(
 
 
 def _diagram(
-    layer: LastLayer, path: str, folder: Path, n_atoms: int, tell: Callable[[str], None]
+    layer: LastLayer, source: str, folder: Path, n_atoms: int, tell: Callable[[str], None]
 ) -> PhaseEnsembles:
+    path = _find_run_file(layer, source) if is_report(source) else source
     if (command := _command_of(path)) != "phases":
         found = f"is for `quorum {command}`" if command else "has no table [phases]"
         raise QuorumError(f"{path}: {found}; give the run file of `quorum phases`")
@@ -139,7 +143,21 @@ def _diagram(
         advice = f'run it with model = "{layer.file.name}" in [potential]'
         raise QuorumError(f"{path}: has a script, expected the model alone; {advice}")
     _check_model(layer, path, potential.models)
-    return PhaseEnsembles(layer, cells, path)
+    return PhaseEnsembles(layer, cells, source)
+
+
+def _find_run_file(layer: LastLayer, path: str) -> str:
+    """Return the phases.toml of the model behind a saved diagram, whose runs a tuning needs."""
+    data, remarks = read_diagram_file(path)
+    _check_model(layer, path, data.origin.models)
+    is_there = os.path.isfile(remarks.source)
+    if not is_there or read_landscape(remarks.source).origin.runs != data.origin.runs:
+        fact = "has changed" if is_there else "is not there"
+        raise QuorumError(
+            f"{path}: needs the runs of {os.path.relpath(remarks.source or '.')}, which {fact}; "
+            "give the phases.toml of this model in its place"
+        )
+    return remarks.source
 
 
 def _check_model(layer: LastLayer, source: str, models: Mapping[str, str]) -> None:

@@ -9,6 +9,7 @@ import numpy as np
 
 from .._unit_symbols import converted_like, same_unit, split_per, symbol, unit_product
 from ..analysis._reports import is_report, read_report, result_in, sections_in
+from ..analysis._sections import name_among
 from ..averages import Result
 from ..checks import nearest
 from ..errors import QuorumError, warn
@@ -135,8 +136,9 @@ def _of_report(target: Target, file: str) -> Iterator[Target]:
     results = {name: result for name, result in results.items() if not np.ndim(result.mean)}
     if not results:
         raise QuorumError(f"--target: {file} has no result that is one number; write the values")
-    if target.name and len(results) == 1 and target.name not in results:
-        results = {target.name: [*results.values()][0]}
+    if target.name:
+        meant = min(results) if len(results) == 1 else name_among(target.name, [*results])
+        results = {target.name: results[meant]} if meant else results
     if target.name and target.name not in results:
         raise target.refusal(f"{file} lacks it; {nearest(target.name, results)}")
     kelvin = target.temperature_K

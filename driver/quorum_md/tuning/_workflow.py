@@ -57,7 +57,8 @@ def tune(
 
     Args:
         model: a file of `quorum fit`, or the name of a model of this package.
-        sources: finished runs of the model, each as one file, and inputs of `quorum phases`.
+        sources: finished runs of the model, each as one file, and inputs or JSON files of
+            `quorum phases`.
         targets: texts as `quorum tune --target` takes them; or by name a number, a text such as
             "1687 ± 2 K", or a `Result`.
         out: the file to write.

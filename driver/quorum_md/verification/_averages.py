@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from ase import Atoms
 
-from .._reasons import Problem
+from .._reasons import Problem, full_reasons
 from ..analysis import averages_of
 from ..analysis._per import Per
 from ..analysis._sections import as_runs, files_by_run, trajectory_of_each
@@ -381,7 +381,7 @@ def no_free_energy(run: Run) -> Result:
     alone = _alone(run)
     energy = alone.average(Observable("energy", "", alone.energies_eV[:, 0], None, ""))
     origin = run._origin(FREE_ENERGY, "eV")
-    others = {"verdict": energy.verdict, "reasons": energy.reasons, "origin": origin}
+    others = {"verdict": energy.verdict, "reasons": full_reasons(energy), "origin": origin}
     return from_members(0.0, 0.0, np.empty(0), np.nan, **others)
 
 

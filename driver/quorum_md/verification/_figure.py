@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from ..diagram._output.binary_figure import draw_boundaries, draw_invariants
 from ..figures import BLUE, DARK, GREY, ORANGE, legend, new_panels, plain
 from ..figures._colors import series_color
 from ..figures.draw import mark_verdicts
 from ..figures.quantities import quantity
-from ..phases._inner import draw_boundaries, draw_invariants
 from ._results import Verification, Verified
 
 if TYPE_CHECKING:
@@ -82,22 +82,20 @@ def _draw_lines(ax: Axes, verification: Verification) -> None:
 
 
 def _draw_binary(ax: Axes, verification: Verification) -> None:
-    for binary, color in zip(verification._binaries, (DARK, BLUE), strict=True):
-        kelvins = np.linspace(binary.hulls.kelvins[0], binary.hulls.kelvins[-1], 201)
-        draw_boundaries(ax, binary.hulls, kelvins, color)
-        draw_invariants(ax, binary.of_driving().transitions(), color)
+    for diagram, color in zip(verification._binaries, (DARK, BLUE), strict=True):
+        assert diagram.binary is not None
+        kelvins = np.linspace(*diagram.domain.temperatures_K, 201)
+        draw_boundaries(ax, diagram.binary.hulls, kelvins, color)
+        draw_invariants(ax, diagram.transitions_in_range, color)
     ends = [(x, line.temperature_K) for line in verification.tie_lines for x in line.fractions]
     across, up = [x.mean for x, _ in ends], [kelvin for _, kelvin in ends]
     errors = [x.sampling_error for x, _ in ends]
     ax.plot([], [], color=DARK, label="model")
     ax.errorbar(across, up, xerr=errors, fmt="o", ms=2, color=BLUE, label="DFT")
     mark_verdicts(ax, across, up, [x.verdict for x, _ in ends], BLUE)
-    points: list[Any] = [*verification.results.values()]
-    for x in points:
-        ax.errorbar(
-            np.median(x.of_model.fractions), x.mean, x.sampling_error, color=BLUE, clip_on=False
-        )
-    second = binary.phases[0].survey.system.axis[1]
+    for x in diagram.transitions:
+        ax.errorbar(np.median(x.fractions), x.mean, x.sampling_error, color=BLUE, clip_on=False)
+    second = diagram.domain.elements[1]
     ax.set(
         xlabel=f"fraction of {second}", ylabel="temperature / K", xlim=(0, 1), ylim=kelvins[[0, -1]]
     )

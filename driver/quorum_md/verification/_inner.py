@@ -2,7 +2,7 @@
 
 from ._averages import Study, scaled_miss, study_of
 from ._batches import BatchPlan, fill_samples
-from ._boundaries import alone, boundaries_of
+from ._boundaries import list_boundaries, make_boundary
 from ._cells import (
     MELT_EDGES,
     PATIENT_RUNS,
@@ -12,6 +12,7 @@ from ._cells import (
     swaps_of,
     with_volume,
 )
+from ._comparison import compare_tie_lines
 from ._figure import figure
 from ._melting import shift_of_melting_point
 from ._phase_cells import SmallCells, Start, filled, small_starts
@@ -22,9 +23,8 @@ from ._results import USUAL_POINTS
 from ._sample import Sample
 from ._single_points import check_request, is_code, write_inputs
 from ._small_run import Judged, SmallRun, added
-from ._table import ends_of_tie_lines, shifts_in_model_errors, table_of
+from ._table import ends_of_tie_lines, list_results, shifts_in_model_errors, table_of
 from ._tie_cells import is_like, places_of_tie_lines
-from ._tie_lines import ShiftedDiagram, ShiftedPhases
 from ._transitions import DiagramStudy, NoCells, other_points, small_cells
 
 __all__ = [
@@ -36,8 +36,6 @@ __all__ = [
     "NoCells",
     "PATIENT_RUNS",
     "Sample",
-    "ShiftedDiagram",
-    "ShiftedPhases",
     "SmallCells",
     "SmallRun",
     "Start",
@@ -45,8 +43,10 @@ __all__ = [
     "USUAL_POINTS",
     "UselessCells",
     "added",
-    "alone",
-    "boundaries_of",
+    "compare_tie_lines",
+    "list_boundaries",
+    "list_results",
+    "make_boundary",
     "check_request",
     "ends_of_tie_lines",
     "figure",

@@ -15,6 +15,7 @@ from ase import Atoms
 from .._reasons import Kind, Reason
 from ..averages import MeltingPoint
 from ..averages.free_energy import SHIFT_DOUBTFUL
+from ..diagram._reference import judge_electrons
 from ..errors import QuorumError
 from ..pinning import analyse
 from ..pinning._inner import JOB, read_pin
@@ -25,7 +26,7 @@ from ._reference_terms import (
     Terms,
     estimate_k_point_error,
     estimate_mesh_remainder,
-    judge_electrons,
+    estimate_missing_electrons,
     sum_electronic_coefficients,
 )
 from ._results import (
@@ -142,7 +143,8 @@ def shift_of_melting_point(
     errors_K = np.sqrt(run_error_K**2 + of_slope_K**2 + size_error_K**2)
     errors_K = np.hypot(errors_K, estimate_mesh_remainder(terms))
     whole_error_K = math.hypot(errors_K[0], *parts_K.ravel(), melting.sampling_error)
-    doubts += judge_electrons(terms, whole_error_K, "K")
+    electrons = [(estimate_missing_electrons(sample), factor) for sample, factor in terms]
+    doubts += judge_electrons(electrons, whole_error_K, "K")
     if abs(value_K[0]) > SHIFT_DOUBTFUL * melting.mean:
         reason = Reason(
             Kind.FAR_FROM_DFT,

@@ -12,15 +12,15 @@ import numpy as np
 from ase import Atoms
 
 from .._material.potential import SKIN, ForceField
+from ..diagram._surface import Stencil
 from ..elements import mass_Da
 from ..phases._inner import (
     Block,
-    FreeEnergy,
     Landscape,
     Phase,
     State,
+    Survey,
     System,
-    enthalpy_at,
     system_of,
     tight_box,
     timestep_fs,
@@ -117,7 +117,7 @@ class SmallCells:
 
     def state_of(self, place: Place) -> State:
         """The state of a place, with the fraction that a compound has."""
-        phase = self.diagram.phase(place.phase).survey.phase
+        phase = self.diagram.get_survey(place.phase).phase
         return (
             place.state if phase.is_solution else place.state._replace(fraction=phase.fractions[0])
         )
@@ -125,7 +125,7 @@ class SmallCells:
     def folder_of(self, place: Place) -> Path:
         """The folder of the runs of a place, whether it is there or not."""
         phase, (kelvin, pressure_GPa, x) = (
-            self.diagram.phase(place.phase).survey.phase,
+            self.diagram.get_survey(place.phase).phase,
             place.state,
         )
         formula = filled(phase, self.starts[place.phase], x).get_chemical_formula()
@@ -135,30 +135,34 @@ class SmallCells:
         """The enthalpy per atom, less the kinetic energy, that the large runs give for a place."""
         own, state = self.diagram.phase(place.phase), self.state_of(place)
         if np.ptp(self.system.temperatures_K):
-            (enthalpy_eV,) = enthalpy_at(state).of(lambda at: own.known(at) + own.fit(at))
+            (enthalpy_eV,) = Stencil.for_enthalpy(state).apply(
+                lambda at: own.analytic(at) + own.fit(at)
+            )
             return float(enthalpy_eV - 1.5 * thermal_energy_eV(state.temperature_K))
-        held = sorted(own.survey.states)  # the free energy of one temperature does not tell it
-        sums_eV = [own.survey.store.blocks("state", x)[-1]["enthalpy_eV"].mean() for x in held]
+        survey = self.diagram.get_survey(place.phase)
+        held = sorted(survey.states)  # the free energy of one temperature does not tell it
+        sums_eV = [survey.store.blocks("state", x)[-1]["enthalpy_eV"].mean() for x in held]
         whole_eV = np.interp(state.pressure_GPa, [x.pressure_GPa for x in held], sums_eV)
-        return float(whole_eV / own.survey.phase.n_atoms)
+        return float(whole_eV / survey.phase.n_atoms)
 
     def sample(self, place: Place, latent_eV: float) -> Sample:
         """Frames of a place, where the heat of the transition is `latent_eV` per atom.
 
         Raises `UselessCells` if its runs fail or leave their phase.
         """
-        own, start = self.diagram.phase(place.phase), self.starts[place.phase]
-        phase, (kelvin, pressure_GPa, x) = own.survey.phase, place.state
+        survey = self.diagram.get_survey(place.phase)
+        start = self.starts[place.phase]
+        phase, (kelvin, pressure_GPa, x) = survey.phase, place.state
         state = self.state_of(place)
         gap_eV = max(latent_eV / 2, _LEAST_GAP_KT * thermal_energy_eV(kelvin))
-        block = _nearest_block(own, state)
+        block = _nearest_block(survey, state)
         atoms = _like_block(phase, start, block, x)
         folder = self.folder_of(place)
         fixed = self.system.fixed(self.diagram.potential, phase)
         facts = [fixed[key] for key in ("potential", "structure", "volume_A3")], len(atoms)
         kept_temperature(folder, facts, kelvin, pressure_GPa=pressure_GPa)
         name = f"{phase.name} {atoms.get_chemical_formula()}" if phase.is_solution else phase.name
-        words = state.conditions(self.system)
+        words = self.system.domain.describe(state)
         cell = Cell(
             f"{name} at {words}",
             folder / "run",
@@ -186,9 +190,8 @@ class SmallCells:
         return replace(potential, text=f"{SKIN}\n{potential.text}")
 
 
-def _nearest_block(phase: FreeEnergy, state: State) -> Block:
+def _nearest_block(survey: Survey, state: State) -> Block:
     """The last block of the held state that is nearest to this one."""
-    survey = phase.survey
     spans = np.array([state.temperature_K, np.ptp(survey.system.pressures_GPa) + 1e-9, 1.0])
     nearest = min(survey.states, key=lambda x: np.abs(np.subtract(x, state) / spans).sum())
     return survey.store.blocks("state", nearest)[-1]

@@ -15,9 +15,10 @@ from ase import Atoms
 from scipy.special import ndtr, stdtrit
 
 from .._dft import electrons
-from .._dft.inputs import ELECTRONIC_TEMPERATURE, MESH_REFINEMENT, USED_K_POINTS
+from .._dft.inputs import MESH_REFINEMENT, USED_K_POINTS
 from .._dft.moments import is_magnetic
 from .._reasons import Kind, Reason
+from ..diagram._reference import MissingElectrons
 from ..errors import few
 from ..structures._dft_settings import SETTINGS_KEY, parse_settings
 from ._sample import Sample, read_free_energy_eV
@@ -28,7 +29,7 @@ Terms = Sequence[tuple[Sample, float]]
 # On melting, it is about 0.1 per eV for aluminium, 0.2 for tungsten and 0.4 for silicon.
 _ASSUMED_STATES_PER_EV = 0.4
 # the error of the finer mesh over the measured change, if errors fall as 1 / (number of k-points)
-_REMAINDER = 1 / (MESH_REFINEMENT**3 - 1)
+MESH_REMAINDER = 1 / (MESH_REFINEMENT**3 - 1)
 _SAME_EV = 1e-7  # energies that agree within this come from the same k-points
 
 
@@ -70,36 +71,18 @@ def sum_electronic_coefficients(terms: Terms) -> float:
     return -sum(factor * _mean_entropy_eV(x) / (2 * x.temperature_K**2) for x, factor in terms)
 
 
-def judge_electrons(terms: Terms, error: float, unit: str) -> list[Reason]:
-    """Return a doubt if electrons at the right temperature may move a result beyond its error."""
-    known = 0.0
-    unknown: dict[bool, float] = defaultdict(float)  # on each side of the transition
-    for sample, factor in terms:
-        results = _list_dft_results(sample)
-        if not results:
-            continue
-        missing_eV = np.mean([electrons.estimate_missing_eV(x, sample.kT_eV) for x in results])
-        if np.isnan(missing_eV):
-            assumed_eV = electrons.sommerfeld_free_energy_eV(_ASSUMED_STATES_PER_EV, sample.kT_eV)
-            unknown[factor > 0] += abs(factor * assumed_eV)
-        else:
-            known += factor * float(missing_eV)
-    estimate = abs(known) + max(unknown.values(), default=0.0)
-    if not estimate > error:
-        return []
-    size = f"{float(f'{estimate:.2g}'):g} {unit}".strip()
-    fact = (
-        f"DFT has {_name_smearings([x for x, _ in terms])}, and electrons at the temperature of "
-        f"the ions may move this by about {size}"
-    )
-    advice = (
-        f'use Fermi–Dirac occupations at atoms.info["{ELECTRONIC_TEMPERATURE}"], as the '
-        "templates do, in another folder"
-    )
-    return [Reason(Kind.ELECTRONIC_TEMPERATURE, fact, advice)]
+def estimate_missing_electrons(sample: Sample) -> MissingElectrons:
+    """Return the free energy that electrons at the temperature of a sample would add."""
+    results = _list_dft_results(sample)
+    missing_eV = np.mean([electrons.estimate_missing_eV(x, sample.kT_eV) for x in results] or [0.0])
+    smearings = _name_smearings([sample])
+    if np.isnan(missing_eV):
+        assumed_eV = electrons.sommerfeld_free_energy_eV(_ASSUMED_STATES_PER_EV, sample.kT_eV)
+        return MissingElectrons(0.0, assumed_eV, smearings)
+    return MissingElectrons(float(missing_eV), 0.0, smearings)
 
 
-def _name_smearings(samples: Sequence[Sample]) -> str:
+def _name_smearings(samples: Sequence[Sample]) -> tuple[str, ...]:
     names = set()
     for result in (x for sample in samples for x in sample.results.values()):
         smearing = electrons.read_smearing(result)
@@ -107,7 +90,7 @@ def _name_smearings(samples: Sequence[Sample]) -> str:
         if smearing and smearing.kind == electrons.FERMI_DIRAC:
             name += "" if electrons.ENTROPY in result.info else " with an unknown entropy"
         names.add(name)
-    return few(sorted(names))
+    return tuple(sorted(names))
 
 
 # --- k-points -------------------------------------------------------------------------------------
@@ -141,7 +124,7 @@ def estimate_mesh_remainder(terms: Terms) -> float:
     for sample, factor in terms:
         if correction := measure_mesh(sample):
             by_phase[sample.phase or sample.name] += factor * correction.value_eV
-    return _REMAINDER * math.hypot(*by_phase.values())
+    return MESH_REMAINDER * math.hypot(*by_phase.values())
 
 
 def estimate_k_point_error(terms: Terms) -> float:
@@ -217,7 +200,7 @@ def write_notes(samples: Sequence[Sample]) -> list[str]:
             "temperature of each cell"
         )
     else:
-        names = _name_smearings(samples)
+        names = few(_name_smearings(samples))
         notes.append(f"DFT has {names}, so the electronic free energy may be missing or wrong")
     if not any(sample.finer_results for sample in samples):
         return [*notes, "the error of the k-points is not measured"]

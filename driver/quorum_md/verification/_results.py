@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from .._reasons import Kind, Reason, verdict_of
+from .._reasons import Kind, Reason, full_reasons, verdict_of
 from ..analysis._reports import as_json
 from ..averages._origin import Origin
 from ..averages._result import PlainResult, Result
@@ -21,8 +21,8 @@ from ._sample import Sample
 from ._shifts import Shift
 
 if TYPE_CHECKING:
-    from ..phases import TieLine
-    from ..phases._inner import Binary
+    from ..diagram import Diagram, TieLine
+    from ..diagram._equilibria import Equilibria
 
 FEWEST_POINTS = 3
 USUAL_POINTS, _POINTS_INVALID = 20, 10  # fewer are doubtful, and invalid
@@ -44,6 +44,7 @@ class Verified(PlainResult):
         of_model: the result of the model, with the committee's model error if there is one.
         shift: `mean` less the result of the potential that drove the run.
         k_point_error: the part of `run_error` that more k-points reduce; NaN if not measured.
+        compositions: x of each phase at an invariant point of a T–x diagram.
     """
 
     single_point_error: Any
@@ -51,11 +52,14 @@ class Verified(PlainResult):
     of_model: Result
     shift: Any
     k_point_error: float = math.nan
+    compositions: tuple[Verified, ...] = ()
 
     def numbers(self) -> dict[str, Any]:
         """The keys of every result in JSON, and these."""
         names = "single_point_error", "run_error", "shift", "k_point_error"
         own = {name: getattr(self, name) for name in names}
+        if self.compositions:
+            own["compositions"] = [result.numbers() for result in self.compositions]
         shape = {"paired": False, "axes": self.origin.axes, "names": self.origin.parts}
         return super().numbers() | own | shape | {"of_model": self.of_model.numbers()}
 
@@ -81,7 +85,7 @@ def corrected(
         model_error_noise=unknown,
         members=np.empty((0, *shape)),
         verdict=verdict_of(doubts, of_driving.verdict),
-        reasons=[*dict.fromkeys([*doubts, *of_driving.reasons])],
+        reasons=[*dict.fromkeys([*doubts, *full_reasons(of_driving)])],
         origin=replace(origin, models={}, potentials=("DFT",)),
         single_point_error=point_error,
         run_error=run_error,
@@ -174,6 +178,7 @@ class Verification:
         is_met: False if an error was asked for, and a result is above it or not "ok".
         n_needed: single points that would give that error; infinite if none would.
         tie_lines: of a T–x diagram, at some temperatures; their fractions are `Verified`.
+        diagram: the corrected diagram from which the results of a phases.toml are taken.
     """
 
     results: dict[str, Verified]
@@ -188,11 +193,12 @@ class Verification:
     _differences: dict[str, Difference] = field(default_factory=dict, repr=False)
     _with_first: Callable[[int], dict[str, Verified]] | None = field(default=None, repr=False)
     _lines: Sequence[Sequence[str]] = field(default=(), repr=False)  # the results on each P–T line
-    _binaries: Sequence[Binary] = field(default=(), repr=False)  # T–x diagrams of model and DFT
+    _binaries: Sequence[Equilibria] = field(default=(), repr=False)  # T–x, of model and DFT
     # the phase of each sample of a diagram: its place in the diagram's figure, and its name
     _phases: Mapping[str, tuple[int, str]] = field(default_factory=dict, repr=False)
     # the settings of DFT in each small cell, for JSON
     _cells: Sequence[dict[str, Any]] = field(default=(), repr=False)
+    diagram: Diagram | None = field(default=None, repr=False)
 
     def report(self) -> dict[str, Any]:
         """The content of `quorum verify --json`, which has the form of `quorum reweight`."""

@@ -5,9 +5,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from .._reasons import Kind, Reason
+from .._reasons import Reason
 from ..arrays import Array
 from ..averages import Result
+from ..diagram._reference import judge_latent_part
 from ..runs.run import Run
 from ..tables import PathLike
 from ..units import EV_A3_GPA
@@ -16,8 +17,6 @@ from ._reference_terms import judge_settings, measure_mesh
 from ._results import doubts_on, doubts_on_choice
 from ._sample import Sample
 from ._shifts import Shift, shift_of_average, shift_of_free_energy
-
-_LEAST_PART = 0.5  # of the latent heat, that small cells must have
 
 
 class Judged(NamedTuple):
@@ -55,7 +54,7 @@ def per_atom(sample: Sample, n: int | None = None) -> Judged:
 
 
 def error_of_size(
-    terms: Sequence[tuple[Sample, float]], n: int | None, kelvin: float | None
+    terms: Sequence[tuple[Sample, float]], n: int | None, kelvin: float
 ) -> tuple[float, list[Reason]]:
     """The error of a transition's shift because small cells lack a part of its latent heat, and
     the doubts on it.
@@ -66,19 +65,12 @@ def error_of_size(
     Args:
         terms: samples, with the factor of their free energy per atom in the shift.
         kelvin: the transition's temperature, which the enthalpies times the factors are in large
-            cells. None if the shift is of a pressure: the volumes then stand for them, and give −1.
+            cells.
     """
     samples, factors = zip(*terms, strict=True)
-    heats_eV, slope = heats_and_slope(samples, n, of_volumes=not kelvin)
-    found, whole = float(heats_eV @ factors), kelvin or -1.0
-    part = found / whole
-    reason = Reason(
-        Kind.FINITE_SIZE,
-        f"the small cells have {part:.0%} of the change in the transition",
-        "give more --atoms",
-    )
-    doubts = [] if _LEAST_PART < part < 1 / _LEAST_PART else [reason]
-    return float(abs(slope * (whole - found))), doubts
+    heats_eV, slope = heats_and_slope(samples, n, of_volumes=False)
+    small_K = float(heats_eV @ factors)
+    return float(abs(slope * (kelvin - small_K))), judge_latent_part(small_K / kelvin)
 
 
 def heats_and_slope(

@@ -11,7 +11,8 @@ from .._text_table import aligned
 from .._unit_symbols import split_per
 from ..averages._result import is_bound
 from ..averages._rounding import rounded
-from ..phases import TieLine
+from ..diagram import TieLine, Transition
+from ..diagram._output.selection import name_compositions
 from ._results import Verification, Verified
 
 _MOST_PARTS = 120  # named numbers that are printed
@@ -24,7 +25,7 @@ def table_of(verification: Verification) -> list[str]:
     """Lines with the model's values beside those of DFT, and then the notes."""
     rows = [["observable", "model", "± model", "DFT", "± single points", "± run", "verdict"]]
     reasons: list[list[str]] = []
-    for name, result in (*verification.results.items(), *ends_of_tie_lines(verification.tie_lines)):
+    for name, result in (*list_results(verification), *ends_of_tie_lines(verification.tie_lines)):
         unit = " per ".join(filter(None, split_per(result.unit)))
         lines = _rows(f"{name}/{unit}" if unit else name, result)
         rows += lines
@@ -34,6 +35,14 @@ def table_of(verification: Verification) -> list[str]:
     text = aligned(rows, reasons)
     notes = [*shifts_in_model_errors(verification), *verification.notes]
     return [*text, "", *(_WRAP.fill(note).replace("\u00a0", " ") for note in notes)]
+
+
+def list_results(verification: Verification) -> Iterator[tuple[str, Verified]]:
+    """Yield each result with its name, and after an invariant point its compositions."""
+    for name, result in verification.results.items():
+        yield name, result
+        if isinstance(result.of_model, Transition):
+            yield from name_compositions(result.of_model, result.compositions)
 
 
 def ends_of_tie_lines(lines: Iterable[TieLine]) -> Iterator[tuple[str, Any]]:

@@ -10,8 +10,10 @@ from itertools import product
 
 import numpy as np
 
-from ..phases import TieLine
-from ..phases._inner import HELD, Binary, State, states_of
+from ..diagram import TieLine
+from ..diagram._boundaries.binary import Binary
+from ..diagram._surface import make_states
+from ..phases._inner import State
 from ._phase_cells import Place, SmallCells
 
 _BESIDE = 1 / 16  # the cells on both sides of the end of a tie line, which tell the slope there
@@ -26,10 +28,10 @@ def places_of_tie_lines(cells: SmallCells) -> list[Place]:
     diagram, places = cells.diagram, list[Place]()
     if diagram.binary is None:
         return places
-    binary = diagram.binary.of_driving()
+    binary = diagram.binary.make_rough()
     limits_K = binary.hulls.kelvins[[0, -1]]
     for field in _fields(binary):
-        if any(diagram.phase(name).survey.phase.is_solution for name in field[0].phases):
+        if any(diagram.phase(name).is_solution for name in field[0].phases):
             at_limits = [line for line in field if line.temperature_K in limits_K]
             for line in at_limits or [field[len(field) // 2]]:
                 places += _of_tie_line(line, cells)
@@ -52,7 +54,7 @@ def _fields(binary: Binary) -> list[list[TieLine]]:
     fields, going = list[list[TieLine]](), list[list[TieLine]]()
     for kelvin in binary.hulls.kelvins:
         before, going = going, []
-        for line in binary.tie_lines(float(kelvin)):
+        for line in binary.find_tie_lines(float(kelvin)):
             field = next((x for x in before if is_like(x[-1], line)), None)
             if field is None:
                 fields.append(field := [])
@@ -66,15 +68,15 @@ def _of_tie_line(line: TieLine, cells: SmallCells) -> Iterator[Place]:
     """Cells on both sides of each end; nearer to it where the phase has not held."""
     node = cells.state_near(line.temperature_K, cells.system.pressures_GPa[0])
     for (name, end), side in product(zip(line.phases, line.fractions, strict=True), (-1, 1)):
-        survey = cells.diagram.phase(name).survey
-        tried = np.clip(end.mean + side * _BESIDE * np.array([1, 0.5]), *survey.phase.fractions)
-        held = tried[survey.standing(states_of(*node, tried)) == HELD]
+        phase = cells.diagram.phase(name)
+        tried = np.clip(end.mean + side * _BESIDE * np.array([1, 0.5]), *phase.fractions)
+        held = tried[phase.has_held(make_states(*node, tried))]
         yield _place(name, node, [*held, end.mean][0], cells)
 
 
 def _place(name: str, node: tuple[float, float], fraction: float, cells: SmallCells) -> Place:
     """A phase's cell with the composition nearest to a fraction, or an earlier one beside it."""
-    phase, n_atoms = cells.diagram.phase(name).survey.phase, len(cells.starts[name].atoms)
+    phase, n_atoms = cells.diagram.phase(name), len(cells.starts[name].atoms)
     count = round(float(np.clip(fraction, *phase.fractions)) * n_atoms) if phase.is_solution else 0
     counts = [n for n in (count, count - 1, count + 1) if 0 <= n <= n_atoms]
     places = [Place(name, State(*node, n / n_atoms)) for n in counts]

@@ -1,33 +1,34 @@
 """The phase diagram of DFT: that of the model, moved by the free energies of small cells."""
 
-from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from ase import Atoms
 
-from .._reasons import Kind, Problem, kind_of
+from .._reasons import Kind, Problem
+from ..diagram import Diagram, Transition, TriplePoint
+from ..diagram._equilibria import Equilibria
+from ..diagram._file import Remarks
+from ..diagram._output.selection import list_table_temperatures_K
 from ..errors import QuorumError, progress
-from ..phases import Transition
 from ..phases._inner import (
     Landscape,
     describe_compositions,
-    first_jobs,
-    kelvins_of_table,
     read_landscape,
 )
 from ..tables import PathLike
-from ._boundaries import Boundary, Moved, boundaries_of, moved
+from ._boundaries import Boundary, list_boundaries
 from ._cells import Tell, UselessCells, folder_of_cells
+from ._comparison import compare_result, compare_tie_lines, compare_transition
+from ._correction import fit_correction
 from ._phase_cells import Place, SmallCells, Start, small_starts
-from ._results import Verification, Verified, corrected, verification_of
-from ._rivals import with_rivals
+from ._results import Verification, Verified, verification_of
 from ._sample import Sample
 from ._single_points import Dft, check_request, frames_wanted, is_code, verified
 from ._tie_cells import places_of_tie_lines
-from ._tie_lines import ShiftedDiagram
 
 
 class NoCells(QuorumError):
@@ -92,7 +93,7 @@ def verify_transitions(
 def small_cells(path: PathLike, folder: Path, n_atoms: int, tell: Tell) -> SmallCells:
     """The small cells of a finished phases.toml, before they run; raises `QuorumError`."""
     diagram = read_landscape(str(path))
-    if any(first_jobs(survey) for survey in diagram.surveys):
+    if not diagram.has_first_pass:
         raise QuorumError(f"{path}: has not been run to its end; run `quorum phases {path}` first")
     if diagram.system.size > 1:
         advice = (
@@ -109,7 +110,7 @@ def _study(
     path: PathLike, folder: Path, n_atoms: int, n: int, tie_lines: bool, tell: Tell | None
 ) -> "DiagramStudy":
     cells = small_cells(path, folder, n_atoms, tell := tell or (lambda _: None))
-    boundaries, others = boundaries_of(cells), places_of_tie_lines(cells) if tie_lines else []
+    boundaries, others = list_boundaries(cells), places_of_tie_lines(cells) if tie_lines else []
     if not (boundaries or others):
         if not tie_lines and places_of_tie_lines(cells):
             raise QuorumError(
@@ -118,7 +119,7 @@ def _study(
         raise QuorumError(
             f"{path}: has no transition to verify; see `quorum phases {path} --analyse`"
         )
-    of_points = {place for boundary in boundaries for place in boundary.places(cells)}
+    of_points = {place for boundary in boundaries for place in boundary.list_places(cells)}
     n_cells = len(of_points | {*others})
     saving = f"; {len(of_points) * n} with --no-tie-lines" if 0 < len(of_points) < n_cells else ""
     tell(f"{path}: {n_cells} small cells, so {n_cells * n} single points{saving}")
@@ -147,11 +148,17 @@ class DiagramStudy:
     """Boundaries with the runs of their cells, and the further cells of tie lines.
 
     Those whose cells are useless are left out. Raises `UselessCells` if none remains.
+    `loop_method` is the name of the reference method if a loop fits the model to it.
     """
 
     def __init__(
-        self, cells: SmallCells, boundaries: Sequence[Boundary], of_tie_lines: Sequence[Place] = ()
+        self,
+        cells: SmallCells,
+        boundaries: Sequence[Boundary],
+        of_tie_lines: Sequence[Place] = (),
+        loop_method: str = "",
     ) -> None:
+        self._loop_method = loop_method
         self.cells, self.boundaries = cells, list[Boundary]()
         made, useless = dict[Place, Sample](), dict[Place, UselessCells]()
         self.left_out: list[str] = []  # sentences on what lacks its cells
@@ -165,19 +172,19 @@ class DiagramStudy:
                 useless[place] = error
             return place in made
 
-        n_places = len({*of_tie_lines, *(x for own in boundaries for x in own.places(cells))})
+        n_places = len({*of_tie_lines, *(x for own in boundaries for x in own.list_places(cells))})
         with progress(n_places, "verification", "small cells") as bar:
             for boundary in boundaries:
                 if bad := next(
-                    (x for x in boundary.places(cells) if not holds(x, boundary.latent_eV)), None
+                    (x for x in boundary.list_places(cells) if not holds(x, boundary.latent_eV)),
+                    None,
                 ):
-                    name = boundary.of_model[0].origin.name
-                    self.left_out.append(f"{name}: is not verified: {useless[bad]}")
+                    self.left_out.append(f"{boundary.name}: is not verified: {useless[bad]}")
                 else:
                     self.boundaries.append(boundary)
-            kept = [x for own in self.boundaries for x in own.places(cells)]
+            kept = [x for own in self.boundaries for x in own.list_places(cells)]
             for place in of_tie_lines:
-                heats_eV = [x.latent_eV for x in boundaries if x.has(place.phase)]
+                heats_eV = [x.latent_eV for x in boundaries if place.phase in x.of_model.phases]
                 if holds(place, max(heats_eV, default=0.0)):
                     kept.append(place)
                 else:
@@ -189,45 +196,57 @@ class DiagramStudy:
         self.samples, self._has_tie_lines = {x: made[x] for x in kept}, bool(of_tie_lines)
         self._critical = [x for x in cells.diagram.transitions if x.kind == "critical"]
 
-    def moved(self, n: int | None = None) -> list[list[Moved]]:
-        """The numbers of each boundary, by the first n single points of each cell or by all."""
-        return [moved(x, self.samples, n, self.cells) for x in self.boundaries]
+    def correct(self, n_points: int | None = None) -> Equilibria:
+        """Return the corrected diagram, by the first single points of each cell or by all."""
+        correction = fit_correction(self.cells, self.samples, n_points)
+        if self._loop_method:
+            correction = replace(correction, method=self._loop_method, is_automatic=True)
+        return self.cells.diagram.add_correction(correction)
 
-    def _results(self, n: int | None) -> dict[str, Verified]:
+    def compare(self, corrected: Equilibria) -> dict[str, Verified]:
+        """Return what each boundary of the model has become in a corrected diagram, by name."""
+        points = [boundary.of_model for boundary in self.boundaries]
+        points += self._critical if self._has_tie_lines else []
         results = {}
-        for boundary, numbers in zip(self.boundaries, self.moved(n), strict=True):
-            for name, of_model, own in zip(boundary.names, boundary.of_model, numbers, strict=True):
-                origin = replace(of_model.origin, name=name)
-                result = corrected(of_model, own.of_driving, *own.judged, origin)
-                results[name] = replace(result, k_point_error=own.k_point_error)
-        if self._has_tie_lines and self._critical:
-            shifted = ShiftedDiagram(self.cells, self.samples, n)
-            for k, point in enumerate(self._critical):
-                name = point.origin.name + (f" ({k + 1})" if point.origin.name in results else "")
-                if (critical := shifted.critical_point(point)) is not None:
-                    results[name] = replace(critical, origin=replace(critical.origin, name=name))
+        counts: Counter[str] = Counter()
+        for name, result in (pair for x in points for pair in _compare_point(x, corrected)):
+            counts[name] += 1
+            name += f" ({counts[name]})" if counts[name] > 1 else ""
+            results[name] = replace(result, origin=replace(result.origin, name=name))
         return results
 
     def judged(self) -> Verification:
         """The results by the single points that the samples have."""
-        verification = verification_of([*self.samples.values()], self._results)
-        lines: dict[str, list[str]] = {}
-        for boundary in (x for x in self.boundaries if x.line):
-            lines.setdefault(boundary.line, []).extend(boundary.names)
+        diagram = self.cells.diagram
+        corrected = self.correct()
+        verification = verification_of(
+            [*self.samples.values()],
+            lambda n_points: self.compare(self.correct(n_points) if n_points else corrected),
+        )
+        lines = defaultdict(list)
+        for name, result in verification.results.items():
+            if diagram.domain.is_plane and isinstance(result.of_model, Transition):
+                lines[result.of_model.phases, result.unit].append(name)
         notes = self._notes(verification.results)
         if self._has_tie_lines:
-            shifted = ShiftedDiagram(self.cells, self.samples, None)
-            found = [
-                x for at in kelvins_of_table(self.cells.diagram) for x in shifted.tie_lines(at)
+            kelvins = list_table_temperatures_K(diagram.domain)
+            tie_lines = [
+                line for kelvin in kelvins for line in compare_tie_lines(corrected, kelvin)
             ]
-            binaries = shifted.of_model, shifted.binary
-            verification = replace(verification, tie_lines=found, _binaries=binaries)
-            notes += other_points(self.cells.diagram.transitions, shifted.transitions)
+            verification = replace(
+                verification, tie_lines=tie_lines, _binaries=(diagram, corrected)
+            )
+            notes += other_points(diagram.transitions, corrected.transitions_in_range)
         notes += verification.notes
-        names = [x.name for x in self.cells.diagram.free_energies]
-        phases = {x.name: (names.index(at.phase), at.phase) for at, x in self.samples.items()}
-        verification = replace(verification, notes=notes, _lines=[*lines.values()], _phases=phases)
-        return with_rivals(verification, self.cells.diagram, {x.phase for x in self.samples})
+        return replace(
+            verification,
+            notes=notes,
+            diagram=Diagram(corrected, Remarks(tuple(notes), source=diagram.run_file)),
+            _lines=[*lines.values()],
+            _phases={
+                x.name: (diagram.phases.index(x.phase), x.phase) for x in self.samples.values()
+            },
+        )
 
     def _notes(self, results: dict[str, Verified]) -> list[str]:
         """Sentences on what is not verified, and on transitions that change their order."""
@@ -237,7 +256,7 @@ class DiagramStudy:
             notes.append("a critical point is not verified; leave out --no-tie-lines")
         if others := sorted(set(diagram.phases) - {place.phase for place in self.samples}):
             notes.append(f"{', '.join(others)}: has no single points, so DFT may make it stable")
-        row = [results[x.names[0]] for x in self.boundaries if len(x.names) == 1 and not x.line]
+        row = [] if diagram.domain.is_plane else [*results.values()]
         for low, high in zip(row, row[1:], strict=False):
             if high.mean < low.mean and not diagram.system.axis:
                 notes.append(
@@ -245,6 +264,28 @@ class DiagramStudy:
                     "between them is never stable"
                 )
         return notes
+
+
+def _compare_point(
+    point: Transition | TriplePoint, corrected: Equilibria
+) -> Iterator[tuple[str, Verified]]:
+    """Yield the name and the corrected value of each number of a point of the model."""
+    if isinstance(point, TriplePoint):
+        triple = corrected.follow_triple_point(point)
+        before = point.temperature, point.pressure
+        results = map(
+            compare_result, before, (triple.temperature, triple.pressure), triple._responses
+        )
+        for symbol, result in zip("TP", results, strict=True):
+            yield f"{' + '.join(point.phases)}, {symbol}", result
+        return
+    moved = corrected.follow_transition(point)
+    if moved is not None:
+        title = corrected.name_transition(replace(point, fractions=moved.fractions))
+        yield (
+            point.origin.name if point.kind == "critical" else title,
+            compare_transition(point, moved),
+        )
 
 
 def other_points(of_model: Sequence[Transition], of_dft: Sequence[Transition]) -> list[str]:
@@ -268,4 +309,4 @@ def other_points(of_model: Sequence[Transition], of_dft: Sequence[Transition]) -
 
 
 def _is_unresolved(point: Transition) -> bool:
-    return any(kind_of(reason) == Kind.UNRESOLVED_CROSSING for reason in point.reasons)
+    return Kind.UNRESOLVED_CROSSING in point.reason_kinds

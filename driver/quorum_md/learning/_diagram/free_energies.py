@@ -10,17 +10,16 @@ from pathlib import Path
 import numpy as np
 
 from ..._reasons import Kind
+from ...diagram import Transition
+from ...diagram._boundaries.missed import extrapolate_crossing
 from ...errors import QuorumError
 from ...files import STOPPED, write_atomically
 from ...lammps._running import first_error, is_from_outside
-from ...phases import Transition
 from ...phases._inner import (
     OUTPUT,
     Landscape,
     PhaseTable,
     begin_search_at,
-    crossing_beyond,
-    first_jobs,
     missing_phases,
     nearest_rung_K,
     read_landscape,
@@ -111,7 +110,7 @@ class FreeEnergies:
         if code and is_from_outside(code, output):
             raise QuorumError(f"{self.folder}: {first_error(output)}")
         diagram = read_landscape(str(self.folder / FILE))
-        if code or any(first_jobs(survey) for survey in diagram.surveys):
+        if code or not diagram.has_first_pass:
             raise NoDiagram(f"{self.folder}: {first_error(output)}", needs_data=True)
         return diagram
 
@@ -148,7 +147,7 @@ def _widened(diagram: Landscape) -> list[float]:
         return [*diagram.system.temperatures_K]
     hulls, ends_K = diagram.binary.hulls, []
     for kelvin, factor in zip(diagram.system.temperatures_K, _WIDER, strict=True):
-        are_melts = [hulls.phases[x.phase].survey.phase.is_melt for x in hulls.fields(kelvin)]
+        are_melts = [hulls.phases[x.phase].is_melt for x in hulls.find_fields(kelvin)]
         is_cut = any(are_melts) if factor < 1 else not all(are_melts)
         ends_K.append(nearest_rung_K(kelvin * factor) if is_cut else kelvin)
     return ends_K
@@ -168,6 +167,6 @@ def _check_transitions(diagram: Landscape) -> None:
         return
     if missing := missing_phases(diagram):
         raise NoDiagram(missing[0], needs_data=True)
-    crossing = crossing_beyond(diagram.system, diagram.competing)
+    crossing = extrapolate_crossing(diagram.domain, diagram.competing)
     where = f": by their slopes, {crossing.words}" if crossing else ""
     raise NoDiagram(f"no transition lies in the range{where}; give another range in [state]", False)

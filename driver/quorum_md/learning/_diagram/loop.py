@@ -25,16 +25,11 @@ from ase import Atoms
 from ..._dft.reference import LEAST_TRAINING_K, Reference
 from ..._reasons import Kind, Reason, problem_in
 from ...checks import _duration_words
+from ...diagram import Transition
+from ...diagram._output.files import CSV_NAME, TDB_NAME, write_tables
 from ...files import CONTINUE, writing
 from ...models import load_potential
-from ...phases._inner import (
-    TABLES,
-    Landscape,
-    guess_of_melting_K,
-    nearest_rung_K,
-    read_landscape,
-    write_tables,
-)
+from ...phases._inner import Landscape, guess_of_melting_K, nearest_rung_K, read_landscape
 from ...structures._write import write_frames
 from ...structures.read import read_frames
 from ...verification._inner import MOST_FORCE_ERROR, BatchPlan, UselessCells
@@ -146,7 +141,9 @@ class DiagramLoop(Loop):
                 self.file, self.labels.executor, self.end, self.tell, self.reference
             )
         self.labels.compute([])
-        if sentence := self.state.take_over([self.file.folder / name for name in TABLES]):
+        if sentence := self.state.take_over(
+            [self.file.folder / name for name in (CSV_NAME, TDB_NAME)]
+        ):
             self.tell(sentence)
 
     def sentence(self) -> str:
@@ -427,10 +424,12 @@ class DiagramLoop(Loop):
         entry.force_error = verified.verification.force_error
         is_ok = all(x.verdict == "ok" for x in verified.results)
         entry.excess, entry.lines = verified.excess(goals) if is_ok else None, value_lines(verified)
-        valid = [x for _, x in verified.titled() if x.unit == "K" and x.verdict != "invalid"]
+        results = verified.verification.results.values()
+        transitions = [x for x in results if isinstance(x.of_model, Transition)]
+        valid = [x for x in transitions if x.unit == "K" and x.verdict != "invalid"]
         entry.found_K = [float(x.mean) for x in valid] or entry.found_K
         entry.verdict = verified.verdict
-        write_tables(verified.of_dft, self.file.folder)
+        write_tables(verified.corrected, self.file.folder)
         shortfalls = self.shortfalls_of(verified)
         self._conclude(entry, verified.fault_of_fit(goals), "; ".join(shortfalls[:1]))
 
@@ -441,7 +440,7 @@ class DiagramLoop(Loop):
             self._end_or_refit(entry, fault_of_fit, shortfall)
             return
         earlier = self._verified_in(number)
-        write_tables(earlier.of_dft, self.file.folder)
+        write_tables(earlier.corrected, self.file.folder)
         lacking = "; ".join(self.shortfalls_of(earlier)[:1])
         self._end_or_refit(entry, fault_of_fit if lacking else "", lacking)
         if entry.stage == ENDED:
@@ -508,7 +507,12 @@ class DiagramLoop(Loop):
         place = model_of(self.file.folder, number).resolve().with_name(f"verify-{n_atoms}")
         frames = [x for k in range(2, number + 1) for x in self._wanted_in(k)]
         verified = VerifiedDiagram(
-            diagram, self.cells(n_atoms), frames, place, lambda _: self._in_time()
+            diagram,
+            self.cells(n_atoms),
+            frames,
+            place,
+            lambda _: self._in_time(),
+            self.reference.name,
         )
         verified.doubt(self.search.doubts)
         if ignores_file_moments(self.file):

@@ -2,24 +2,21 @@
 
 from __future__ import annotations
 
-import math
 import textwrap
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
-
-import numpy as np
+from typing import Any
 
 from ..._text_table import aligned
+from ...diagram import Diagram
+from ...diagram._file import Remarks
+from ...diagram._output.selection import list_json_temperatures_K
 from ...errors import QuorumError, few
-from ...figures import DARK
-from ...figures.draw import mark_verdicts
 from ...files import STOPPED
-from ...phases._inner import describe_compositions, draw_committee, kelvins_of_json, write_values
-from ...phases._inner import figure as figure_of_diagram
+from ...phases._inner import describe_compositions
 from ...phases._inner import numbers as numbers_of_diagram
 from ...toml_input import _check_all_keys
-from ...verification._inner import is_like, small_starts, table_of, write_notes
+from ...verification._inner import compare_tie_lines, is_like, small_starts, table_of, write_notes
 from .._loop import PERSON, describe_activity, is_active
 from .._reference import describe_coverage, make_reference
 from .._state.rounds import model_of
@@ -34,10 +31,6 @@ from .state import check_same_dft
 from .statics import USUAL_ATOMS
 from .verified import VerifiedDiagram
 from .words import lines_of
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-    from matplotlib.figure import Figure
 
 Tell = Callable[[str], None]
 
@@ -162,10 +155,6 @@ def notes_on(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
     notes += describe_compositions(diagram.system)
     if loop.is_done and (number := loop.state.n_verified) < len(loop.state.rounds):
         notes.append(f"the values are of round {number}, as later fits gave no valid result")
-    points: list[Any] = [x.of_model for _, x in verified.titled()]
-    for point in (x for x in points if len(x.phases) == 3):
-        fractions = ", ".join(f"{x:.3f}" for x in verified.fractions_of(point))
-        notes.append(f"the {point.kind} has the committee's x in its name; DFT's are {fractions}")
     if others := sorted({*diagram.phases} - {x.phase for x in verified.study.samples}):
         notes.append(f"{', '.join(others)}: is not stable for the committee, and is not verified")
     for crystal in loop.search.relaxed:
@@ -185,25 +174,32 @@ def lines(loop: DiagramLoop, verified: VerifiedDiagram) -> tuple[list[str], bool
     return table_of(replace(verified.verification, notes=[*notes, *shortfalls])), bool(shortfalls)
 
 
+def make_diagram(loop: DiagramLoop, verified: VerifiedDiagram) -> Diagram:
+    """Return the corrected diagram with the remarks of its loop."""
+    notes = tuple(notes_on(loop, verified))
+    shortfalls = tuple(_shortfalls(loop, verified))
+    return Diagram(verified.corrected, Remarks(notes, shortfalls, verified.diagram.run_file))
+
+
 def numbers(loop: DiagramLoop, verified: VerifiedDiagram) -> dict[str, Any]:
     """The JSON of the committee's diagram, in which each value has that of DFT as `dft`."""
-    diagram, results = verified.diagram, verified.verification.results.values()
-    of_dft = {id(x.of_model): x.numbers() for x in results}
+    diagram = verified.diagram
+    of_dft = {x.of_model: x for x in verified.verification.results.values()}
     content = numbers_of_diagram(diagram)
     for entry, transition in zip(content["transitions"], diagram.transitions, strict=True):
-        entry["dft"] = of_dft.get(id(transition))
-        entry["fractions_of_dft"] = verified.fractions_of(transition)
+        moved = (x for x in verified.corrected.transitions if x.of_model is transition)
+        entry["dft"] = of_dft[transition].numbers() if transition in of_dft else None
+        entry["fractions_of_dft"] = next(moved, transition).fractions
     for entry, point in zip(content["triple_points"], diagram.triple_points, strict=True):
-        both = [of_dft.get(id(x)) for x in (point.temperature, point.pressure)]
-        entry["dft"] = (
-            dict(zip(("temperature", "pressure"), both, strict=True)) if all(both) else None
-        )
-    content["tie_lines"], content["tie_lines_of_dft"] = [], []
-    for kelvin in kelvins_of_json(diagram):
-        own = verified.tie_lines(kelvin)
-        content["tie_lines_of_dft"] += [x.numbers() for x in own]
+        both = {"temperature": point.temperature, "pressure": point.pressure}
+        entry["dft"] = {key: of_dft[x].numbers() for key, x in both.items() if x in of_dft} or None
+    content["tie_lines"] = []
+    content["tie_lines_of_dft"] = []
+    for kelvin in list_json_temperatures_K(diagram.domain):
+        corrected = compare_tie_lines(verified.corrected, kelvin)
+        content["tie_lines_of_dft"] += [x.numbers() for x in corrected]
         for line in diagram.tie_lines(kelvin):
-            like = next((x.numbers() for x in own if is_like(line, x)), None)
+            like = next((x.numbers() for x in corrected if is_like(line, x)), None)
             content["tie_lines"].append(line.numbers() | {"dft": like})
     shortfalls = _shortfalls(loop, verified)
     return content | {
@@ -218,57 +214,3 @@ def numbers(loop: DiagramLoop, verified: VerifiedDiagram) -> dict[str, Any]:
         "cells": verified.verification._cells,
         "candidates": loop.search.numbers(),
     }
-
-
-def figure(verified: VerifiedDiagram) -> Figure:
-    """The corrected diagram. Its band is the error of the runs, and its bars the whole error."""
-    system = verified.diagram.system
-    is_plane = np.ptp(system.temperatures_K) and np.ptp(system.pressures_GPa)
-
-    def annotate(ax: Axes) -> None:
-        limits = {"xlim": ax.get_xlim(), "ylim": ax.get_ylim()}
-        if verified.diagram.binary:
-            draw_committee(ax, verified.diagram.binary)
-        if system.axis or is_plane:
-            _draw_bars(ax, _of_binary(verified) if system.axis else _of_plane(verified))
-            ax.set(**limits)
-        else:
-            _draw_bars(
-                ax, [(x.mean, 0.0, x.sampling_error, 0.0, x.verdict) for _, x in verified.titled()]
-            )
-            write_values(ax, verified.titled())
-
-    return figure_of_diagram(verified.of_dft, annotate)
-
-
-_Bar = tuple[float, float, float, float, str]  # its place, its errors along both axes, its verdict
-
-
-def _of_binary(verified: VerifiedDiagram) -> list[_Bar]:
-    points: list[Any] = [x for _, x in verified.titled()]
-    bars = list[_Bar]()
-    for x in points:
-        place = float(np.median(verified.fractions_of(x.of_model)))
-        bars.append((place, x.mean, 0, x.sampling_error, x.verdict))
-    for line in verified.verification.tie_lines:
-        ends = (x for x in line.fractions if x.sampling_error)
-        bars += [(x.mean, line.temperature_K, x.sampling_error, 0, x.verdict) for x in ends]
-    return bars
-
-
-def _of_plane(verified: VerifiedDiagram) -> list[_Bar]:
-    points: list[Any] = [x for _, x in verified.titled()]
-    return [
-        (x.of_model.pressure_GPa, x.mean, 0, x.sampling_error, x.verdict)
-        if x.unit == "K"
-        else (x.mean, x.of_model.temperature_K, x.sampling_error, 0, x.verdict)
-        for x in points
-    ]
-
-
-def _draw_bars(ax: Axes, bars: list[_Bar]) -> None:
-    if bars := [x for x in bars if math.isfinite(sum(x[:4]))]:
-        across, up, wide, high, verdicts = zip(*bars, strict=True)
-        style: dict[str, Any] = {"fmt": "o", "ms": 2, "lw": 0.8, "color": DARK, "clip_on": False}
-        ax.errorbar(across, up, high, wide, label="verified", **style)
-        mark_verdicts(ax, across, up, verdicts, DARK)

@@ -34,6 +34,17 @@ def opened_and_run(
 
     With `submits_only`, it returns as soon as a batch of calculations is in the queue.
     """
+    try:
+        return run_loop(path, executor, tell, submits_only)
+    except NeedsPerson as error:
+        tell(f"needs manual action: {error}")
+        return PERSON, None
+
+
+def run_loop(
+    path: str, executor: Executor | None, tell: Tell, submits_only: bool = False
+) -> tuple[int, DiagramLoop | None]:
+    """As `opened_and_run`, but raises `NeedsPerson`."""
     file = read_diagram(path)
     if submits_only and not file.settings.dft.command:
         raise QuorumError(
@@ -54,7 +65,7 @@ def opened_and_run(
         (file.folder / _QUEUED).unlink(missing_ok=True)
         try:
             loop = DiagramLoop(searched(file, for_search, end, tell), reference, tell, end)
-            code = loop.run()
+            code = loop.run_steps()
         except Submitted as jobs:
             write_atomically(file.folder / _QUEUED, "".join(f"{x}\n" for x in jobs.args))
             tell(
@@ -65,7 +76,4 @@ def opened_and_run(
         except OutOfTime:
             tell(f"stopped in the search for crystals; resume with `quorum phases {path}`")
             return STOPPED, None
-        except NeedsPerson as error:
-            tell(f"needs manual action: {error}")
-            return PERSON, None
         return (loop.code_of_end if code == MET else code), loop

@@ -25,7 +25,7 @@ def for_formula(template: str, formula: str, structure: str, has_k_points: bool)
     if structure:
         lines = [
             f"{name} = {{ {', '.join(entries_of(x))} }}"
-            for name, x in _phases(formula, structure).items()
+            for name, x in make_lattice_phases(formula, structure).items()
         ]
         return re.sub(r"(?s)\[search\].*?\n\n", "\n".join(["[phases]", *lines, "\n"]), template)
     if is_in_percent(formula) or not any(prototypes_of(elements_in(formula))):
@@ -36,7 +36,7 @@ def for_formula(template: str, formula: str, structure: str, has_k_points: bool)
     return template.replace('formula = "Cu"'.ljust(32), f'formula = "{formula}"'.ljust(31) + " ")
 
 
-def _phases(formula: str, structure: str) -> dict[str, PhaseTable]:
+def make_lattice_phases(formula: str, structure: str) -> dict[str, PhaseTable]:
     """A lattice with its melt; for "Cu-Ag" at all compositions."""
     fractions = (0.0, 1.0) if "-" in formula and not is_in_percent(formula) else ()
     text = "".join(elements_in(formula)) if fractions else formula

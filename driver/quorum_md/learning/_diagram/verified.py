@@ -4,25 +4,21 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-import numpy as np
 from ase import Atoms
 
-from ..._reasons import OF_MEMBERS, OF_REFERENCE, Kind, Reason, as_reason, kind_of, verdict_of
-from ...phases import TieLine, Transition
-from ...phases._inner import Landscape, missing_phases, title_of
+from ..._reasons import OF_REFERENCE, Kind, Reason
+from ...diagram._equilibria import Equilibria
+from ...phases._inner import Landscape, missing_phases
 from ...verification import Verification, Verified
 from ...verification._inner import (
     BatchPlan,
     DiagramStudy,
-    ShiftedDiagram,
-    ShiftedPhases,
     SmallCells,
-    boundaries_of,
+    list_boundaries,
     other_points,
     places_of_tie_lines,
 )
@@ -32,13 +28,13 @@ from .cells import Cells
 
 # doubts that a fit to the single points answers
 _OF_FIT = frozenset({Kind.FAR_FROM_DFT, Kind.OUTSIDE_DATA, Kind.NO_TRANSITION, Kind.ONE_FRAME})
-_NOT_OF_DFT = OF_MEMBERS | {Kind.BRIEFLY_OUTSIDE_DATA}  # see `with_brief_departures_allowed`
 
 
 class VerifiedDiagram:
     """A diagram with the runs of its small cells; raises `UselessCells` if none lasts.
 
-    Melts begin as one of `frames`. The results are there once `measure` has been called.
+    Melts begin as one of `frames`, and `method` names the reference.
+    The results are there once `measure` has been called.
     """
 
     def __init__(
@@ -48,11 +44,12 @@ class VerifiedDiagram:
         frames: Sequence[Atoms],
         folder: Path,
         tell: Callable[[str], None],
+        method: str,
     ) -> None:
         self.diagram, self._cells, self.n_points = diagram, cells, 0
         self._small = SmallCells(diagram, cells.molten_starts(frames), folder, tell)
         self.study = DiagramStudy(
-            self._small, boundaries_of(self._small), places_of_tie_lines(self._small)
+            self._small, list_boundaries(self._small), places_of_tie_lines(self._small), method
         )
 
     @property
@@ -73,45 +70,25 @@ class VerifiedDiagram:
     @property
     def has_all_transitions(self) -> bool:
         """True if no transition is left out because its cells leave their phases."""
-        return len(self.study.boundaries) == len(boundaries_of(self._small))
+        return len(self.study.boundaries) == len(list_boundaries(self._small))
 
     def measure(self, n: int, labels: Labels, plan: BatchPlan) -> None:
         """Give each cell n single points."""
         samples = [(sample, place.phase) for place, sample in self.study.samples.items()]
         fill(samples, self._cells.for_dft, labels, n, plan)
         self.n_points = n
-        for name in ("verification", "_shifted", "of_dft"):
-            vars(self).pop(name, None)
+        vars(self).pop("verification", None)
 
     @cached_property
     def verification(self) -> Verification:
         """The verified transitions and tie lines."""
-        found = self.study.judged()
-        results = {name: _of_dft(x) for name, x in found.results.items()}
-        return replace(found, results=results, tie_lines=[*map(_line_of_dft, found.tie_lines)])
+        return self.study.judged()
 
-    @cached_property
-    def _shifted(self) -> ShiftedPhases:
-        kind = ShiftedDiagram if self.diagram.binary else ShiftedPhases
-        return kind(self._small, self.study.samples, None)
-
-    @cached_property
-    def of_dft(self) -> Landscape:
-        """The diagram of the corrected free energies. Its errors are those of the runs alone."""
-        return self.diagram.with_free_energies(self._shifted.free_energies)
-
-    def fractions_of(self, point: Transition) -> tuple[float, ...]:
-        """The compositions that the corrected diagram gives an invariant point, if it has that."""
-        every = self.of_dft.transitions if point.fractions else []
-        alike = [x.fractions for x in every if (x.kind, x.phases) == (point.kind, point.phases)]
-        own = point.fractions
-        return min(alike, key=lambda x: np.abs(np.subtract(x, own)).sum(), default=own)
-
-    def tie_lines(self, kelvin: float) -> list[TieLine]:
-        """The verified tie lines at a temperature."""
-        shifted = self._shifted
-        lines = shifted.tie_lines(kelvin) if isinstance(shifted, ShiftedDiagram) else []
-        return [*map(_line_of_dft, lines)]
+    @property
+    def corrected(self) -> Equilibria:
+        """The diagram at the level of DFT, from which all `results` are taken."""
+        assert self.verification.diagram is not None
+        return self.verification.diagram._equilibria
 
     @property
     def results(self) -> list[Verified]:
@@ -128,9 +105,9 @@ class VerifiedDiagram:
     @property
     def other_topology(self) -> list[str]:
         """Sentences on the invariant points that only the committee or only DFT has."""
-        if not isinstance(shifted := self._shifted, ShiftedDiagram):
+        if not self.diagram.binary:
             return []
-        return other_points(self.diagram.transitions, shifted.transitions)
+        return other_points(self.diagram.transitions, self.corrected.transitions_in_range)
 
     def excess(self, goals: dict[str, float]) -> float:
         """The largest error over its goal, which `goals` has by unit."""
@@ -147,14 +124,14 @@ class VerifiedDiagram:
 
     def fault_of_fit(self, goals: dict[str, float]) -> str:
         """The reason why a fit to these single points should do better; "" if there is none."""
-        reasons = [as_reason(reason) for x in self.results for reason in x.reasons]
+        reasons = [reason for x in self.results for reason in x.reason_details]
         if faults := [x.fact for x in reasons if x.kind in _OF_FIT]:
             return faults[0]
         if self.other_topology:
             return "DFT has other invariant points than the committee"
         for x in self._aimed:
             goal, of_runs = goals[x.unit], float(x.of_model.sampling_error)
-            is_doubted = any(kind_of(reason) not in OF_REFERENCE for reason in x.reasons)
+            is_doubted = any(reason.kind not in OF_REFERENCE for reason in x.reason_details)
             is_beyond = is_doubted and x.of_model.verdict == "ok" and abs(x.shift) > goal
             is_noisy = x.sampling_error > max(goal, 1.3 * of_runs) and not _needs_k_points(x, goal)
             if is_beyond or is_noisy:
@@ -194,36 +171,7 @@ class VerifiedDiagram:
             return "invalid"
         return "doubtful" if self.shortfalls({}, False, {}) else "ok"
 
-    def titled(self) -> list[tuple[str, Verified]]:
-        """The verified transitions with their titles."""
-        own: list[Any] = [
-            x for x in self.verification.results.values() if hasattr(x.of_model, "kind")
-        ]
-        return [(title_of(x.of_model), x) for x in own]
-
 
 def _needs_k_points(result: Verified, goal: float) -> bool:
     """Return whether the error of the k-points leaves no room for that of the runs in a goal."""
     return bool(math.hypot(result.k_point_error, result.of_model.sampling_error) > goal)
-
-
-def _of_dft(result: Verified) -> Verified:
-    """A result without the doubts on the committee's model error, which DFT has replaced.
-
-    Only the reasons against its runs or against DFT keep their advice; the loop answers the others.
-    """
-    reasons = [
-        x
-        if kind_of(x) in OF_REFERENCE
-        or (x in result.of_model.reasons and kind_of(x) not in _OF_FIT)
-        else as_reason(x).but(advice="")
-        for x in result.reasons
-        if kind_of(x) not in _NOT_OF_DFT
-    ]
-    verdict = verdict_of(reasons) if np.isfinite(result.mean) else "invalid"
-    return replace(result, reasons=reasons, verdict=verdict)
-
-
-def _line_of_dft(line: TieLine) -> TieLine:
-    ends: Any = line.fractions
-    return replace(line, fractions=(_of_dft(ends[0]), _of_dft(ends[1])))

@@ -13,8 +13,14 @@ import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
-from ..._reasons import as_reason, full_reasons, problem_in
-from ...verification._inner import DiagramStudy, Judged, SmallCells, Start, UselessCells, alone
+from ..._reasons import full_reasons, problem_in, verdict_of
+from ...verification._inner import (
+    DiagramStudy,
+    SmallCells,
+    Start,
+    UselessCells,
+    make_boundary,
+)
 from .._plan import Plan
 from .._runs.by_phases import PhasesRun, nearest_transition
 from .._runs.melting import shift_by_dft
@@ -26,7 +32,7 @@ from .._volume import compare_shapes, relaxed
 from ..cells import STRAINS, disordered
 from ..labels import NeedsPerson
 from .goal import N_FIRST, Goal, Wanted, reshaped
-from .study import NotCovered, Study, correction_of, upright
+from .study import NotCovered, Study, upright
 
 if TYPE_CHECKING:
     from ...models import Potential
@@ -138,17 +144,23 @@ class Transition(Goal):
         folder = model.with_name(f"verify-{len(self.plan.checked)}")
         cells = SmallCells(diagram, starts, folder, self._tell_running)
         try:
-            study = DiagramStudy(cells, [alone(transition, "", cells)])
+            study = DiagramStudy(cells, [make_boundary(transition, cells)])
         except UselessCells as error:
             raise NotCovered(problem_in(error).fact) from error
 
         def corrections() -> list[Correction]:
-            (((there, (shift, doubts), _),),) = study.moved()
-            there = with_brief_departures_allowed(there)
-            if there.verdict not in ("ok", transition.verdict):  # at the temperature of DFT
-                doubts = [*doubts, *map(as_reason, full_reasons(there))]
-            further = math.sqrt(max(0.0, there.sampling_error**2 - transition.sampling_error**2))
-            return [correction_of(values[0], Judged(shift, doubts), 0, further)]
+            (result,) = study.compare(study.correct()).values()
+            reasons = full_reasons(with_brief_departures_allowed(result))
+            reasons = [reason for reason in reasons if reason not in transition.reasons]
+            # the value has the error and the reasons of the runs already
+            added_variance = max(0.0, result.run_error**2 - transition.sampling_error**2)
+            numbers = (
+                float(result.shift),
+                float(result.single_point_error),
+                math.sqrt(added_variance),
+            )
+            subject = values[0].origin.name, values[0].temperature_K
+            return [Correction(*subject, *numbers, verdict_of(reasons), reasons)]
 
         return Study(
             [(x, kinds[place.phase]) for place, x in study.samples.items()], corrections, {}

@@ -23,20 +23,13 @@ from ..._material.symmetry import is_disordered
 from ..._programs import environment, search_path
 from ..._reasons import Kind, Reason
 from ..._stored_reasons import with_details, with_reasons
+from ...diagram import Transition
+from ...diagram._combination import LinearCombination
+from ...diagram._surface import TEMPERATURE
 from ...errors import QuorumError
 from ...files import CONTINUE, STOPPED, write_atomically, write_json, writing
 from ...lammps._running import first_error, is_from_outside, start, watch
-from ...phases import Transition
-from ...phases._inner import (
-    TEMPERATURE,
-    Balance,
-    Landscape,
-    Survey,
-    first_jobs,
-    read_landscape,
-    responses_of,
-    why_none,
-)
+from ...phases._inner import Landscape, Survey, read_landscape, why_none
 from ...structures._write import write_frames
 from .._state.formats import PHASES_PART_FORMAT
 from .._state.round import Value, _values_of, with_brief_departures_allowed
@@ -165,7 +158,7 @@ class PhasesRun:
         if code == STOPPED:
             raise OutOfTime
         diagram, output = self.diagram(), self.folder / "output.txt"
-        if code not in (0, 1) or any(first_jobs(survey) for survey in diagram.surveys):
+        if code not in (0, 1) or not diagram.has_first_pass:
             if is_from_outside(code, output):
                 raise QuorumError(f"{self.folder}: {first_error(output)}")
             failure = Reason(
@@ -226,9 +219,7 @@ class PhasesRun:
         next_K = kelvin if is_vague or lost else found_K
         if transition is not None:
             (value,) = _values_of(transition, kelvin, self.settings.average._names[0])
-            ((_, of_second),) = (
-                x for x in responses_of(transition)[0].parts if x[0].name == self.names[1]
-            )
+            of_second = transition._balance.stencils[self.names[1]]
             value = _with_held_out(value, self.shift_eV, 1 / float(of_second.weights.sum()))
             obstacle = without_value(lost).obstacle if lost else ""
             allowances_K = transition.size_error, transition.timestep_error
@@ -266,9 +257,9 @@ def _estimate(diagram: Landscape, found: Transition | None, kelvin: float) -> tu
     held_K = [[x.temperature_K for x in survey.states] for survey in diagram.surveys]
     kelvin = float(np.median([kelvin, max(map(min, held_K)), min(map(max, held_K))]))
     first, second = diagram.free_energies
-    gap = Balance.between(first, second, [kelvin, diagram.system.pressures_GPa[0], 0.0])
+    gap = LinearCombination.between(first, second, [kelvin, diagram.system.pressures_GPa[0], 0.0])
     step = gap.times(-1 / gap.slope(TEMPERATURE))
-    return kelvin + float(step.value[0]), float(step.of_members()[0].std(ddof=1))
+    return kelvin + float(step.value[0]), float(step.sum_members()[0].std(ddof=1))
 
 
 def _lost(survey: Survey, kelvin: float) -> Reason | None:

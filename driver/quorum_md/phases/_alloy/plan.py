@@ -11,7 +11,6 @@ import numpy as np
 
 from ..._material.box import Frame
 from ...arrays import Array
-from .._boundaries.melting_range import End, Partition
 from .._fit.composition import Expansion
 from .._grid import State
 from .._landscape import Landscape
@@ -20,6 +19,7 @@ from .._runs.box import Bench
 from .._runs.state_run import COMPOSITION, settling_steps
 from .._runs.store import Block
 from .formula import apportioned
+from .melting_range import End, Partition
 
 _LEAST_STEPS, _BLOCK_STEPS = 2000, 8000  # of a job at one place, and of a block
 _GROWTH = 2.0  # most steps of a round, over those so far
@@ -96,7 +96,7 @@ def _excess(diagram: Landscape, end: End) -> tuple[float, str]:
 
 def _job(phase: Expansion, kelvin: float, fractions: Array, steps: int, jobs: list[Job]) -> Job:
     """A job whose block follows those of `jobs`."""
-    survey, name = phase.phase.survey, phase.phase.name
+    survey, name = phase.survey, phase.phase.name
     state = State(float(round(kelvin)), survey.system.pressures_GPa[0], 0.0)
     number = survey.store.next_number(COMPOSITION, state)
     number += sum((x.phase, x.state) == (name, state) for x in jobs)

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from ...arrays import Array
-from .._fit.surface import Surface, of_values
+from ...diagram._surface import Surface, fit_values
 from .._fit.survey import Survey
 
 ROUNDING, BIAS = "rounding", "bias of the rounding"  # names among the terms of a free energy
@@ -29,10 +28,6 @@ def rounding_terms(survey: Survey) -> dict[str, Surface]:
     table = np.array(rows)
     values_eV, variances, losses_eV = table[:, 3:].T
     # one variance for all, as that of a few atoms is noisy
-    rounding = of_values(table[:, :3], values_eV, np.full(len(rows), variances.mean()))
-    bias = Surface(_constant, np.zeros(1), np.array([[_BIAS_PART * losses_eV.mean()]]))
+    rounding = fit_values(table[:, :3], values_eV, np.full(len(rows), variances.mean()))
+    bias = Surface.constant(0.0, _BIAS_PART * losses_eV.mean())
     return {ROUNDING: rounding, BIAS: bias}
-
-
-def _constant(states: Array) -> Array:
-    return np.ones((*states.shape[:-1], 1))

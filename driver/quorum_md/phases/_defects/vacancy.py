@@ -7,7 +7,6 @@ crystal. The fraction of empty sites is exp(−G_f/kT).
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import cached_property
 from typing import NamedTuple
 
@@ -15,20 +14,18 @@ import numpy as np
 from scipy.optimize import brentq
 from scipy.special import expit
 
-from ..._reasons import Kind, Reason, verdict_of
+from ..._reasons import Kind, Reason
 from ...arrays import Array
-from ...averages._origin import Origin
-from ...averages._result import PlainResult, from_members
 from ...averages.timeseries import variance_of_mean
+from ...diagram._combination import LinearCombination
+from ...diagram._domain import JudgedState
+from ...diagram._vacancy import VacancyEnergy
 from ...units import BOLTZMANN_EV_K, EV_A3_GPA, thermal_energy_eV
-from .._fit.balance import doubts_on_cumulants
-from .._fit.free_energy import FreeEnergy
+from .._fit.free_energy import PhaseFit, fit_members
 from .._fit.measurements import Cumulant, cumulant_of, cumulant_rows
-from .._fit.reference import of_momenta_eV
 from .._fit.smooth import Datum, Smooth, spread_states
-from .._fit.surface import Surface, of_values, value_at
 from .._fit.survey import Survey
-from .._grid import RUNG, State
+from .._grid import State
 from .._runs.store import Block, outside_of
 
 KIND = "vacancy"
@@ -39,7 +36,6 @@ RELAXING_STEPS = 200  # before the first stage of a block
 _LEAST_OVERLAP = 0.05  # of two neighbouring stages; equal ones have 1
 _MOST_LAG = 4.0  # between the falling and the rising blocks, in errors
 _MOST_TOUCHES = 0.1  # part of the time in which a neighbour leans on its wall
-_DILUTE, _LEAST_ATOMS = 0.01, 100
 
 
 def _switched(energies_kT: Array) -> tuple[float, Array, float]:
@@ -152,22 +148,16 @@ def wanted_states(survey: Survey) -> list[State]:
 class Vacancy:
     """The vacancy of a crystal of one element. Its nuclei are classical."""
 
-    def __init__(self, crystal: FreeEnergy) -> None:
+    def __init__(self, crystal: PhaseFit) -> None:
         self.survey = survey = crystal.survey
-        self.name, self._masses_Da = crystal.name, crystal.nuclei.masses_Da
-        self._crystal = replace(crystal, terms={x: crystal.terms[x] for x in ("size", "timestep")})
+        self.name = crystal.name
+        self._crystal = crystal.free_energy
         found = {state: removal_of(survey, state) for state in survey.states}
         self.removals = {state: x for state, x in found.items() if x is not None}
 
     def _of_atom_eV(self, states: Array) -> Array:
         """g of the positions in the perfect crystal."""
-        (element,) = self.survey.phase.counts
-        mass_Da = self._masses_Da[
-            self.survey.system.file.settings.potential.elements.index(element)
-        ]
-        return np.asarray(
-            self._crystal(states) - of_momenta_eV(mass_Da, BOLTZMANN_EV_K * states[..., 0])
-        )
+        return self._crystal(states) - self._crystal.analytic.compute_momenta_eV(states)
 
     @cached_property
     def fit(self) -> Smooth:
@@ -184,66 +174,17 @@ class Vacancy:
         )
         return Smooth(survey, values, [x.datum for x in self.removals.values()], sizes, True)
 
-    def _of_members(self, kind: str, states: Array) -> tuple[Array, Array]:
-        """The "shifts" or "third" terms (K, m) of the members, and their noise (m,)."""
-        terms = [getattr(removal, kind) for removal in self.removals.values()]
-        if terms[0] is None:
-            return np.empty((0, len(states))), np.zeros(len(states))
-        values, noises = map(np.array, zip(*terms, strict=True))
-        surface: Surface = of_values(np.array([*self.removals]), values, noises)
-        return surface(states).T, surface.variance(value_at(states)) ** 0.5
-
     def crystal_variance(self, states: Array) -> Array:
         """(m,) of g of the perfect crystal."""
-        surfaces = self._crystal.fit, *self._crystal.terms.values()
-        return np.asarray(sum(surface.variance(value_at(states)) for surface in surfaces))
+        return LinearCombination.at(self._crystal, states).sampling_error ** 2
 
-    def result(self, states: Array, origin: Origin) -> PlainResult:
-        """G_f in eV at states (…, 3)."""
-        shape, flat = states.shape[:-1], states.reshape(-1, 3)
-        mean = self.fit.surface(flat)
-        error = np.sqrt(self.fit.surface.variance(value_at(flat)) + self.crystal_variance(flat))
-        shifts, noise = self._of_members("shifts", flat)
-        doubts = [x for pair in zip(flat, mean, strict=True) for x in self._doubts_at(*pair)]
-        doubts += doubts_on_cumulants(shifts, *self._of_members("third", flat))
-        return from_members(
-            mean.reshape(shape)[()],
-            error.reshape(shape)[()],
-            (mean + shifts).reshape(-1, *shape),
-            noise.reshape(shape),
-            verdict=verdict_of(doubts),
-            reasons=list(dict.fromkeys(doubts)),
-            origin=replace(origin, name=f"G of a vacancy in {self.name}", unit="eV"),
+    def make_energy(self) -> VacancyEnergy:
+        """Return G_f as a part of a diagram."""
+        states = np.array([*self.removals])
+        return VacancyEnergy(
+            self._crystal,
+            self.fit.surface,
+            shifts=fit_members(states, [x.shifts for x in self.removals.values()]),
+            third=fit_members(states, [x.third for x in self.removals.values()]),
+            measured=tuple(JudgedState(at, tuple(x.doubts)) for at, x in self.removals.items()),
         )
-
-    def limits_K(self, pressure_GPa: float) -> tuple[float, float]:
-        """Lowest and highest temperature that was measured, at the nearest pressure."""
-        nearest = min((x.pressure_GPa for x in self.removals), key=lambda x: abs(x - pressure_GPa))
-        kelvins = [x.temperature_K for x in self.removals if x.pressure_GPa == nearest]
-        return min(kelvins), max(kelvins)
-
-    def _doubts_at(self, state: Array, value_eV: float) -> list[Reason]:
-        survey, phase, kelvin = self.survey, self.survey.phase, state[0]
-        spans = np.array([kelvin, np.ptp(survey.system.pressures_GPa) + 1e-9, 1.0])
-        nearest = min(self.removals, key=lambda x: np.abs((x - state) / spans).sum())
-        subject = f"the vacancy of {self.name}"
-        where = f"{subject} at {nearest.words(phase, survey.system)}"
-        doubts = [x.but(fact=f"{where} {x.fact}") for x in self.removals[nearest].doubts]
-        low_K, high_K = self.limits_K(state[1])
-        if not low_K / RUNG <= kelvin <= high_K * RUNG:
-            doubts.append(
-                Reason(
-                    Kind.EXTRAPOLATED, f"{subject} is extrapolated from {low_K:g} … {high_K:g} K"
-                )
-            )
-        if phase.n_atoms < _LEAST_ATOMS:
-            text = f"{subject} feels its images in a box of {phase.n_atoms} atoms"
-            doubts.append(Reason(Kind.FINITE_SIZE, text, f"give atoms = {_LEAST_ATOMS} or more"))
-        if value_eV < -np.log(_DILUTE) * thermal_energy_eV(kelvin):
-            doubts.append(
-                Reason(
-                    Kind.UNBOUND_VACANCY,
-                    f"over {_DILUTE:.0%} of the sites of {self.name} are empty: vacancies meet",
-                )
-            )
-        return [*self._crystal.doubts_at(state), *doubts]

@@ -13,13 +13,14 @@ import numpy as np
 from scipy.linalg import eigh
 
 from ...arrays import Array
+from ...diagram._free_energy import FreeEnergy
+from ...diagram._surface import Stencil, Surface, fit_surface
 from ...units import thermal_energy_eV
 from .._runs.state_run import COMPOSITION
 from .._runs.store import Block
 from .._runs.swaps import KAPPA_KT
-from .free_energy import FreeEnergy
 from .measurements import Cumulant, Mean, cumulant_of, cumulants, error_of, mean_of, without
-from .surface import Stencil, Surface, fitted
+from .survey import Survey
 
 _STEP = 1e-4  # of the differences along the composition
 _FLAT = 1e3  # expected size of what the data alone decide, in kT
@@ -33,12 +34,15 @@ class Expansion:
     terms are expected to be as in a regular solution. So its errors include what was not measured.
     """
 
-    def __init__(self, phase: FreeEnergy, middle_K: float) -> None:
-        self.phase, own, self._middle_K = phase, phase.survey.phase, middle_K
+    def __init__(self, phase: FreeEnergy, survey: Survey, middle_K: float) -> None:
+        self.phase = phase
+        self.survey = survey
+        self._middle_K = middle_K
+        own = survey.phase
         self.elements = tuple(sorted(own.counts))
         self.fractions = np.array([own.composition[x] for x in self.elements])
-        every = phase.survey.store.all_blocks(COMPOSITION)
-        every = [x for x in every if x["state"][1] == phase.survey.system.pressures_GPa[0]]
+        every = survey.store.all_blocks(COMPOSITION)
+        every = [x for x in every if x["state"][1] == survey.system.pressures_GPa[0]]
         self.blocks, self.failed = ([x for x in every if bool(x["change"]) == y] for y in (0, 1))
         self._powers = _powers(len(self.fractions))
         self.points = np.array([[x["state"][0], *x["fractions"].mean(axis=0)] for x in self.blocks])
@@ -46,14 +50,14 @@ class Expansion:
             self._fit()
 
     def _fit(self) -> None:
-        n_atoms = self.phase.survey.phase.n_atoms
+        n_atoms = self.phase.n_atoms
         modes = [_modes(block["fractions"]) for block in self.blocks]
         runs = [*zip(self.blocks, self.points, modes, strict=True)]
         slopes = [x for block, point, own in runs for x in _slopes(block, point, *own, n_atoms)]
         errors = np.array([error_of(x, slopes) for x in slopes])
-        rows = np.vstack([x.stencil.of(self._basis) for x in slopes])
+        rows = np.vstack([x.stencil.apply(self._basis) for x in slopes])
         values, kT_eV = np.array([x.value_eV for x in slopes]), thermal_energy_eV(self._middle_K)
-        fit = fitted(
+        fit = fit_surface(
             self._basis,
             rows / errors[:, None],
             values / errors,
@@ -79,7 +83,7 @@ class Expansion:
             return np.asarray(size_eV * self._widths(curvature))
 
         scaled = rows / errors[:, None], values / errors[:, None]
-        return fitted(self._basis, *scaled, widths, [(0.3, 1.0, 3.0)]).surface
+        return fit_surface(self._basis, *scaled, widths, [(0.3, 1.0, 3.0)]).surface
 
     def _basis(self, points: Array) -> Array:
         changes = points - np.r_[self._middle_K, self.fractions]
@@ -105,7 +109,7 @@ class Expansion:
     def potentials_eV(self, kelvin: float, fractions: Array) -> Array:
         """The chemical potentials without G, and without terms that all phases share."""
         ideal_eV = thermal_energy_eV(kelvin) * np.log(fractions)
-        return np.asarray(ideal_eV + self.stencil(kelvin, fractions).of(self.fit))
+        return np.asarray(ideal_eV + self.stencil(kelvin, fractions).apply(self.fit))
 
     def is_stable(self, kelvin: float) -> bool:
         """False if g is concave along some change of the alloy's own composition."""

@@ -1,9 +1,9 @@
-"""The free energy per atom of one phase, as a function of the state, for every member."""
+"""The fit of the free energy of one phase to its runs."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
@@ -11,15 +11,19 @@ import numpy as np
 
 from ..._reasons import Kind, Reason, kind_of
 from ...arrays import Array
+from ...diagram._bases import Constant, Function, Joined, Polynomials, ThermalEnergy
+from ...diagram._correction import RUNS, SIZE, TIMESTEP, make_independent_terms
+from ...diagram._domain import RUNG, JudgedState
+from ...diagram._free_energy import AnalyticPart, FreeEnergy
+from ...diagram._surface import Fit, Stencil, Surface, fit_surface, fit_values
 from ...units import BOLTZMANN_EV_K, EV_A3_GPA
 from .._alloy.terms import rounding_terms
-from .._grid import RUNG, State
+from .._grid import State
 from .._nuclei.term import Nuclei
 from .._runs.anchor_run import AGAINST_STICKING, STICKS
 from .measurements import Cumulant, error_of
-from .reference import SIZE_ERROR_KT, TIMESTEP_ERROR_KT, of_mixing_eV, of_momenta_eV
-from .surface import Fit, Function, Polynomials, Stencil, Surface, fitted, of_values, value_at
-from .survey import NEAR, Survey
+from .reference import SIZE_ERROR_KT, TIMESTEP_ERROR_KT
+from .survey import Survey
 
 _FLAT_EV = 1e4  # expected size of what the data alone decide
 MISFIT_DOUBTFUL = 3.0  # χ² per degree of freedom
@@ -39,68 +43,41 @@ class Source:
 
 
 @dataclass(frozen=True)
-class FreeEnergy:
-    """g = `known` + `fit` + `terms`. Member k has g + `shifts`[k]."""
+class PhaseFit:
+    """The free energy of a phase with classical nuclei, and the runs behind it."""
 
+    free_energy: FreeEnergy
     survey: Survey
-    known: Function
-    fit: Surface
     sources: list[Source]
-    # Corrections by name, whose errors no further steps lower. Those of `_allowances` are 0.
-    terms: Mapping[str, Surface]
-    shifts: Surface | None  # None without a committee
-    third: Surface | None  # the term of the third cumulant, which `shifts` leaves out
-    nuclei: Nuclei  # `terms` and `shifts` have what they add
-    doubts: list[Reason] = field(default_factory=list)  # at all states
+    nuclei: Nuclei
 
     @property
     def name(self) -> str:
-        return self.survey.phase.name
+        return self.free_energy.name
 
     @property
     def is_uneven(self) -> bool:
         """True if the means of its states disagree so much that its verdict is doubtful."""
-        return any(reason.kind == Kind.UNEVEN_STATES for reason in self.doubts)
-
-    def __call__(self, states: Array) -> Array:
-        return self.known(states) + sum(term(states) for term in (self.fit, *self.terms.values()))
-
-    def with_term(self, name: str, term: Surface, *doubts: Reason) -> FreeEnergy:
-        """The same with a correction that all members share."""
-        return replace(self, terms={**self.terms, name: term}, doubts=[*self.doubts, *doubts])
-
-    def doubts_at(self, state: Array) -> list[Reason]:
-        """Reasons against the free energy at one state (3,)."""
-        survey, doubts = self.survey, [*self.doubts]
-        if (standing := survey.standing(state)) <= NEAR:
-            words = State(*state).words(survey.phase, survey.system)
-            level = "doubtful" if standing == NEAR else "invalid"
-            text = (
-                f"{self.name} was not sampled as (meta)stable at {words}, where its free energy "
-                "is extrapolated"
-            )
-            low_K, high_K = survey.system.temperatures_K
-            is_within = low_K - 1e-6 < state[0] < high_K + 1e-6
-            advice = survey.phase.how_to_keep if is_within else "widen temperatures_K"
-            doubts.append(Reason(Kind.EXTRAPOLATED, text, advice, level=level))
-        spans = np.array([np.log(RUNG), np.ptp(survey.system.pressures_GPa) / 3 + 1e-9, 0.1])
-        for means in survey.states.values():
-            gaps = np.r_[np.log(means.state[0] / state[0]), np.subtract(means.state, state)[1:]]
-            if means.outside.finding and (np.abs(gaps) < spans).all():
-                words = means.planned.words(survey.phase, survey.system)
-                doubts += means.outside.reasons(self.name, f"at {words}")
-        return doubts
+        return any(reason.kind == Kind.UNEVEN_STATES for reason in self.free_energy.reasons)
 
 
-def free_energy_of(survey: Survey, masses_Da: Mapping[str, float]) -> FreeEnergy | None:
+def fit_phase(survey: Survey, masses_Da: Mapping[str, float]) -> PhaseFit | None:
     """Fit the free energy to the states and anchors of a phase; None if it has no anchor."""
     if not survey.anchors:
         return None
-    phase, states = survey.phase, [*survey.states.values()]
-    start = partial(_start_eV, survey, next(iter(survey.anchors.values())).value_eV)
-    basis, data = _basis(survey), _data(survey)
-    rows = [np.vstack([x.of(basis) / error for x, _, error in parts]) for *_, parts in data]
-    values = [(value - x.of(start)) / error for *_, parts in data for x, value, error in parts]
+    phase = survey.phase
+    analytic = AnalyticPart(
+        phase.composition_at,
+        masses_Da,
+        offset_eV=next(iter(survey.anchors.values())).value_eV,
+        middle_K=float(np.mean(survey.system.temperatures_K)),
+        mixes=(phase.is_melt and not phase.molecule) or phase.is_solution,
+        residual_entropy_k=phase.residual_entropy_k,
+    )
+    start = analytic.compute_configurational_eV
+    basis, data = _basis(survey), _data(survey, analytic)
+    rows = [np.vstack([x.apply(basis) / error for x, _, error in parts]) for *_, parts in data]
+    values = [(value - x.apply(start)) / error for *_, parts in data for x, value, error in parts]
     rates: list[Any] = [(0.15, 0.3, 0.55), np.geomspace(0.02, 0.45, 6), (0.15, 0.22, 0.33, 0.5)]
     rates = [
         tried if degree else (1.0,) for tried, degree in zip(rates, basis.degrees, strict=True)
@@ -109,53 +86,57 @@ def free_energy_of(survey: Survey, masses_Da: Mapping[str, float]) -> FreeEnergy
     widths: Callable[..., Array] = partial(_widths, survey, basis)
     if phase.is_quenched:
         functions, widths, rows = _with_own_energy(survey.scatter_eV, basis, widths, data, rows)
-    fit = fitted(functions, np.vstack(rows), np.ravel(values), widths, rates)
+    fit = fit_surface(functions, np.vstack(rows), np.ravel(values), widths, rates)
     widening, doubts = _judged(survey, fit)
     sources = [Source(*job[:3], x / widening) for job, x in zip(data, rows, strict=True)]
-
-    def known(at: Array) -> Array:
-        kT_eV, composition = BOLTZMANN_EV_K * at[..., 0], phase.composition_at(at[..., 2])
-        momenta = sum(c * of_momenta_eV(masses_Da[name], kT_eV) for name, c in composition.items())
-        residual = kT_eV * phase.residual_entropy_k
-        return np.asarray(start(at) + momenta - residual)
-
-    places = np.array([means.state for means in states])
-    shifts = _of_members(places, [means.shifts for means in states])
-    third = _of_members(places, [means.third for means in states])
     surface = replace(fit.surface, root=widening * fit.surface.root)
-    nuclei = Nuclei(survey, masses_Da)
-    terms = {**_allowances(survey), **rounding_terms(survey), **nuclei.terms}
-    shifts = nuclei.shifts(shifts)
+    free_energy = _make_free_energy(survey, analytic, surface, doubts + _doubts(survey))
+    return PhaseFit(free_energy, survey, sources, Nuclei(survey, masses_Da))
+
+
+def _make_free_energy(
+    survey: Survey, analytic: AnalyticPart, fit: Surface, reasons: list[Reason]
+) -> FreeEnergy:
+    """Return a fit with all that a diagram needs to know of its phase and its runs."""
+    phase = survey.phase
+    states = [*survey.states.values()]
+    places = np.array([means.state for means in states])
+    surfaces = {RUNS: fit, **_make_systematic_errors(survey), **rounding_terms(survey)}
+    local_reasons = []
+    for means in (x for x in states if x.outside.finding):
+        where = f"at {means.planned.words(phase, survey.system)}"
+        local_reasons.append(JudgedState(means.state, (*means.outside.reasons(phase.name, where),)))
     return FreeEnergy(
-        survey, known, surface, sources, terms, shifts, third, nuclei, doubts + _doubts(survey)
+        phase.name,
+        survey.system.domain,
+        analytic,
+        make_independent_terms(phase.name, surfaces),
+        shifts=fit_members(places, [means.shifts for means in states]),
+        third=fit_members(places, [means.third for means in states]),
+        sampled=survey.sampled_range,
+        held_states=np.array([*survey.states], dtype=float),
+        fractions=phase.fractions,
+        n_atoms=phase.n_atoms,
+        is_melt=phase.is_melt,
+        is_metastable=phase.is_metastable,
+        is_alloy=bool(phase.alloy or phase.is_one_arrangement),
+        alloy_lattice=phase.lattice_and_formula if phase.alloy and not phase.is_melt else (),
+        reasons=tuple(reasons),
+        local_reasons=tuple(local_reasons),
+        how_to_keep=phase.how_to_keep,
     )
 
 
 def misfit_of(phase: FreeEnergy, survey: Survey, states: Sequence[State]) -> float:
     """The largest z-score of a free energy at states of a survey that it is not fitted to."""
-    start = partial(_start_eV, phase.survey, next(iter(phase.survey.anchors.values())).value_eV)
+    analytic = phase.analytic
     return max(
-        abs(value - x.of(start)[0] - x.of(phase.fit)[0])
+        abs(value - x.apply(analytic.compute_configurational_eV)[0] - x.apply(phase.fit)[0])
         / (error**2 + phase.fit.variance(x)[0]) ** 0.5
-        for _, state, _, parts in _data(survey)
+        for _, state, _, parts in _data(survey, analytic)
         if state in states
         for x, value, error in parts
     )
-
-
-def _mixing_eV(survey: Survey, states: Array) -> Array:
-    """Ideal mixing of a melt or a solution."""
-    phase, kT_eV = survey.phase, BOLTZMANN_EV_K * states[..., 0]
-    composition = phase.composition_at(np.clip(states[..., 2], 0, 1))
-    mixes = (phase.is_melt and not phase.molecule) or phase.is_solution
-    return np.asarray(of_mixing_eV(composition.values(), kT_eV) if mixes else 0 * kT_eV)
-
-
-def _start_eV(survey: Survey, offset_eV: float, states: Array) -> Array:
-    """The part of g of the positions that is not fitted: ideal mixing, and a harmonic crystal."""
-    kelvins, middle_K = states[..., 0], np.mean(survey.system.temperatures_K)
-    harmonic_eV = -1.5 * BOLTZMANN_EV_K * kelvins * np.log(kelvins / middle_K)
-    return np.asarray(offset_eV + harmonic_eV + _mixing_eV(survey, states))
 
 
 def _basis(survey: Survey) -> Polynomials:
@@ -184,12 +165,12 @@ _Datum = tuple[Stencil, float, float]  # with its value and its error
 _Job = tuple[str, State, int, list[_Datum]]
 
 
-def _data(survey: Survey) -> list[_Job]:
+def _data(survey: Survey, analytic: AnalyticPart) -> list[_Job]:
     """Kind, state, steps and data of every job; the anchors come first."""
     data = []
     for state, anchor in survey.anchors.items():
-        value_eV = anchor.value_eV + float(_mixing_eV(survey, np.array(anchor.state)))
-        datum = value_at(anchor.state), value_eV, anchor.variance_eV2**0.5
+        value_eV = anchor.value_eV + float(analytic.compute_mixing_eV(np.array(anchor.state)))
+        datum = Stencil.at(anchor.state), value_eV, anchor.variance_eV2**0.5
         data.append(("anchor", state, anchor.steps, [datum]))
     every = [mean for means in survey.states.values() for mean in means.means]
     has_range = len(set(survey.system.temperatures_K)) > 1
@@ -211,10 +192,7 @@ def _with_own_energy(
 
     The anchors average over arrangements, but all states have one, whose energy is off by that.
     """
-
-    def functions(states: Array) -> Array:
-        return np.concatenate([basis(states), 0 * states[..., :1]], axis=-1)
-
+    functions = Joined(basis, Constant(0.0))
     columns = [
         [x.weights.sum() / error * (kind == "state") for x, _, error in parts]
         for kind, *_, parts in data
@@ -306,23 +284,24 @@ def _doubts(survey: Survey) -> list[Reason]:
     return doubts
 
 
-def _allowances(survey: Survey) -> dict[str, Surface]:
+def _make_systematic_errors(survey: Survey) -> dict[str, Surface]:
     """Errors of the box and the time step. A melt of one element has all its terms in 1/N."""
     phase, factor = survey.phase, survey.system.file.settings.run.timestep_factor
     is_derived = phase.is_melt and len(phase.counts) == phase.size == 1 and phase.freedom != "fixed"
     errors_kT = {
-        "size": 0.0 if is_derived else SIZE_ERROR_KT / phase.n_atoms,
-        "timestep": TIMESTEP_ERROR_KT * factor**2,
+        SIZE: 0.0 if is_derived else SIZE_ERROR_KT / phase.n_atoms,
+        TIMESTEP: TIMESTEP_ERROR_KT * factor**2,
     }
     return {
-        name: Surface(lambda at: BOLTZMANN_EV_K * at[..., :1], np.zeros(1), np.array([[error_kT]]))
+        name: Surface(ThermalEnergy(), np.zeros(1), np.array([[error_kT]]))
         for name, error_kT in errors_kT.items()
     }
 
 
-def _of_members(states: Array, terms: list[Cumulant | None]) -> Surface | None:
+def fit_members(states: Array, terms: list[Cumulant | None]) -> Surface | None:
+    """Fit a cumulant of the members at some states; None without a committee."""
     known = [term for term in terms if term is not None]
     if not known:
         return None
     values, noises = (np.array(column) for column in zip(*known, strict=True))
-    return of_values(states, values, noises)
+    return fit_values(states, values, noises)

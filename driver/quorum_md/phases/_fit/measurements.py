@@ -13,6 +13,7 @@ from ..._material.symmetry import FREEDOMS
 from ...arrays import Array
 from ...averages._linear_members import are_linear
 from ...averages.timeseries import variance_of_mean
+from ...diagram._surface import FRACTION, PRESSURE, Stencil
 from ...runs._departures import Outside
 from ...units import EV_A3_GPA, thermal_energy_eV
 from .._grid import State
@@ -20,7 +21,6 @@ from .._phase import Phase
 from .._runs.store import Block, outside_of
 from .._runs.swaps import KAPPA_KT
 from .reference import of_fluid_eV, of_springs_eV
-from .surface import FRACTION, PRESSURE, Stencil, differentiated, enthalpy_at, value_at
 
 _SHORTEST_LEG = 0.2  # of the periods that count, over the longest: their bias is the largest
 _POOLED = 30.0  # weight of a phase's mean inefficiency against a state's own, in independent rows
@@ -114,9 +114,9 @@ def state_means(
     if not phase.is_melt and not has_strays:
         # the virial has the mean 0, and follows the harmonic part of the energy
         enthalpies_eV += rows_of(blocks, "virial_eV") / (2 * n)
-    enthalpies_eV, stencil = without(enthalpies_eV, fractions)[0], enthalpy_at(state)
+    enthalpies_eV, stencil = without(enthalpies_eV, fractions)[0], Stencil.for_enthalpy(state)
     if by_pressure:
-        volume = differentiated(value_at(state), PRESSURE)
+        volume = Stencil.at(state).differentiate(PRESSURE)
         energies_eV = without(volumes_A3, fractions)[0] / EV_A3_GPA  # times 1 GPa
         means.append(mean_of("volume", volume, energies_eV))
         (slope,) = without(enthalpies_eV, [energies_eV])[1]
@@ -150,7 +150,7 @@ def _of_swaps(planned: State, fractions: Array, mu_eV: float, n_atoms: int) -> M
     steps = n_atoms * np.diff(fractions)
     n_swaps = float(steps @ steps) + 1
     slope_eV -= 2 * kT_eV * np.arctanh(np.clip(steps.sum() / n_swaps, -0.99, 0.99))
-    stencil = differentiated(value_at(planned._replace(fraction=x)), FRACTION)
+    stencil = Stencil.at(planned._replace(fraction=x)).differentiate(FRACTION)
     mean = mean_of("slope", stencil, fractions)
     # a solution that orders is stiffer, and its x varies less
     stiffness = max(stiffness, 1 / (n_atoms * mean.variance_eV2))

@@ -6,30 +6,13 @@
 from __future__ import annotations
 
 import math
-from typing import Any
 
-import numpy as np
-from scipy.special import xlogy
-
-from ...units import BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV
-
-HBAR2_EV_DA_A2 = HARTREE_EV * BOHR_A**2 / DALTON_ELECTRON_MASSES  # ħ²
 # The fluid of Uhlenbeck and Ford, −p kT Σ ln(1 − exp(−r²/σ²)), at x = ρ (π σ²)^(3/2) / 2. Values of
 # Paula Leite et al., J. Chem. Phys. 145, 194101 (2016), doi:10.1063/1.4967775.
 FLUID_STRENGTH, FLUID_REACH = 50.0, 4.0  # p, and the cutoff in σ
 _FLUID_X, _FLUID_EXCESS_KT, _FLUID_STRUCTURE_FACTOR = 0.75, 20.2436, 0.0118
 SIZE_ERROR_KT = 0.5  # of a whole box: what the terms in 1/N leave
 TIMESTEP_ERROR_KT = 0.0013  # of an atom: what the usual time step leaves
-
-
-def of_momenta_eV(mass_Da: float, kT_eV: Any) -> Any:
-    """3kT ln Λ, with the thermal wavelength Λ in Å."""
-    return 1.5 * kT_eV * np.log(2 * np.pi * HBAR2_EV_DA_A2 / (mass_Da * kT_eV))
-
-
-def of_mixing_eV(fractions: Any, kT_eV: Any) -> Any:
-    """kT Σ c ln c."""
-    return kT_eV * sum(xlogy(c, c) for c in fractions)
 
 
 def of_springs_eV(spring_eV_A2: float, kT_eV: float, n_atoms: int) -> float:

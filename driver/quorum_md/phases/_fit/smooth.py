@@ -8,8 +8,10 @@ from typing import NamedTuple
 import numpy as np
 
 from ...arrays import Array
-from .._grid import RUNG, State
-from .surface import Polynomials, Surface, fitted
+from ...diagram._bases import Polynomials
+from ...diagram._domain import RUNG
+from ...diagram._surface import Surface, fit_surface
+from .._grid import State
 from .survey import Survey
 
 
@@ -73,7 +75,7 @@ class Smooth:
 
         errors = np.sqrt([*self._variances.values()])
         rows, scaled = basis(places) / errors[:, None], np.array([*values.values()]) / errors
-        self.surface: Surface = fitted(basis, rows, scaled, widths, [(0.15, 0.3, 0.5)]).surface
+        self.surface: Surface = fit_surface(basis, rows, scaled, widths, [(0.15, 0.3, 0.5)]).surface
 
     def shares(self, rows: Array) -> Array:
         """(data, m) the variances that the data give to m sums (m, p) of the coefficients."""
@@ -103,10 +105,3 @@ def factors_for(data: Sequence[Datum], shares: Array, rest: Array, allowed: Arra
     roots = np.sqrt(shares * costs)
     factors = roots.sum(axis=0) / (0.85 * room) * roots / costs
     return np.asarray(np.where(shares.sum(axis=0) > room, factors, 0.0).max(axis=1, initial=1.0))
-
-
-def times(surface: Surface, factor: Callable[[Array], Array]) -> Surface:
-    """A surface times a known function of the state."""
-    return Surface(
-        lambda at: factor(at)[..., None] * surface.basis(at), surface.coefficients, surface.root
-    )

@@ -12,13 +12,13 @@ import numpy as np
 
 from ..._material.stability import LEAVES_SITES
 from ..._reasons import Kind, Reason, kind_of
-from ...arrays import Array
+from ...diagram._domain import SampledRange
+from ...diagram._surface import FRACTION, PRESSURE
 from .._grid import State, first_columns
 from .._runs.store import Store
 from .._system import System
 from .measurements import Anchor, StateMeans, anchor_of, state_means
 
-OUTSIDE, NEAR, HELD = 0, 1, 2  # a state beside those at which the phase has held
 _COMPRESSION = 1.07  # largest ratio of the volumes at two neighbouring pressures
 _MOST_HALVINGS = 3
 _USUAL_RANGE = 0.7  # the lowest state over the upper end, in a range that a run chooses at first
@@ -204,22 +204,9 @@ class Survey:
         periods = (x for state in self.states for x in self.store.blocks("anchor", state))
         return next((x["change"] for x in periods if x["change"]), LEAVES_SITES)
 
-    def standing(self, states: Array) -> Any:
-        """(…) `HELD` between the states that held, `NEAR` up to the next ones, else `OUTSIDE`."""
-        axis = 2 if self.phase.is_solution else 1
+    @property
+    def sampled_range(self) -> SampledRange:
+        """The temperatures at which the phase has held."""
+        axis = FRACTION if self.phase.is_solution else PRESSURE
         places = np.array([key[axis - 1] for key in self.columns])
-        limits_K = np.array([column.limits_K() for column in self.columns.values()])
-        index = np.interp(states[..., axis], places, np.arange(len(places)))
-        left, right = np.floor(index + 1e-9).astype(int), np.ceil(index - 1e-9).astype(int)
-        share = np.clip(index - left, 0, 1)[..., None]
-        between = (1 - share) * limits_K[left] + share * limits_K[right]
-        has_both = ~np.isnan(between[..., 0])
-        nearest = limits_K[np.rint(index).astype(int)]
-        low, high, lowest, highest = np.moveaxis(
-            np.where(has_both[..., None], between, nearest), -1, 0
-        )
-        kelvins = states[..., 0]
-        is_held = has_both & (kelvins > low - 1e-6) & (kelvins < high + 1e-6)
-        is_near = (kelvins > lowest - 1e-6) & (kelvins < highest + 1e-6)
-        is_near &= np.abs(states[..., axis] - np.clip(states[..., axis], *places[[0, -1]])) < 1e-9
-        return np.where(is_near, np.where(is_held, HELD, NEAR), OUTSIDE)
+        return SampledRange(axis, places, np.array([x.limits_K() for x in self.columns.values()]))

@@ -12,27 +12,21 @@ import numpy as np
 
 from ...arrays import Array
 from ...averages.timeseries import variance_of_mean
+from ...diagram._free_energy import HBAR2_EV_DA_A2
+from ...diagram._nuclei import compute_oscillator_kT
 from ...units import thermal_energy_eV
 from .._fit.measurements import rows_of
-from .._fit.reference import HBAR2_EV_DA_A2
 from .._fit.survey import Survey
 from .._grid import State
 from .._runs.store import Block
 
-_SMALL = 1e-2  # x below which the series have more digits than the closed forms
-
-
-def oscillator(x: Any, n_beads: float = np.inf) -> Array:
-    """The free energy of a ring polymer in a harmonic well less the classical one, over kT."""
-    large = np.maximum(x, _SMALL)
-    half = large / 2 if np.isinf(n_beads) else n_beads * np.arcsinh(large / (2 * n_beads))
-    whole = half + np.log(-np.expm1(-2 * half) / large)
-    return np.where(x < _SMALL, (1 - n_beads**-2.0) * np.square(x) / 24, whole)
-
 
 def oscillator_kinetic(x: Any, n_beads: int) -> Array:
     """Its kinetic energy less the classical one, over kT: half the derivative by ln x."""
-    return np.asarray((oscillator(x * 1.0001, n_beads) - oscillator(x / 1.0001, n_beads)) / 4e-4)
+    return np.asarray(
+        (compute_oscillator_kT(x * 1.0001, n_beads) - compute_oscillator_kT(x / 1.0001, n_beads))
+        / 4e-4
+    )
 
 
 def fractions_at(survey: Survey, states: Any) -> Array:

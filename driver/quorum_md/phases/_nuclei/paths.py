@@ -15,6 +15,7 @@ from numpy.polynomial import Legendre
 from ... import _limits
 from ...arrays import Array
 from ...averages.timeseries import variance_of_mean
+from ...diagram._nuclei import compute_oscillator_kT
 from ...runs._departures import Outside
 from ...units import thermal_energy_eV
 from .._fit.measurements import Cumulant, cumulants, rows_of
@@ -27,7 +28,6 @@ from .harmonic import (
     first_order_of,
     fractions_at,
     mean_state,
-    oscillator,
     oscillator_kinetic,
     quanta_eV,
 )
@@ -58,7 +58,7 @@ class MassIntegral:
         nodes = np.r_[-1, Legendre.basis(n).deriv().roots(), 1]
         self._weights = 1 / (n * (n + 1) * Legendre.basis(n)(nodes) ** 2)
         scales = np.linspace(0, 1, 1001)
-        parts = self._of_oscillators(oscillator, scales[:, None])
+        parts = self._of_oscillators(compute_oscillator_kT, scales[:, None])
         self._scales = np.interp((nodes[1:] + 1) / 2, parts / parts[-1], scales)
         elements = survey.system.file.settings.potential.elements
         masses = (f"{x}{m:.7g}" for x, m in zip(elements, masses_Da, strict=True))
@@ -102,7 +102,7 @@ class MassIntegral:
     def value_eV(self) -> tuple[float, list[Datum]]:
         """g with quantum nuclei less g with classical ones, and the parts of its variance."""
         survey, state, n_atoms = self.survey, self.state, self.survey.phase.n_atoms
-        weights_eV = self._weights * self._of_oscillators(oscillator, 1.0)
+        weights_eV = self._weights * self._of_oscillators(compute_oscillator_kT, 1.0)
         # at y = 0 the integrand is the term in ħ²
         middle = mean_state(state, survey.store.blocks("state", state))
         factor = weights_eV[0] / (self._kT_eV * self._xs**2 / 8 @ fractions_at(survey, middle))

@@ -7,32 +7,32 @@ smooth factor near 1, which is measured.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import cached_property
 
 import numpy as np
 
 from ..._reasons import Kind, Reason
 from ...arrays import Array
-from ...units import BOLTZMANN_EV_K
-from .._fit.smooth import Datum, Smooth, basis_of, spread_states, times
-from .._fit.surface import Stencil, Surface, of_values
+from ...diagram._bases import Joined
+from ...diagram._correction import Correction, make_independent_terms
+from ...diagram._domain import JudgedState
+from ...diagram._free_energy import FreeEnergy
+from ...diagram._nuclei import NUCLEI, FirstOrderNuclei, Oscillators, PathIntegralNuclei
+from ...diagram._surface import Surface, fit_values
+from .._fit.smooth import Datum, Smooth, basis_of, spread_states
 from .._fit.survey import Survey
 from .._grid import State
-from .harmonic import first_order_eV, fractions_at, oscillator, quanta_eV
+from .harmonic import first_order_eV, fractions_at, quanta_eV
 from .paths import MassIntegral
 
-TERM, BIAS = "nuclei", "time step of the nuclei"  # names among the terms of a free energy
+BIAS = "time step of the nuclei"  # name of a term
 _BIAS = 0.002  # part of the addition that the time steps and the beads may leave
-_SPECTRUM = 1.25  # ⟨ω⁴⟩/⟨ω²⟩² of an fcc crystal with springs along its bonds; Debye has 1.19
-_UNLIKE = 0.3  # part of the orders beyond ħ² that does not cancel between two phases
-# those orders over the sampling error; in molten neon they are 2.5 times the harmonic ones
-_DOUBTFUL, _INVALID = 0.4, 4.0
 _SIZES = (0.02, 0.02, 0.02)  # expected changes of the factor over half the ranges
 # Variance of ln ω by one look at one atom, 16 times too large: ω must follow trends only, as the
 # few states of the factor cannot take wiggles out again.
 _DULLNESS = 3.2
 _UNMEASURED = 0.1  # error of the factor before it is measured
-_PATHS = 'set nuclei = "path-integrals" in [state]'
 
 
 class Nuclei:
@@ -44,8 +44,8 @@ class Nuclei:
         self.masses_Da = np.array([masses_Da[name] for name in settings.potential.elements])
 
     @cached_property
-    def _logarithms(self) -> dict[int, Surface]:
-        """ln ħω of each atom type that is there."""
+    def oscillators(self) -> Oscillators:
+        """An oscillator for each element. Beyond the held states, ω is that of their edge."""
         survey, surfaces = self.survey, {}
         places = np.array([means.state for means in survey.states.values()])
         blocks = {state: survey.store.blocks("state", state) for state in survey.states}
@@ -55,31 +55,16 @@ class Nuclei:
         for k in np.flatnonzero(quanta.any(axis=0)):
             has = quanta[:, k] > 0
             variances = _DULLNESS / samples[has, k]
-            surfaces[int(k)] = of_values(places[has], np.log(quanta[has, k]), variances)
-        return surfaces
-
-    def xs(self, states: Array) -> Array:
-        """(…, types) ħω/kT. Beyond the held states, ω is that of their edge."""
-        basis, xs = basis_of(self.survey), np.zeros((*states.shape[:-1], len(self.masses_Da)))
+            element = survey.system.file.settings.potential.elements[k]
+            surfaces[element] = fit_values(places[has], np.log(quanta[has, k]), variances)
+        basis = basis_of(survey)
         margins = np.array([0.0, 1e-3, 1e-3])  # for derivatives at the ends of a range
-        inside = np.clip(states, basis.lows - margins, basis.highs + margins)
-        for k, surface in self._logarithms.items():
-            xs[..., k] = np.exp(surface(inside)) / (BOLTZMANN_EV_K * states[..., 0])
-        return xs
+        limits = basis.lows - margins, basis.highs + margins
+        return Oscillators(survey.phase.composition_at, surfaces, *limits)
 
-    def _of_oscillators(self, function: Callable[[Array], Array], states: Array) -> Array:
-        weighted = function(self.xs(states)) * fractions_at(self.survey, states)
-        return np.asarray(3 * BOLTZMANN_EV_K * states[..., 0] * weighted.sum(axis=-1))
-
-    def _first_eV(self, states: Array) -> Array:
-        return self._of_oscillators(lambda x: x**2 / 24, states)
-
-    def _whole_eV(self, states: Array) -> Array:
-        return self._of_oscillators(oscillator, states)
-
-    def left_out_eV(self, states: Array) -> Array:
-        """All orders beyond ħ², as in a harmonic crystal."""
-        return _SPECTRUM * (self._whole_eV(states) - self._first_eV(states))
+    @property
+    def _first_eV(self) -> Oscillators:
+        return replace(self.oscillators, is_first_order=True)
 
     def _smooth(
         self, yardstick: Callable[[Array], Array], values_eV: dict[State, float], data: list[Datum]
@@ -100,7 +85,7 @@ class Nuclei:
     @property
     def first_order(self) -> Surface:
         """The term in ħ², in eV per atom."""
-        return times(self._first_factor.surface, self._first_eV)
+        return self._first_factor.surface.times(self._first_eV)
 
     @cached_property
     def integrals(self) -> dict[State, MassIntegral]:
@@ -130,7 +115,7 @@ class Nuclei:
         found = {x.place: x.value_eV() for x in self.done}
         values_eV = {place: value for place, (value, _) in found.items()}
         data = [datum for _, parts in found.values() for datum in parts]
-        return self._smooth(self._whole_eV, values_eV, data) if found else None
+        return self._smooth(self.oscillators, values_eV, data) if found else None
 
     @property
     def terms(self) -> dict[str, Surface]:
@@ -139,11 +124,11 @@ class Nuclei:
             return {}
         bias = _BIAS * self.survey.system.file.settings.run.timestep_factor**2
         surfaces = {
-            TERM: self.factor.surface if self.factor else _constant(1.0, _UNMEASURED),
-            BIAS: _constant(0.0, bias),
+            NUCLEI: self.factor.surface if self.factor else Surface.constant(1.0, _UNMEASURED),
+            BIAS: Surface.constant(0.0, bias),
         }
-        yardstick = self._first_eV if self.mode == "first-order" else self._whole_eV
-        return {name: times(surface, yardstick) for name, surface in surfaces.items()}
+        yardstick = self._first_eV if self.mode == "first-order" else self.oscillators
+        return {name: surface.times(yardstick) for name, surface in surfaces.items()}
 
     def shifts(self, classical: Surface | None) -> Surface | None:
         """g_k − g of the members: the classical shifts, moved to those of the path integrals."""
@@ -151,56 +136,43 @@ class Nuclei:
             return classical
         places = np.array([x.place for x in self.done])
         values, noises = map(np.array, zip(*(x.shifts() for x in self.done), strict=True))
-        change = of_values(places, values - classical(places), noises)
+        change = fit_values(places, values - classical(places), noises)
         # the noise of the classical shifts cancels at these states
         root = np.vstack([np.zeros((len(classical.root), change.root.shape[1])), change.root])
         return Surface(
-            lambda at: np.concatenate([classical.basis(at), change.basis(at)], axis=-1),
+            Joined(classical.basis, change.basis),
             np.vstack([classical.coefficients, change.coefficients]),
             root,
         )
 
-    def doubts_at(self, state: Array) -> list[Reason]:
-        """Reasons against the path integrals at one state (3,)."""
-        survey, name = self.survey, self.survey.phase.name
-        if self.mode != "path-integrals":
-            return []
-        if not self.done:
-            return [
-                Reason(
-                    Kind.NOT_RUN,
-                    f"{name} has no path integrals; its nuclei are oscillators",
-                    level="invalid",
+    def judge_integrals(self) -> tuple[JudgedState, ...]:
+        """Return the finished and the failed path integrals; none unless one has finished."""
+        name = self.survey.phase.name
+        failed = [integral for integral in self.integrals.values() if integral.change]
+        judged = []
+        for integral in (*self.done, *failed) if self.done else ():
+            where = f"at {integral.state.words(self.survey.phase, self.survey.system)}"
+            if integral.change:
+                fact = (
+                    f"the path integrals of {name} are extrapolated, as {where} {integral.change}"
                 )
-            ]
-        spans = np.array([state[0], np.ptp(survey.system.pressures_GPa) + 1e-9, 1.0])
-        tried = [*self.done, *(x for x in self.integrals.values() if x.change)]
-        nearest = min(tried, key=lambda x: np.abs((x.place - state) / spans).sum())
-        words = nearest.state.words(survey.phase, survey.system)
-        if nearest.change:
-            text = f"the path integrals of {name} are extrapolated, as at {words} {nearest.change}"
-            return [Reason(Kind.EXTRAPOLATED, text)]
-        return nearest.outside.reasons(f"the beads of {name}", f"at {words}")
+                reasons = [Reason(Kind.EXTRAPOLATED, fact)]
+            else:
+                reasons = integral.outside.reasons(f"the beads of {name}", where)
+            judged.append(JudgedState(integral.place, tuple(reasons)))
+        return tuple(judged)
 
 
-def _constant(value: float, error: float) -> Surface:
-    return Surface(lambda at: np.ones_like(at[..., :1]), np.array([value]), np.array([[error]]))
-
-
-def doubts_on_order(parts: Sequence[tuple[Nuclei, Stencil]], errors: Array) -> list[Reason]:
-    """The reason against m sums of free energies in which the term in ħ² is not enough."""
-    if parts[0][0].mode != "first-order":
-        return []
-    each = np.array([stencil.of(nuclei.left_out_eV) for nuclei, stencil in parts])
-    unlike = _UNLIKE * np.abs(each).sum(axis=0) / 2
-    ratio = (np.maximum(np.abs(each.sum(axis=0)), unlike) / np.maximum(errors, 1e-30)).max()
-    if ratio < _DOUBTFUL:
-        return []
-    x = max(nuclei.xs(stencil.states).max() for nuclei, stencil in parts)
-    text = (
-        f"the term in ħ² is not enough: at ħω/kT = {x:.2g} the higher orders are "
-        f"{float(f'{ratio:.2g}'):g} sampling errors, and more in soft phases"
+def make_nuclei_correction(phases: Sequence[tuple[FreeEnergy, Nuclei]]) -> Correction:
+    """Return the correction of classical free energies for their quantum nuclei."""
+    terms = {x.name: make_independent_terms(x.name, nuclei.terms) for x, nuclei in phases}
+    if phases[0][1].mode == "first-order":
+        return FirstOrderNuclei(NUCLEI, terms, {x.name: nuclei.oscillators for x, nuclei in phases})
+    return PathIntegralNuclei(
+        NUCLEI,
+        terms,
+        phases[0][0].domain,
+        integrals={x.name: nuclei.judge_integrals() for x, nuclei in phases},
+        member_shifts={x.name: nuclei.shifts(x.shifts) for x, nuclei in phases},
+        first_order={x.name: nuclei.first_order for x, nuclei in phases},
     )
-    return [
-        Reason(Kind.QUANTUM_ORDERS, text, _PATHS, "invalid" if ratio > _INVALID else "doubtful")
-    ]

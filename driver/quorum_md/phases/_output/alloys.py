@@ -1,49 +1,18 @@
-"""The results on alloys: their melting range as tables and as a panel, and notes on their boxes."""
+"""Notes on alloys: their compositions, their boxes, and the melting ranges that they lack."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator
+from typing import Any
 
 import numpy as np
 
 from ..._material.composition import Composition
-from ...averages._result import Result
-from ...averages.verdict import worst
-from ...figures import DARK, plain
-from ...figures._colors import error_bands
-from .._boundaries.melting_range import MeltingRange
 from .._landscape import Landscape
 from .._phase import Phase
 from .._system import System
-from .additions import Table
-
-if TYPE_CHECKING:
-    from matplotlib.axes import Axes
 
 _CONVERTED = (0.1, 0.25, 0.5, 0.75, 0.9)  # fractions x of a T–x diagram that a note gives in wt%
-
-
-def alloy_tables(diagram: Landscape, cells: Callable[[Result], list[str]]) -> Iterator[Table]:
-    """Two tables for each melting range."""
-    errors = "± sampling", "± model"
-
-    def known(result: Result) -> list[str]:
-        return cells(result) if np.isfinite(result.mean) else ["–"] * 3
-
-    for found in diagram.melting_ranges:
-        ends = {"solidus": found.solidus, "liquidus": found.liquidus}
-        rows = [[name, *known(x), x.verdict] for name, x in ends.items()]
-        head = [f"melting range of {found.phases[0]}", "T / K", *errors, "verdict"]
-        yield [head, *rows], [[*x.reasons] for x in ends.values()]
-        both = found.partition_at_solidus, found.partition_at_liquidus
-        verdict = worst(*(x.verdict for x in both if np.isfinite(x.mean).all()))
-        rows = [
-            [element, *(cell for x in both for cell in known(x.part(element))), verdict]
-            for element in found.elements
-        ]
-        head = ["partition coefficient", "at solidus", *errors, "at liquidus", *errors, "verdict"]
-        yield [head, *rows], [[] for _ in rows]
 
 
 def _find_composition(system: System, phase: Phase) -> Composition | None:
@@ -133,18 +102,3 @@ def alloy_shortfalls(diagram: Landscape) -> Iterator[str]:
         if failed := next((x for x in phases if x.failed), None):
             why = f"{failed.phase.name} fails with swaps: {failed.failed[-1]['change']}"
         yield f"{phases[0].phase.name}: has no melting range ({why}); only T₀ can be given"
-
-
-def draw_partition(found: MeltingRange, ax: Axes) -> None:
-    """The partition coefficients, with a bar for each of the two errors."""
-    both = {"solidus": found.partition_at_solidus, "liquidus": found.partition_at_liquidus}
-    places = np.arange(len(found.elements))
-    ax.axhline(1, color=DARK, lw=0.5)
-    for (name, x), shift, marker in zip(both.items(), (-0.12, 0.12), "so", strict=True):
-        for error, look in error_bands(x, DARK):
-            ax.bar(places + shift, 2 * error, 0.2, x.mean - error, **look)
-        label = f"at the {name}"
-        ax.plot(places + shift, x.mean, marker, color=DARK, mfc="white", ls="none", label=label)
-    ax.use_sticky_edges = False
-    ax.set_xticks(places, found.elements)
-    ax.set(ylabel=f"fraction in {plain(found.phases[0])} over that in {plain(found.phases[1])}")

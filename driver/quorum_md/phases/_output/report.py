@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import math
-import textwrap
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -14,36 +12,40 @@ from ..._material.symmetry import symmetry_of
 from ..._model_notes import notes_on_tuning
 from ..._reasons import Kind, Reason
 from ..._text_table import aligned
-from ...averages._result import Result
 from ...averages._rounding import rounded
-from ...averages.verdict import worst
+from ...diagram._boundaries.missed import (
+    extrapolate_crossing,
+    find_cut_off_phases,
+    find_unseen_transitions,
+)
+from ...diagram._boundaries.transitions import find_rivals
+from ...diagram._correction import SIZE, TIMESTEP
+from ...diagram._output.selection import collect_numbers
+from ...diagram._output.text import format_diagram
 from .._additions import has_spent
 from .._advice import chosen_notes, other_range
 from .._alloy.terms import BIAS, ROUNDING
-from .._boundaries.missed import crossing_beyond, cut_off_phases, unseen_of
-from .._boundaries.transitions import Transition, lowest_at, rivals_of
 from .._fit.free_energy import LEAST_MELT
-from .._fit.surface import states_of
-from .._fit.survey import HELD, Survey
-from .._grid import State, first_columns
+from .._fit.survey import Survey
+from .._grid import first_columns
 from .._landscape import Landscape
-from .._plan import Aim, aims_of, first_jobs, further_jobs
+from .._plan import Aim, aims_of, further_jobs
 from .._runs.anchor_run import AGAINST_STICKING
 from .._spread import useful_ranks
 from .._system import System
 from .additions import (
     added_notes,
-    added_numbers,
     added_shortfalls,
     added_status,
-    added_tables,
     advice_on_nuclei,
     left_to_add,
+    nuclei_numbers,
+    nuclei_table,
 )
-from .alloys import alloy_notes, alloy_numbers, alloy_shortfalls, alloy_tables, box_notes
+from .alloys import alloy_notes, alloy_numbers, alloy_shortfalls, box_notes
 
 _ROOM = 0.5  # part of a goal that the box may take, and the time step too
-_N_ROWS = 5  # of the tables of stable phases and of tie lines
+_MOST_NOTED = 5  # transitions that each get a note on their members
 _FREEDOMS = {
     "fixed": "box fixed",
     "volume": "volume free",
@@ -123,7 +125,7 @@ def status(diagram: Landscape) -> list[str]:
 
 
 def _left(diagram: Landscape) -> str:
-    if any(first_jobs(survey) for survey in diagram.surveys):
+    if not diagram.has_first_pass:
         return "Some states or thermodynamic integrations have not run"
     if change := other_range(diagram):
         return f"The range is not found yet: {change[1]}"
@@ -146,7 +148,7 @@ def shortfalls(diagram: Landscape) -> list[str]:
     missed = [x for x in aims_of(diagram) if x.error > 1.001 * x.goal and (x.is_asked or is_spent)]
     if missed:
         aim = max(missed, key=lambda aim: aim.error / aim.goal)
-        advice = advice_on_nuclei(aim) or _advice_on_allowances(aim)
+        advice = advice_on_nuclei(aim) or _advice_on_allowances(aim, diagram.system)
         if is_spent:
             advice = f"raise most_steps in [goal] of {path}"
         error = f"{aim.error:.2g} {aim.unit}".rstrip()
@@ -167,19 +169,19 @@ def missing_phases(diagram: Landscape, other_ways: Mapping[str, str] | None = No
     return [*sentences, *_unseen(diagram)]
 
 
-def _advice_on_allowances(aim: Aim) -> str:
+def _advice_on_allowances(aim: Aim, system: System) -> str:
     """The box and the time step with which a goal is within reach."""
-    of_box = sum(map(aim.balance.term_variance, ("size", ROUNDING, BIAS)))
-    size, step = (float(np.max(x) ** 0.5) for x in (of_box, aim.balance.term_variance("timestep")))
+    of_box = aim.balance.sum_variances(SIZE, ROUNDING, BIAS)
+    size, step = (float(np.max(x) ** 0.5) for x in (of_box, aim.balance.sum_variances(TIMESTEP)))
     if math.hypot(size, step) <= 0.8 * aim.goal:
         return "a phase becomes unstable too far from it"
     causes, keys, room = [], [], _ROOM * aim.goal
     if size > room:
-        n_atoms = max(phase.survey.phase.n_atoms for phase, _ in aim.balance.parts)
+        n_atoms = max(phase.n_atoms for phase, _ in aim.balance.parts)
         causes.append(f"{size:.2g} is due to the size of the box")
         keys.append(f"atoms = {100 * math.ceil(n_atoms * size / room / 100)}")
     if step > room:
-        factor = aim.balance.parts[0][0].survey.system.file.settings.run.timestep_factor
+        factor = system.file.settings.run.timestep_factor
         causes.append(f"{step:.2g} is due to the time step")
         factor = max(math.floor(10 * factor * (room / step) ** 0.5) / 10, 0.1)
         keys.append(f"timestep_factor = {factor:g}")
@@ -195,8 +197,8 @@ def _unseen(diagram: Landscape) -> list[str]:
             if place is None
             else f"would cross near {place:.4g} {unit}, where {lost.name} is not (meta)stable"
         )
-        + f"; {lost.survey.phase.how_to_keep}"
-        for first, lost, place, unit in unseen_of(diagram.system, diagram.competing)
+        + f"; {lost.how_to_keep}"
+        for first, lost, place, unit in find_unseen_transitions(diagram.domain, diagram.competing)
     ]
 
 
@@ -237,229 +239,27 @@ def why_none(survey: Survey) -> Reason:
     return change.but(fact=fact, advice=advice)
 
 
-def cells_of(result: Result, factor: float = 1.0) -> list[str]:
-    """A number and its two errors, rounded."""
-    numbers = result.mean, result.sampling_error, result.model_error, result.model_error_bound
-    return [*rounded(*(factor * float(x) for x in numbers))]
-
-
-def middle_of(survey: Survey) -> Any:
-    """The held state that is nearest to the middle of the ranges."""
-    ranges = np.array(
-        [survey.system.temperatures_K, survey.system.pressures_GPa, survey.phase.fractions]
-    )
-    middle, spans = ranges.mean(axis=1), np.ptp(ranges, axis=1) + 1e-9
-    if survey.standing(middle) == HELD:
-        return middle
-    return np.array(min(survey.states, key=lambda x: np.abs((x - middle) / spans).sum()))
-
-
-def _phase_rows(diagram: Landscape) -> list[str]:
-    symbol = "F" if diagram.system.file.settings.state.volume_A3 else "G"
-    rows, reasons = (
-        [
-            [
-                "phase",
-                "atoms",
-                "(meta)stable / K",
-                "at",
-                f"{symbol} / eV",
-                "± sampling",
-                "± model",
-                "verdict",
-            ]
-        ],
-        [],
-    )
-    for phase in diagram.free_energies:
-        survey, state = phase.survey, middle_of(phase.survey)
-        kelvins = sorted(x.temperature_K for x in survey.states)
-        result = diagram.free_energy(phase.name, *state)
-        words = State(*state).words(survey.phase, survey.system)
-        held = f"{kelvins[0]:g} … {kelvins[-1]:g}"
-        rows.append(
-            [phase.name, str(survey.phase.n_atoms), held, words, *cells_of(result), result.verdict]
-        )
-        reasons.append(result.reasons)
-    return aligned(rows, reasons)
-
-
-def title_of(transition: Transition) -> str:
-    names, fractions = transition.phases, transition.fractions
-    if transition.kind == "transition":
-        where = f" at x = {fractions[0]:.3g}" if fractions else ""
-        title = "T₀ of " * transition.is_t0 + " → ".join(names) + where
-        return title + ("" if transition.is_stable else " (metastable)")
-    if transition.kind == "congruent":
-        return f"{' → '.join(names)} at x = {fractions[0]:.3g}"
-    parts = ", ".join(f"{name} {x:.3f}" for name, x in zip(names, fractions, strict=True))
-    return f"{transition.kind}: {parts}"
-
-
-def _transition_rows(diagram: Landscape, unit: str) -> list[str]:
-    system, found = diagram.system, [x for x in diagram.transitions if x.unit == unit]
-    if not found:
-        return []
-    is_line = bool(np.ptp(system.pressures_GPa) and np.ptp(system.temperatures_K))
-    given, value = ("P / GPa", "T / K") if unit == "K" else ("T / K", "P / GPa")
-    n_members = len(found[0].members)
-    head = [
-        "transition",
-        given,
-        value,
-        "± sampling",
-        "± model",
-        "Δs / k",
-        "Δv / Å³",
-        "members",
-        "verdict",
-    ]
-    rows = [head]
-    for x in found:
-        other = f"{x.pressure_GPa if unit == 'K' else x.temperature_K:.4g}"
-        entropy = "" if x.kind == "critical" else f"{x.entropy_k:.3g}"
-        changes = entropy, f"{x.volume_A3:.3g}", f"{x.n_crossing} of {n_members}"
-        rows.append([title_of(x), other, *cells_of(x), *changes, x.verdict])
-    shown = [
-        True,
-        is_line,
-        *[True] * 3,
-        bool(np.ptp(system.temperatures_K)),
-        bool(np.ptp(system.pressures_GPa)),
-        n_members > 0,
-        True,
-    ]
-    rows = [[cell for cell, is_shown in zip(row, shown, strict=True) if is_shown] for row in rows]
-    return ["", *aligned(rows, [x.reasons for x in found])]
-
-
-def _triple_rows(diagram: Landscape) -> list[str]:
-    rows = [
-        [
-            "triple point",
-            "T / K",
-            "± sampling",
-            "± model",
-            "P / GPa",
-            "± sampling",
-            "± model",
-            "verdict",
-        ]
-    ]
-    for point in diagram.triple_points:
-        cells = [*cells_of(point.temperature), *cells_of(point.pressure)]
-        rows.append([" + ".join(point.phases), *cells, point.temperature.verdict])
-    reasons = [point.temperature.reasons for point in diagram.triple_points]
-    return ["", *aligned(rows, reasons)] if reasons else []
-
-
-def stabilities(diagram: Landscape) -> list[dict[str, Any]]:
-    """At some states along a single range: the lowest phase, its lead, and the members' choices."""
-    system, phases, found = diagram.system, diagram.free_energies, []
-    if (
-        system.axis
-        or len(phases) < 2
-        or (np.ptp(system.temperatures_K) and np.ptp(system.pressures_GPa))
-    ):
-        return []
-    kelvins, pressures = (
-        np.linspace(*x, _N_ROWS) for x in (system.temperatures_K, system.pressures_GPa)
-    )
-    for state in np.unique(states_of(kelvins, pressures, 0.0), axis=0):
-        energies_eV = lowest_at(phases, state)
-        known = [phases[k].name for k in np.argsort(energies_eV) if np.isfinite(energies_eV[k])]
-        if len(known) > 1:
-            members = np.array([diagram.free_energy(name, *state).members for name in known])
-            shares = np.bincount(members.argmin(axis=0), minlength=len(known)) / max(
-                members.shape[1], 1
-            )
-            found.append({
-                "temperature_K": state[0], "pressure_GPa": state[1], "phases": known,
-                "lead": diagram.difference(*known[:2], *state),
-                "shares": dict(zip(known, shares.tolist(), strict=True)) if members.size else None,
-            })  # fmt: skip
-    return found
-
-
-def _stability_rows(diagram: Landscape) -> list[str]:
-    stable = [x for x in diagram.transitions if x.is_stable]
-    found = (
-        []
-        if stable and all(x.n_crossing == len(x.members) for x in stable)
-        else stabilities(diagram)
-    )
-    rows = [
-        ["at", "lowest", "next", "above it / meV", "± sampling", "± model", "lowest for members"]
-    ]
-    for x in found:
-        at = (
-            f"{x['pressure_GPa']:.4g} GPa"
-            if np.ptp(diagram.system.pressures_GPa)
-            else f"{x['temperature_K']:.4g} K"
-        )
-        shares = ", ".join(
-            f"{name} {share:.0%}" for name, share in (x["shares"] or {}).items() if share
-        )
-        rows.append([at, *x["phases"][:2], *cells_of(x["lead"], 1e3), shares or "–"])
-    return ["", *aligned(rows, [x["lead"].reasons for x in found])] if found else []
-
-
-def kelvins_of_table(diagram: Landscape) -> list[float]:
-    """The temperatures at which tie lines are printed."""
-    return [*map(float, np.linspace(*diagram.system.temperatures_K, 2 * _N_ROWS - 1))]
-
-
-def kelvins_of_json(diagram: Landscape) -> list[float]:
-    """The temperatures at which JSON has tie lines."""
-    return [*map(float, np.linspace(*diagram.system.temperatures_K, 4 * _N_ROWS + 1))]
-
-
-def _tie_rows(diagram: Landscape) -> list[str]:
-    found = [line for kelvin in kelvins_of_table(diagram) for line in diagram.tie_lines(kelvin)]
-    rows = [["tie line at", *["phase", "x", "± sampling", "± model"] * 2, "verdict"]]
-    alike = defaultdict(list)  # a line between compounds is the same at many temperatures
-    for line in found:
-        ends = zip(line.phases, line.fractions, strict=True)
-        cells = [cell for name, x in ends for cell in (name, *_fraction_cells(x))]
-        alike[(*cells, worst(*(x.verdict for x in line.fractions)))].append(line)
-    for row, own in alike.items():
-        ends_K = dict.fromkeys(f"{own[k].temperature_K:.4g}" for k in (0, -1))
-        rows.append([f"{' … '.join(ends_K)} K", *row])
-    reasons = [
-        [*dict.fromkeys(r for line in own for x in line.fractions for r in x.reasons)]
-        for own in alike.values()
-    ]
-    return ["", *aligned(rows, reasons)] if found else []
-
-
-def _fraction_cells(result: Result) -> list[str]:
-    numbers = result.mean, result.sampling_error, result.model_error_or_bound
-    rarer = min(result.mean, 1 - result.mean)
-    digits = min(max(1 - math.floor(math.log10(rarer)), 3), 7) if rarer > 0 else 3
-    return ["–" if np.isnan(x) else f"{x:.{digits}f}" for x in numbers]
-
-
 def notes_on(diagram: Landscape) -> list[str]:
     """Remarks on the results that do not change a verdict."""
     system = diagram.system
     notes = notes_on_tuning(diagram.potential.models, diagram.potential.root)
     stable = [x for x in diagram.transitions if x.is_stable]
-    for x in stable if len(stable) <= _N_ROWS else ():
+    for x in stable if len(stable) <= _MOST_NOTED else ():
         if len(x.members) and x.n_crossing == len(x.members):
             shift = float(np.mean(x.members)) - x.mean
             if abs(shift) < 0.5 * np.hypot(x.sampling_error, x.model_error_or_bound):
                 continue
             notes.append(
-                f"{title_of(x)}: the mean of the members is {shift:+.2g} {x.unit} from the value "
+                f"{x.title}: the mean of the members is {shift:+.2g} {x.unit} from the value "
                 "above, which is that of their mean potential"
             )
     notes += [
         f"{x.name} changes far below its liquidus; {len(states)} states there are left out"
-        for x in diagram.free_energies
+        for x in diagram.fits
         if (states := x.survey.left_out)
     ]
     seen = {name for x in stable for name in x.phases}
-    for name, rival in {x.name: x for x in rivals_of(diagram.competing, stable)}.items():
+    for name, rival in {x.name: x for x in find_rivals(diagram.competing, stable)}.items():
         if name not in seen:
             notes.append(
                 f"{name} may be stable at {rival.transition.origin.name}, as it lies less than two "
@@ -477,63 +277,42 @@ def notes_on(diagram: Landscape) -> list[str]:
         and not system.axis
         and (np.ptp(system.temperatures_K) or np.ptp(system.pressures_GPa))
     ):
-        crossing = crossing_beyond(system, diagram.competing)
+        crossing = extrapolate_crossing(diagram.domain, diagram.competing)
         where = f": by their slopes, {crossing.words}" if crossing else ""
         notes.append(
             f"no transition lies in the range{where}; a wider range in the same folder keeps what "
             "has run"
         )
-    for phase, (kelvin, pressure, _) in cut_off_phases(system, diagram.competing):
+    for phase, (kelvin, pressure, _) in find_cut_off_phases(diagram.domain, diagram.competing):
         notes.append(
             f"{phase.name} ends near {kelvin:.0f} K and {pressure:.3g} GPa while it is stable, so "
-            f"that its lines there are missing; {phase.survey.phase.how_to_keep}"
+            f"that its lines there are missing; {phase.how_to_keep}"
         )
     if system.size > 1 and diagram.phases:
         notes.append("energies, entropies and volumes are per molecule")
     if system.axis:
         notes.append(f"x is the fraction of {system.axis[1]}")
-    return [*notes, *chosen_notes(system), *alloy_notes(diagram), *added_notes(diagram, title_of)]
+    return [*notes, *chosen_notes(system), *alloy_notes(diagram), *added_notes(diagram)]
 
 
 def lines(diagram: Landscape) -> list[str]:
     """The results as tables, with notes."""
-    tables = _phase_rows(diagram) if diagram.phases else []
-    tables += [*_transition_rows(diagram, "K"), *_transition_rows(diagram, "GPa")]
-    tables += [*_triple_rows(diagram), *_stability_rows(diagram), *_tie_rows(diagram)]
-    further = *alloy_tables(diagram, cells_of), *added_tables(diagram, cells_of)
-    tables += [line for table in further for line in ("", *aligned(*table))]
-    notes = [
-        textwrap.fill(x, 98, subsequent_indent="  ", break_on_hyphens=False)
-        for x in (*notes_on(diagram), *shortfalls(diagram))
-    ]
-    return [*tables, *([""] if tables and notes else []), *notes]
+    remarks = [*notes_on(diagram), *shortfalls(diagram)]
+    return format_diagram(diagram, remarks, [nuclei_table(diagram)])
 
 
 def numbers(diagram: Landscape) -> dict[str, Any]:
-    """All results for JSON."""
-    return {
-        "elements": diagram.system.axis,
-        "per": diagram.system.per,
-        "temperatures_K": diagram.system.temperatures_K,
-        "phases": {
-            survey.phase.name: _phase_numbers(diagram, survey) for survey in diagram.surveys
-        },
-        "transitions": [x.numbers() for x in diagram.transitions],
-        "triple_points": [x.numbers() for x in diagram.triple_points],
-        "melting_ranges": [x.numbers() for x in diagram.melting_ranges],
-        "tie_lines": [
-            line.numbers()
-            for kelvin in kelvins_of_json(diagram)
-            for line in diagram.tie_lines(kelvin)
-        ],
-        "stability": [x | {"lead": x["lead"].numbers()} for x in stabilities(diagram)],
-        **added_numbers(diagram),
-        "shortfalls": shortfalls(diagram),
+    """All results for JSON, with the runs of each phase."""
+    content = collect_numbers(diagram)
+    phases = {
+        x.phase.name: _phase_numbers(diagram, x) | content["phases"].get(x.phase.name, {})
+        for x in diagram.surveys
     }
+    of_runs = {"nuclei": nuclei_numbers(diagram), "shortfalls": shortfalls(diagram)}
+    return content | {"phases": phases} | of_runs
 
 
 def _phase_numbers(diagram: Landscape, survey: Survey) -> dict[str, Any]:
-    name, held = survey.phase.name, np.array([*survey.states]).reshape(-1, 3)
     changes = [pair for column in survey.columns.values() for pair in column.changes.items()]
     size = survey.phase.size
     return {
@@ -560,7 +339,5 @@ def _phase_numbers(diagram: Landscape, survey: Survey) -> dict[str, Any]:
             }
             for x in survey.anchors.values()
         ],
-        "free_energy": diagram.free_energy(name, *held.T).numbers()
-        if name in diagram.phases
-        else None,
+        "free_energy": None,
     }

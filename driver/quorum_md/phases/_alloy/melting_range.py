@@ -6,9 +6,9 @@ which all chemical potentials are the same in both.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 from scipy.optimize import minimize
@@ -18,13 +18,13 @@ from ..._reasons import Kind, Reason, verdict_of
 from ...arrays import Array
 from ...averages._origin import Origin
 from ...averages._result import PlainResult, from_members
+from ...diagram import MeltingRange, Transition
+from ...diagram._combination import LinearCombination
+from ...diagram._surface import TEMPERATURE, Stencil, Surface
 from ...units import thermal_energy_eV
-from .._fit.balance import Balance
 from .._fit.composition import Expansion
-from .._fit.free_energy import MISFIT_DOUBTFUL, FreeEnergy
-from .._fit.surface import TEMPERATURE, Stencil, Surface
+from .._fit.free_energy import MISFIT_DOUBTFUL
 from .._runs.store import outside_of
-from .transitions import Transition
 
 _NEAR_FRACTION, _NEAR_KELVIN = 0.07, 0.04  # of a run that tells of a point; the second is relative
 _STRIDE, _WALL = 0.15, 300.0  # of the search beyond the fractions of all runs; stiffness in kT
@@ -35,31 +35,6 @@ _FARTHEST = 1.6  # factor on T₀
 _MOST_STEPS, _SETTLED_K = 25, 1e-3  # of the search for a temperature
 
 
-@dataclass(frozen=True)
-class MeltingRange:
-    """The temperatures between which an alloy is partly molten, and how its elements divide.
-
-    Attributes:
-        phases: names of the crystal and of the melt.
-        elements: in the order of the partition coefficients.
-        solidus, liquidus: results in K; NaN and invalid for an end that is not found.
-        partition_at_solidus, partition_at_liquidus: for each element, its fraction in the crystal
-            over that in the melt. At the liquidus the melt has the composition of the alloy.
-            `part("Ni")` gives that of one element.
-    """
-
-    phases: tuple[str, str]
-    elements: tuple[str, ...]
-    solidus: PlainResult
-    liquidus: PlainResult
-    partition_at_solidus: PlainResult
-    partition_at_liquidus: PlainResult
-
-    def numbers(self) -> dict[str, Any]:
-        """The range for JSON."""
-        return {key: x if isinstance(x, tuple) else x.numbers() for key, x in vars(self).items()}
-
-
 class End(NamedTuple):
     """The solidus or the liquidus."""
 
@@ -68,7 +43,7 @@ class End(NamedTuple):
     fractions: Array  # of the new phase
     temperature: PlainResult
     partition: PlainResult
-    balance: Balance  # how the temperature follows the free energies at the alloy's composition
+    balance: LinearCombination  # response of the temperature to G at the alloy's composition
     own_errors: Array  # of the temperature and the partition coefficients, by the expansions
     is_measured: bool  # both phases were run near it
     is_vague: bool
@@ -78,10 +53,12 @@ class Partition:
     """A crystal and the melt of its composition, whose free energies are equal at `crossing`."""
 
     def __init__(
-        self, crystal: FreeEnergy, melt: FreeEnergy, crossing: Transition, origin: Origin
+        self, crystal: Expansion, melt: Expansion, crossing: Transition, origin: Origin
     ) -> None:
-        self.crossing, self._origin = crossing, origin
-        self.crystal, self.melt = (Expansion(x, crossing.temperature_K) for x in (crystal, melt))
+        self.crystal = crystal
+        self.melt = melt
+        self.crossing = crossing
+        self._origin = origin
 
     @cached_property
     def ends(self) -> list[End]:
@@ -125,9 +102,11 @@ class Partition:
 
         return result(0, name, "K"), result(slice(1, None), f"partition at the {name}", "")
 
-    def _between(self, new: Expansion, old: Expansion, kelvin: float, n: int = 1) -> Balance:
+    def _between(
+        self, new: Expansion, old: Expansion, kelvin: float, n: int = 1
+    ) -> LinearCombination:
         states = np.tile([kelvin, self.crossing.pressure_GPa, 0.0], (n, 1))
-        return Balance.between(old.phase, new.phase, states)
+        return LinearCombination.between(old.phase, new.phase, states)
 
     def _gaps_eV(self, new: Expansion, old: Expansion, kelvin: float, logs: Array) -> Array:
         """The chemical potentials of the new phase minus those of the old one, without G."""
@@ -181,17 +160,23 @@ class Partition:
         responses = np.r_[1.0, sign * values[1:]][:, None] * self._responses(new, old, kelvin, logs)
         balance = self._between(new, old, kelvin, len(values)).times(responses.sum(axis=1))
         parts = [(new, fractions, responses), (old, old.fractions, -responses)]
-        (shifts, noise), own_variance = balance.of_members(), 0 * values
+        (shifts, noise), own_variance = balance.sum_members(), 0 * values
         for phase, own, weights in parts:
             stencil = phase.stencil(kelvin, own)
             own_variance = own_variance + _variance(phase.fit, stencil, weights)
             if phase.shifts is not None:
-                shifts = shifts + (weights @ stencil.of(phase.shifts)).T
+                shifts = shifts + (weights @ stencil.apply(phase.shifts)).T
                 noise = np.sqrt(noise**2 + _variance(phase.shifts, stencil, weights))
         errors, members = np.sqrt(balance.sampling_error**2 + own_variance), values + shifts
         of_kelvin = self._between(new, old, kelvin).times(responses[0].sum())
         far = [x for phase, own, _ in parts for x in _doubts_if_far(phase, kelvin, own)]
-        doubts = [*of_kelvin.doubts(), *far, *_doubts(new), *_doubts(old), *_if_split(old, kelvin)]
+        doubts = [
+            *of_kelvin.judge("K"),
+            *far,
+            *_doubts(new),
+            *_doubts(old),
+            *_if_split(old, kelvin),
+        ]
         own_errors = np.sqrt(own_variance)
         limits = np.r_[_VAGUE_KELVIN, np.full(len(logs), _VAGUE_PARTITION)]
         if is_vague := bool((own_errors > limits * values).any()):
@@ -203,7 +188,7 @@ class Partition:
 
 def _variance(surface: Surface, stencil: Stencil, weights: Array) -> Array:
     """(m,) of weighted sums (m, elements) of chemical potentials."""
-    return np.asarray(((weights @ stencil.of(surface.basis) @ surface.root) ** 2).sum(axis=1))
+    return np.asarray(((weights @ stencil.apply(surface.basis) @ surface.root) ** 2).sum(axis=1))
 
 
 def _doubts_if_far(phase: Expansion, kelvin: float, fractions: Array) -> list[Reason]:

@@ -8,25 +8,25 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from .._fit.free_energy import FreeEnergy, free_energy_of, misfit_of
+from ...diagram._boundaries.hull import Hulls
 from .._grid import State
 from .._system import System
-from .hull import Hulls
+from .free_energy import PhaseFit, fit_phase, misfit_of
 
 _FAR_BELOW, _BELOW = 0.82, 0.93  # over the liquidus: a state that may go, and one that must stay
 _LEAST_KEPT, _MISFIT = 3, 4.0  # states of each composition; standard errors
 
 
-def without_changed_melts(system: System, phases: Sequence[FreeEnergy]) -> list[FreeEnergy]:
+def without_changed_melts(system: System, phases: Sequence[PhaseFit]) -> list[PhaseFit]:
     """The free energies of a T–x diagram, with a new fit for each melt that has such states."""
-    has_melt = any(x.survey.phase.is_melt for x in phases)
+    has_melt = any(x.free_energy.is_melt for x in phases)
     if not system.axis or not has_melt or system.file.settings.state.nuclei != "classical":
         return [*phases]
-    hulls = Hulls(system, phases)
-    return [_refitted(x, hulls) if x.survey.phase.is_melt else x for x in phases]
+    hulls = Hulls(system.domain, [x.free_energy for x in phases])
+    return [_refitted(x, hulls) if x.free_energy.is_melt else x for x in phases]
 
 
-def _refitted(melt: FreeEnergy, hulls: Hulls) -> FreeEnergy:
+def _refitted(melt: PhaseFit, hulls: Hulls) -> PhaseFit:
     survey, far = melt.survey, list[State]()
     for held in (column.held for column in survey.columns.values()):
         for state, warmer in zip(held[:-_LEAST_KEPT], held[1:], strict=False):
@@ -35,15 +35,15 @@ def _refitted(melt: FreeEnergy, hulls: Hulls) -> FreeEnergy:
             far.append(state)
     if not far:
         return melt
-    other = free_energy_of(survey.without(far), survey.store.facts({})["masses_Da"])
-    return other if other and misfit_of(other, survey, far) > _MISFIT else melt
+    other = fit_phase(survey.without(far), survey.store.facts({})["masses_Da"])
+    return other if other and misfit_of(other.free_energy, survey, far) > _MISFIT else melt
 
 
 def _is_below(state: State, part: float, hulls: Hulls) -> bool:
     """True if the temperature of a state is less than this part of that of the liquidus."""
     if (kelvin := state.temperature_K / part) > hulls.kelvins[-1]:
         return False
-    fields = hulls.fields(max(kelvin, hulls.kelvins[0]))
+    fields = hulls.find_fields(max(kelvin, hulls.kelvins[0]))
     left = [x for x in fields if x.low <= state.fraction][-1:]
     right = [x for x in fields if x.high >= state.fraction][:1]
-    return any(not hulls.phases[x.phase].survey.phase.is_melt for x in (*left, *right))
+    return any(not hulls.phases[x.phase].is_melt for x in (*left, *right))

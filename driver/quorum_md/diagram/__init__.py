@@ -1,0 +1,13 @@
+"""A phase diagram as an object: free energies, their corrections, and all that follows from them.
+
+    diagram = Diagram.load("cu.json")
+    print(diagram.transitions[0])
+    diagram.plot("cu.png")
+
+`quorum_md.phase_diagram` computes one. This package itself needs no engine and no run folder.
+"""
+
+from ._diagram import Diagram
+from ._results import MeltingRange, TieLine, Transition, TriplePoint
+
+__all__ = ["Diagram", "MeltingRange", "TieLine", "Transition", "TriplePoint"]

@@ -1,0 +1,1 @@
+"""The boundaries between phases, from their free energies."""

@@ -1,0 +1,171 @@
+"""The stable phases of two elements: lower convex hulls of g(x), for one potential at a time."""
+
+from __future__ import annotations
+
+import copy
+import itertools
+import math
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+import numpy as np
+from scipy.interpolate import CubicSpline
+from scipy.optimize import isotonic_regression
+from scipy.special import expit, logit
+
+from ...arrays import Array
+from .._bases import Function
+from .._domain import Domain
+from .._free_energy import FreeEnergy
+from .._surface import make_states
+
+_N_KELVINS = 81
+_STEP = 0.005  # largest step of the grid in x
+_DILUTE_STEP = 0.2  # and in ln[x/(1 − x)]
+_MOST_DILUTE = 1e-7
+_NEAREST_K = 1e-5  # of the range: temperatures between which a change is left
+
+
+def _make_fraction_grid() -> Array:
+    """Return a grid from 0 to 1 whose steps shrink smoothly towards both ends."""
+    logits = np.linspace(1, -1, 4001) * logit(_MOST_DILUTE)
+    counts = expit(logits) / _STEP + logits / _DILUTE_STEP
+    even = np.linspace(counts[0], counts[-1], 2 * round(np.ptp(counts) / 2) + 1)
+    return np.r_[0, expit(np.interp(even, counts, logits)), 1]
+
+
+class Field(NamedTuple):
+    """A stretch of compositions in which one phase alone is stable."""
+
+    phase: int  # its number
+    low: float
+    high: float
+
+
+class Change(NamedTuple):
+    """A temperature at which the row of stable phases changes."""
+
+    temperature_K: float
+    below: list[Field]
+    above: list[Field]
+
+    @property
+    def ends(self) -> tuple[int, int]:
+        """Numbers of fields at the start and at the end that are the same on both sides."""
+
+        def count_alike(first: Sequence[Field], second: Sequence[Field], side: int) -> int:
+            alike = [
+                a.phase == b.phase and abs(a[side] - b[side]) < 0.01
+                for a, b in zip(first, second, strict=False)
+            ]
+            return [*alike, False].index(False)
+
+        start = count_alike(self.below, self.above, 1)
+        end = count_alike(self.below[::-1], self.above[::-1], 2)
+        return start, min(end, min(len(self.below), len(self.above)) - start)
+
+
+class Hulls:
+    """Free energies of all phases on a grid of temperatures and fractions."""
+
+    def __init__(self, domain: Domain, phases: Sequence[FreeEnergy]) -> None:
+        self.phases = phases
+        self.kelvins = np.linspace(*domain.temperatures_K, _N_KELVINS)
+        self.pressure_GPa = domain.pressures_GPa[0]
+        ends = [x for phase in phases for x in phase.fractions]
+        self.fractions = np.unique(np.r_[_make_fraction_grid(), ends].round(12))
+        self._places = []  # of each phase in `fractions`
+        for phase in phases:
+            low, high = phase.fractions
+            is_inside = (self.fractions > low - 1e-11) & (self.fractions < high + 1e-11)
+            self._places.append(np.flatnonzero(is_inside))
+        self._get_known = lru_cache(1024)(self._mark_known)  # shared with the shifted hulls
+        self._energies_eV = self.tabulate(phases)
+        self._splines = [CubicSpline(self.kelvins, table) for table in self._energies_eV]
+
+    def make_grid(self, number: int, kelvins: Array) -> Array:
+        """Return the states (…, fractions, 3) of a phase at some temperatures."""
+        fractions = self.fractions[self._places[number]]
+        return make_states(kelvins[..., None], self.pressure_GPa, fractions)
+
+    def _mark_known(self, kelvin: float) -> list[Any]:
+        """Return, for each phase, which of its fractions are within its range at a temperature."""
+        return [x.is_known(self.make_grid(k, np.array(kelvin))) for k, x in enumerate(self.phases)]
+
+    def is_open(self, kelvin: float, number: int, x: float) -> bool:
+        """Return whether a solution ends at this fraction only as it is not known beyond."""
+        phase = self.phases[number]
+        fractions = np.clip(x + np.linspace(-1.1, 1.1, 45) * _STEP, 0, 1)
+        beside = make_states(kelvin, self.pressure_GPa, fractions)
+        return phase.is_solution and not phase.is_known(beside).all()
+
+    def is_open_between(self, kelvin: float, left: Field, right: Field) -> bool:
+        """Return whether the piece between two fields is no tie line, as one of them is open."""
+        ends = (left.phase, left.high), (right.phase, right.low)
+        return any(self.is_open(kelvin, *end) for end in ends)
+
+    def tabulate(self, functions: Sequence[Function]) -> list[Array]:
+        """Evaluate a function for each phase on its grid (temperatures, fractions)."""
+        return [function(self.make_grid(k, self.kelvins)) for k, function in enumerate(functions)]
+
+    def shift(self, shifts_eV: Sequence[Array]) -> Hulls:
+        """Return the hulls of another potential, whose free energies differ by these tables."""
+        other = copy.copy(self)
+        tables = (a + b for a, b in zip(self._energies_eV, shifts_eV, strict=True))
+        other._splines = [CubicSpline(self.kelvins, table) for table in tables]
+        return other
+
+    def find_fields(self, kelvin: float) -> list[Field]:
+        """Return the stable phases at a temperature, with rising x."""
+        table_eV = np.full((len(self.phases), len(self.fractions)), np.inf)
+        for k, is_known in enumerate(self._get_known(kelvin)):
+            table_eV[k, self._places[k][is_known]] = self._splines[k](kelvin)[is_known]
+        places = np.flatnonzero(np.isfinite(table_eV).any(axis=0))
+        lowest = table_eV.argmin(axis=0)[places]
+        energies_eV = table_eV.min(axis=0)[places]
+        x = self.fractions[places]
+        if len(x) < 2:
+            return [Field(int(k), float(at), float(at)) for k, at in zip(lowest, x, strict=True)]
+        # the slopes of the lower hull are the rising fit to the slopes between the points
+        hull = isotonic_regression(np.diff(energies_eV) / np.diff(x), weights=np.diff(x))
+        corners = places[hull.blocks].tolist()
+        owners = lowest[hull.blocks].tolist()
+        ends = [float(x[0])]
+        ties = np.flatnonzero((np.diff(corners) > 1) | (np.diff(owners) != 0)).tolist()
+        for tie in ties:
+            slope_eV = hull.x[hull.blocks[tie]]
+            for k in (tie, tie + 1):
+                ends.append(self._find_tangent_point(table_eV[owners[k]], corners[k], slope_eV))
+        ends = np.maximum.accumulate([*ends, x[-1]]).tolist()
+        stable = [owners[k] for k in (*ties, -1)]
+        return [Field(*field) for field in zip(stable, ends[::2], ends[1::2], strict=True)]
+
+    def _find_tangent_point(self, energies_eV: Array, place: int, slope_eV: float) -> float:
+        """Return the x near a grid point at which a phase has this slope; at a limit, that."""
+        around = slice(max(place - 1, 0), place + 2)
+        x = self.fractions[around].tolist()
+        g = energies_eV[around].tolist()
+        if len(x) < 3 or math.inf in g:
+            return float(self.fractions[place])
+        left_eV, right_eV = ((g[k + 1] - g[k]) / (x[k + 1] - x[k]) for k in (0, 1))
+        share = min(max((slope_eV - left_eV) / max(right_eV - left_eV, 1e-12), 0.0), 1.0)
+        return float(x[0] + x[1] + share * (x[2] - x[0])) / 2
+
+    def find_changes(self) -> list[Change]:
+        """Return all changes of the row of stable phases, with rising temperature."""
+        nearest_K = _NEAREST_K * np.ptp(self.kelvins)
+
+        def bisect(
+            low_K: float, below: list[Field], high_K: float, above: list[Field]
+        ) -> list[Change]:
+            if [x.phase for x in below] == [x.phase for x in above]:
+                return []
+            middle_K = 0.5 * (low_K + high_K)
+            if high_K - low_K < nearest_K:
+                return [Change(middle_K, below, above)]
+            middle = self.find_fields(middle_K)
+            return bisect(low_K, below, middle_K, middle) + bisect(middle_K, middle, high_K, above)
+
+        rows = [(float(kelvin), self.find_fields(kelvin)) for kelvin in self.kelvins]
+        return [change for low, high in itertools.pairwise(rows) for change in bisect(*low, *high)]

@@ -1,0 +1,116 @@
+"""The states that a diagram covers, and those at which each phase was sampled."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from .._reasons import Reason
+from ..arrays import Array
+from ._surface import PRESSURE, TEMPERATURE, make_states
+
+RUNG = 1.08  # ratio of two neighbouring temperatures at which a phase is sampled
+UNITS = {TEMPERATURE: "K", PRESSURE: "GPa"}
+# The place of a state among those at which a phase has stayed (meta)stable:
+HELD = 2  # between them
+NEAR = 1  # up to the next states that were tried
+OUTSIDE = 0
+
+
+@dataclass(frozen=True)
+class Domain:
+    """The ranges and axes of a diagram."""
+
+    temperatures_K: tuple[float, float]
+    pressures_GPa: tuple[float, float]
+    elements: tuple[str, ...] = ()  # of a T–x diagram; x is the fraction of the second
+    atoms_per_unit: int = 1  # results are per molecule of this size
+    has_fixed_volume: bool = False
+
+    @property
+    def ranges(self) -> Array:
+        """(2, 2) the ends of the temperatures and of the pressures."""
+        return np.array([self.temperatures_K, self.pressures_GPa], dtype=float)
+
+    @property
+    def axes(self) -> list[int]:
+        """Those of `TEMPERATURE` and `PRESSURE` that have a range."""
+        return [axis for axis in UNITS if np.ptp(self.ranges[axis])]
+
+    @property
+    def is_plane(self) -> bool:
+        """True for a P–T diagram."""
+        return len(self.axes) == 2
+
+    @property
+    def per(self) -> str:
+        """The unit of matter that results refer to."""
+        return "molecule" if self.atoms_per_unit > 1 else "atom"
+
+    @property
+    def energy_symbol(self) -> str:
+        """The symbol of the free energy."""
+        return "F" if self.has_fixed_volume else "G"
+
+    def contains(self, state: Any) -> bool:
+        """Return whether the temperature and the pressure of a state are within the ranges."""
+        return bool(np.allclose(np.clip(state[:2], *self.ranges.T), state[:2], 0, 1e-6))
+
+    def make_path(self, n: int) -> Array:
+        """Return n states from the lower ends of the ranges to the upper ones."""
+        kelvins = np.linspace(*self.temperatures_K, n)
+        return make_states(kelvins, np.linspace(*self.pressures_GPa, n), 0.0)
+
+    def make_grid(self, n: int) -> Array:
+        """Return states (n temperatures, n pressures, 3) that span the ranges."""
+        kelvins, pressures_GPa, _ = self.make_path(n).T
+        return make_states(kelvins[:, None], pressures_GPa, 0.0)
+
+    def describe(self, state: Any, with_fraction: bool = False) -> str:
+        """Return a state in words, without the pressure if all states share it."""
+        words = f"{state[0]:.4g} K"
+        if PRESSURE in self.axes:
+            words += f" and {state[1]:.3g} GPa"
+        return f"{words} and x = {state[2]:.2g}" if with_fraction else words
+
+
+class JudgedState(NamedTuple):
+    """A state at which something was measured, with the reasons against that measurement."""
+
+    state: tuple[float, float, float]
+    reasons: tuple[Reason, ...]
+
+
+def find_nearest(measured: tuple[JudgedState, ...], state: Array, domain: Domain) -> JudgedState:
+    """Return the measurement that is nearest to a state."""
+    scales = np.array([state[0], np.ptp(domain.pressures_GPa) + 1e-9, 1.0])
+    return min(measured, key=lambda other: np.abs((other.state - state) / scales).sum())
+
+
+@dataclass(frozen=True)
+class SampledRange:
+    """The temperatures at which a phase has held, in columns of one pressure or fraction."""
+
+    axis: int  # along which the columns differ
+    places: Array  # (columns,) along that axis
+    limits_K: Array  # (columns, 4) lowest and highest that held, then their neighbours; or NaN
+
+    def classify(self, states: Array) -> Any:
+        """Return `HELD`, `NEAR` or `OUTSIDE` for each of the states (…, 3)."""
+        places = states[..., self.axis]
+        index = np.interp(places, self.places, np.arange(len(self.places)))
+        left = np.floor(index + 1e-9).astype(int)
+        right = np.ceil(index - 1e-9).astype(int)
+        share = np.clip(index - left, 0, 1)[..., None]
+        between_K = (1 - share) * self.limits_K[left] + share * self.limits_K[right]
+        has_both = ~np.isnan(between_K[..., 0])
+        nearest_K = self.limits_K[np.rint(index).astype(int)]
+        limits_K = np.where(has_both[..., None], between_K, nearest_K)
+        low_K, high_K, lowest_K, highest_K = np.moveaxis(limits_K, -1, 0)
+        kelvins = states[..., TEMPERATURE]
+        is_held = has_both & (kelvins > low_K - 1e-6) & (kelvins < high_K + 1e-6)
+        is_near = (kelvins > lowest_K - 1e-6) & (kelvins < highest_K + 1e-6)
+        is_near &= np.abs(places - np.clip(places, *self.places[[0, -1]])) < 1e-9
+        return np.where(is_near, np.where(is_held, HELD, NEAR), OUTSIDE)

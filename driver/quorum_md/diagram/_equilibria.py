@@ -1,0 +1,256 @@
+"""The data of a diagram, and the equilibria that follow from them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from functools import cached_property, reduce
+from typing import Any
+
+import numpy as np
+
+from ..arrays import Array
+from ..averages._origin import Origin
+from ..averages._result import Result
+from ..checks import nearest
+from ..errors import QuorumError
+from ._boundaries.binary import Binary
+from ._boundaries.compositions import add_compositions
+from ._boundaries.corrected import CorrectedBoundaries
+from ._boundaries.transitions import find_transitions, find_triple_points
+from ._combination import LinearCombination
+from ._correction import Correction
+from ._domain import Domain
+from ._free_energy import FreeEnergy
+from ._reference import ReferenceCorrection
+from ._results import MeltingRange, TieLine, Transition, TriplePoint
+from ._surface import TEMPERATURE, make_states
+from ._vacancy import VacancyEnergy
+
+
+@dataclass(frozen=True)
+class DiagramData:
+    """All that the results of a diagram are computed from."""
+
+    formula: str  # "Cu", or "Ag–Cu" for a T–x diagram
+    domain: Domain
+    origin: Origin
+    phases: tuple[FreeEnergy, ...]  # without corrections
+    corrections: tuple[Correction, ...] = ()
+    vacancies: Mapping[str, VacancyEnergy] = field(default_factory=dict)
+    melting_ranges: tuple[MeltingRange, ...] = ()  # these hold only for the given corrections
+
+
+class Equilibria:
+    """Corrected free energies and the boundaries between them. Users get it as a `Diagram`.
+
+    If it `is_rough`, it is for planning: see `Binary`.
+    """
+
+    def __init__(self, data: DiagramData, is_rough: bool = False) -> None:
+        self._data = data
+        self._is_rough = is_rough
+        self.formula = data.formula
+        self.domain = data.domain
+        self.corrections = data.corrections
+        self.free_energies = [reduce(FreeEnergy.correct, data.corrections, x) for x in data.phases]
+        references = (x for x in data.corrections if isinstance(x, ReferenceCorrection))
+        self.reference = next(references, None)
+        self.origin = data.origin
+        if self.reference:
+            self.origin = replace(data.origin, models={}, potentials=("DFT",))
+        self._tie_lines: dict[float, list[TieLine]] = {}
+
+    @property
+    def data(self) -> DiagramData:
+        """The data from which an equal diagram can be made."""
+        return replace(self._data, melting_ranges=tuple(self.melting_ranges))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Equilibria, (self.data,)
+
+    # --- Corrections ------------------------------------------------------------------------------
+
+    def add_correction(self, correction: Correction) -> Equilibria:
+        """Return the diagram with one more correction, which must have a name of its own."""
+        if any(other.name == correction.name for other in self.corrections):
+            raise QuorumError(f'correction: "{correction.name}" is there already; remove it first')
+        corrected = self._replace_corrections(*self.corrections, correction)
+        if corrected.reference is correction:
+            corrected.of_model = self
+        return corrected
+
+    def remove_correction(self, name: str) -> Equilibria:
+        """Return the diagram without one of its corrections."""
+        names = [correction.name for correction in self.corrections]
+        if name not in names:
+            advice = nearest(name, names) if names else "it has none at all"
+            raise QuorumError(f'correction: the diagram has no "{name}"; {advice}')
+        return self._replace_corrections(*(x for x in self.corrections if x.name != name))
+
+    def _replace_corrections(self, *corrections: Correction) -> Equilibria:
+        return Equilibria(replace(self._data, corrections=corrections, melting_ranges=()))
+
+    @cached_property
+    def of_model(self) -> Equilibria:
+        """The diagram without its correction to a reference method."""
+        return self.remove_correction(self.reference.name) if self.reference else self
+
+    @cached_property
+    def _corrected(self) -> CorrectedBoundaries:
+        assert self.reference is not None
+        phases = self.free_energies, self.of_model.free_energies
+        return CorrectedBoundaries(self.domain, self.reference, *phases)
+
+    def follow_transition(self, of_model: Transition) -> Transition | None:
+        """Return what a transition of `of_model` has become; None for a lost critical point."""
+        for point in self.transitions:
+            if point.of_model is not None and point.of_model._balance is of_model._balance:
+                return point
+        return None if of_model.kind == "critical" else self._corrected.follow_transition(of_model)
+
+    def follow_triple_point(self, of_model: TriplePoint) -> TriplePoint:
+        """Return what a triple point of `of_model` has become."""
+        alike = (point for point in self.triple_points if point.phases == of_model.phases)
+        return next(alike, None) or self._corrected.follow_triple_point(of_model)
+
+    # --- Boundaries -------------------------------------------------------------------------------
+
+    @property
+    def competing(self) -> list[FreeEnergy]:
+        """The free energies of the phases that may be stable."""
+        return [phase for phase in self.free_energies if not phase.is_metastable]
+
+    @cached_property
+    def binary(self) -> Binary | None:
+        """The construction of a T–x diagram; None for other diagrams."""
+        if not self.domain.elements or not self.free_energies:
+            return None
+        return Binary(self.domain, self.free_energies, self.origin, self._is_rough)
+
+    @cached_property
+    def transitions_in_range(self) -> list[Transition]:
+        """The crossings of the free energies, before any comparison with the model."""
+        if self.binary:
+            return self.binary.find_invariant_points()
+        return find_transitions(self.domain, self.free_energies, self.origin)
+
+    @cached_property
+    def transitions(self) -> list[Transition]:
+        """See `Diagram.transitions`."""
+        points = self.transitions_in_range
+        if self.reference:
+            points = self._corrected.pair_transitions(points, self.of_model.transitions)
+        if self._is_rough or not self.binary:
+            return points
+        # a point beyond the range has the fractions of the model, which have no errors here
+        in_range = [point._balance for point in self.transitions_in_range]
+        return [add_compositions(x) if x._balance in in_range else x for x in points]
+
+    @cached_property
+    def triple_points(self) -> list[TriplePoint]:
+        """The stable triple points in the ranges of temperature and pressure."""
+        points = find_triple_points(self.domain, self.competing, self.origin)
+        return [*map(self._corrected.judge_triple_point, points)] if self.reference else points
+
+    @property
+    def melting_ranges(self) -> list[MeltingRange]:
+        """See `Diagram.melting_ranges`."""
+        return [*self._data.melting_ranges]
+
+    def tie_lines(self, temperature_K: float) -> list[TieLine]:
+        """Return the pairs of phases of a T–x diagram that are in equilibrium at a temperature."""
+        low_K, high_K = self.domain.temperatures_K
+        kelvin = float(temperature_K)
+        if not low_K <= kelvin <= high_K:
+            raise QuorumError(f"temperature_K: got {kelvin:g}, expected {low_K:g} to {high_K:g}")
+        if kelvin not in self._tie_lines:
+            lines = self.binary.find_tie_lines(kelvin) if self.binary else []
+            if self.reference:
+                lines = [*map(self._corrected.judge_tie_line, lines)]
+            self._tie_lines[kelvin] = lines
+        return [*self._tie_lines[kelvin]]
+
+    def name_transition(self, transition: Transition) -> str:
+        """Return the title of a transition; that of a point on a P–T line has its state."""
+        if not self.domain.is_plane:
+            return transition.title
+        if transition._axis == TEMPERATURE:
+            return f"{transition.title} at {transition.pressure_GPa:.4g} GPa"
+        return f"{transition.title} at {transition.temperature_K:.4g} K"
+
+    # --- Free energies ----------------------------------------------------------------------------
+
+    @property
+    def phases(self) -> tuple[str, ...]:
+        """Names of the phases that have a free energy."""
+        return tuple(phase.name for phase in self.free_energies)
+
+    def phase(self, name: str) -> FreeEnergy:
+        """Return the corrected free energy of a phase."""
+        names = self.phases
+        if name not in names:
+            advice = nearest(name, names) if names else "none has one yet: run `quorum phases`"
+            raise QuorumError(f'phase: "{name}" has no free energy; {advice}')
+        return self.free_energies[names.index(name)]
+
+    def free_energy(
+        self, phase: str, temperature_K: Any, pressure_GPa: Any = None, fraction: Any = None
+    ) -> Result:
+        """See `Diagram.free_energy`."""
+        states = self._check_states(phase, temperature_K, pressure_GPa, fraction)
+        energy = LinearCombination.at(self.phase(phase), states)
+        return self._make_result(energy, states, f"G of {phase}")
+
+    def difference(
+        self,
+        first: str,
+        second: str,
+        temperature_K: Any,
+        pressure_GPa: Any = None,
+        fraction: Any = None,
+    ) -> Result:
+        """See `Diagram.difference`."""
+        states = self._check_states(first, temperature_K, pressure_GPa, fraction)
+        others = self._check_states(second, temperature_K, pressure_GPa, fraction)
+        if not np.array_equal(states, others):
+            raise QuorumError(f"{first} and {second} differ in composition; expected the same")
+        gap = LinearCombination.between(self.phase(first), self.phase(second), states)
+        return self._make_result(gap, states, f"G of {second} − {first}")
+
+    @property
+    def vacancy_energies(self) -> Mapping[str, VacancyEnergy]:
+        """The vacancies by the name of their crystal; none after a correction to DFT."""
+        return {} if self.reference else self._data.vacancies
+
+    def vacancy(self, phase: str, temperature_K: Any, pressure_GPa: Any = None) -> Result:
+        """See `Diagram.vacancy`."""
+        if self.phase(phase).name not in self.vacancy_energies:
+            advice = "give it vacancy = true, and run `quorum phases`"
+            if self.reference:
+                advice = "only the diagram of a model can have one"
+            raise QuorumError(f"{phase}: has no vacancy; {advice}")
+        states = self._check_states(phase, temperature_K, pressure_GPa, None)
+        return self.vacancy_energies[phase].make_result(states, self.origin)
+
+    def _check_states(self, phase: str, kelvin: Any, pressure_GPa: Any, fraction: Any) -> Array:
+        """Return the states that a user has asked for; raises `QuorumError` beyond the ranges."""
+        values = []
+        for key, value, (low, high) in (
+            ("pressure_GPa", pressure_GPa, self.domain.pressures_GPa),
+            ("fraction", fraction, self.phase(phase).fractions),
+        ):
+            value = low if value is None and low == high else value
+            if value is None or not low - 1e-9 <= np.min(value) <= np.max(value) <= high + 1e-9:
+                expected = f"{low:g}" if low == high else f"{low:g} to {high:g}"
+                raise QuorumError(f"{key}: got {value}, expected {expected} for {phase}")
+            values.append(value)
+        if not np.min(kelvin) > 0:
+            raise QuorumError(f"temperature_K: got {kelvin}, expected positive numbers")
+        return make_states(kelvin, *values)
+
+    def _make_result(self, per_atom: LinearCombination, states: Array, name: str) -> Result:
+        size = self.domain.atoms_per_unit
+        origin = replace(self.origin, name=name, unit="eV/molecule" if size > 1 else "eV")
+        energy = per_atom.times(size)
+        return energy.make_result(origin, energy.value.reshape(states.shape[:-1]))

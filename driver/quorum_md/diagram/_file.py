@@ -1,0 +1,149 @@
+"""The part of a JSON file from which a diagram is rebuilt.
+
+It holds numbers and texts only. Records are tables with the key "type", and the names of their
+fields belong to the format: a renamed field needs a new version.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import math
+import os
+import zlib
+from collections.abc import Mapping
+from dataclasses import fields, is_dataclass
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from .._formats import Format
+from .._reasons import Reason, full_reasons
+from .._stored_reasons import restored
+from ..analysis._reports import read_report
+from ..averages._origin import Origin
+from ..averages._result import PlainResult
+from ..errors import QuorumError
+from ..tables import PathLike
+from ._bases import Constant, Joined, Polynomials, Scaled, ThermalEnergy
+from ._correction import Correction, Term
+from ._domain import Domain, JudgedState, SampledRange
+from ._equilibria import DiagramData
+from ._free_energy import AnalyticPart, ElementFractions, FreeEnergy
+from ._nuclei import FirstOrderNuclei, Oscillators, PathIntegralNuclei
+from ._reference import MeasuredCell, MissingElectrons, ReferenceCorrection
+from ._results import MeltingRange
+from ._surface import Surface
+from ._vacancy import VacancyEnergy
+
+KEY = "diagram"  # of that part
+FORMAT = Format("quorum-md diagram", 1)
+_ADVICE = "write it with `quorum phases phases.toml --analyse --json`"
+_MOST_BYTES = 2**29  # of the unpacked data
+
+
+class Remarks(NamedTuple):
+    """What the maker of a diagram says about it."""
+
+    notes: tuple[str, ...] = ()
+    shortfalls: tuple[str, ...] = ()
+    source: str = ""  # path of the input that the free energies of the model come from
+
+
+_RECORDS: dict[str, Any] = {
+    "analytic part": AnalyticPart,
+    "constant": Constant,
+    "correction": Correction,
+    "diagram": DiagramData,
+    "domain": Domain,
+    "element fractions": ElementFractions,
+    "first-order nuclei": FirstOrderNuclei,
+    "free energy": FreeEnergy,
+    "joined": Joined,
+    "judged state": JudgedState,
+    "measured cell": MeasuredCell,
+    "melting range": MeltingRange,
+    "missing electrons": MissingElectrons,
+    "origin": Origin,
+    "oscillators": Oscillators,
+    "path-integral nuclei": PathIntegralNuclei,
+    "polynomials": Polynomials,
+    "reference correction": ReferenceCorrection,
+    "remarks": Remarks,
+    "result": PlainResult,
+    "sampled range": SampledRange,
+    "scaled": Scaled,
+    "surface": Surface,
+    "term": Term,
+    "thermal energy": ThermalEnergy,
+    "vacancy": VacancyEnergy,
+}
+_TYPE_NAMES = {record: name for name, record in _RECORDS.items()}
+
+
+def pack_diagram(data: DiagramData, remarks: Remarks, path: PathLike) -> dict[str, Any]:
+    """Return the entry `KEY` for a JSON file that will be written to `path`."""
+    source = remarks.source and os.path.relpath(remarks.source, Path(path).resolve().parent)
+    text = json.dumps(_encode((data, remarks._replace(source=""))), separators=(",", ":"))
+    packed = base64.b64encode(zlib.compress(text.encode())).decode()
+    return {KEY: FORMAT.stamped({"source": source, "data": packed})}
+
+
+def read_diagram_file(path: PathLike) -> tuple[DiagramData, Remarks]:
+    """Read what `pack_diagram` has put into a file; raises `QuorumError`."""
+    entry = read_report(path, "a diagram in JSON", _ADVICE).get(KEY)
+    if not isinstance(entry, dict):
+        raise QuorumError(f'{path}: lacks the key "{KEY}", which has the free energies; {_ADVICE}')
+    entry = FORMAT.check(entry, path, _ADVICE)
+    try:
+        stream = zlib.decompressobj()
+        text = stream.decompress(base64.b64decode(entry["data"]), _MOST_BYTES)
+        if not stream.eof:  # only there is the checksum tested
+            raise ValueError("its data are cut short")
+        data, remarks = _decode(json.loads(text))
+        source = entry["source"] and str(Path(path).resolve().parent / entry["source"])
+    except (KeyError, TypeError, ValueError, zlib.error) as error:
+        raise QuorumError(f"{path}: is damaged ({error}); {_ADVICE}") from error
+    return data, remarks._replace(source=source)
+
+
+def _encode(value: Any) -> Any:
+    """Return a value in the types of JSON."""
+    if type(value) in _TYPE_NAMES:
+        names = [x.name for x in fields(value)] if is_dataclass(value) else value._fields
+        content = {name: getattr(value, name) for name in names}
+        if isinstance(value, PlainResult):
+            content["reasons"] = full_reasons(value)
+        return {"type": _TYPE_NAMES[type(value)], **{k: _encode(x) for k, x in content.items()}}
+    if isinstance(value, Reason):
+        return {"type": "reason", "parts": [value.kind, value.fact, value.advice, value.level]}
+    if isinstance(value, np.ndarray) or (isinstance(value, float) and not math.isfinite(value)):
+        content_bytes = base64.b64encode(np.asarray(value, "<f8").tobytes())
+        return {"type": "array", "shape": np.shape(value), "float64": content_bytes.decode()}
+    if isinstance(value, Mapping):
+        return {"type": "mapping", "items": {key: _encode(x) for key, x in value.items()}}
+    if isinstance(value, list | tuple):
+        return [*map(_encode, value)]
+    return value.item() if isinstance(value, np.generic) else value
+
+
+def _decode(content: Any) -> Any:
+    """Return the value that `_encode` was given; sequences become tuples."""
+    if isinstance(content, list):
+        return tuple(map(_decode, content))
+    if not isinstance(content, dict):
+        return content
+    type_name = content.pop("type")
+    if type_name == "reason":
+        kind, fact, advice, level = content["parts"]
+        return restored(fact, level, kind).but(advice=advice)
+    if type_name == "array":
+        numbers = np.frombuffer(base64.b64decode(content["float64"]), "<f8")
+        return numbers.astype(float).reshape(content["shape"])[()]
+    if type_name == "mapping":
+        return {key: _decode(x) for key, x in content["items"].items()}
+    values = {key: _decode(x) for key, x in content.items()}
+    if type_name == "result":
+        values["reasons"] = [*values["reasons"]]
+    return _RECORDS[type_name](**values)

@@ -1,0 +1,170 @@
+"""The free energy per atom of one phase, as a function of the state, for every member."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+from scipy.special import xlogy
+
+from .._reasons import Kind, Reason
+from ..arrays import Array
+from ..units import BOHR_A, BOLTZMANN_EV_K, DALTON_ELECTRON_MASSES, HARTREE_EV
+from ._correction import Correction, Term
+from ._domain import HELD, NEAR, OUTSIDE, RUNG, Domain, JudgedState, SampledRange
+from ._surface import FRACTION, TEMPERATURE, Surface
+
+HBAR2_EV_DA_A2 = HARTREE_EV * BOHR_A**2 / DALTON_ELECTRON_MASSES  # ħ²
+
+
+def compute_momentum_term_eV(mass_Da: float, kT_eV: Any) -> Any:
+    """Return 3kT ln Λ, with the thermal wavelength Λ in Å."""
+    return 1.5 * kT_eV * np.log(2 * np.pi * HBAR2_EV_DA_A2 / (mass_Da * kT_eV))
+
+
+@dataclass(frozen=True)
+class ElementFractions:
+    """The fractions of the elements of a phase."""
+
+    elements: tuple[str, ...]
+    fixed: tuple[float, ...]  # of each element; empty for a solution, whose second element has x
+
+    def __call__(self, x: Array) -> dict[str, Array]:
+        """Return the fraction of each element at the places x of the composition axis."""
+        fractions = [np.full_like(x, fraction) for fraction in self.fixed] or [1 - x, x]
+        return dict(zip(self.elements, fractions, strict=True))
+
+
+@dataclass(frozen=True)
+class AnalyticPart:
+    """The part of a free energy that is not fitted, in eV per atom."""
+
+    composition: ElementFractions
+    masses_Da: Mapping[str, float]
+    offset_eV: float
+    middle_K: float  # at which the term of a harmonic crystal vanishes
+    mixes: bool  # it has the entropy of ideal mixing
+    residual_entropy_k: float
+
+    def compute_mixing_eV(self, states: Array) -> Array:
+        """Return kT Σ c ln c for a melt or a solution, and 0 for other phases."""
+        kT_eV = BOLTZMANN_EV_K * states[..., TEMPERATURE]
+        fractions = self.composition(np.clip(states[..., FRACTION], 0, 1)).values()
+        return np.asarray(kT_eV * (sum(xlogy(c, c) for c in fractions) if self.mixes else 0))
+
+    def compute_configurational_eV(self, states: Array) -> Array:
+        """Return the part that belongs to the positions: ideal mixing, and a harmonic crystal."""
+        kelvins = states[..., TEMPERATURE]
+        harmonic_eV = -1.5 * BOLTZMANN_EV_K * kelvins * np.log(kelvins / self.middle_K)
+        return np.asarray(self.offset_eV + harmonic_eV + self.compute_mixing_eV(states))
+
+    def compute_momenta_eV(self, states: Array) -> Array:
+        """Return the part that belongs to the momenta."""
+        kT_eV = BOLTZMANN_EV_K * states[..., TEMPERATURE]
+        fractions = self.composition(states[..., FRACTION]).items()
+        return np.asarray(
+            sum(c * compute_momentum_term_eV(self.masses_Da[name], kT_eV) for name, c in fractions)
+        )
+
+    def __call__(self, states: Array) -> Array:
+        residual_eV = BOLTZMANN_EV_K * states[..., TEMPERATURE] * self.residual_entropy_k
+        configurational_eV = self.compute_configurational_eV(states)
+        return np.asarray(configurational_eV + self.compute_momenta_eV(states) - residual_eV)
+
+
+@dataclass(frozen=True, eq=False)
+class FreeEnergy:
+    """g = `analytic` + `terms`. Member k has g + `shifts`[k]."""
+
+    name: str
+    domain: Domain
+    analytic: AnalyticPart
+    own_terms: tuple[Term, ...]  # without corrections; the first one is the fit to the runs
+    shifts: Surface | None  # None without a committee
+    third: Surface | None  # the term of the third cumulant, which `shifts` leaves out
+    sampled: SampledRange
+    held_states: Array  # (m, 3) at which it was sampled
+    fractions: tuple[float, float]  # least and largest x
+    n_atoms: int
+    is_melt: bool
+    is_metastable: bool  # a random alloy that is also there with its order in equilibrium
+    is_alloy: bool  # of one composition
+    alloy_lattice: tuple[str, ...]  # the same for one crystalline alloy with and without order
+    reasons: tuple[Reason, ...]  # against it at all states
+    local_reasons: tuple[JudgedState, ...]  # against it near some states
+    how_to_keep: str  # advice for a phase that changes too soon
+    corrections: tuple[Correction, ...] = ()
+
+    @property
+    def is_solution(self) -> bool:
+        """True for a phase with a range of compositions."""
+        return not self.analytic.composition.fixed
+
+    @property
+    def fit(self) -> Surface:
+        """The fit to the runs."""
+        return self.own_terms[0].surface
+
+    @cached_property
+    def terms(self) -> list[Term]:
+        """Its own terms and those of its corrections."""
+        added = (term for x in self.corrections for term in x.terms.get(self.name, ()))
+        return [*self.own_terms, *added]
+
+    def __call__(self, states: Array) -> Array:
+        surfaces = (term.surface for term in self.terms if term.surface.coefficients.any())
+        return self.analytic(states) + sum(surface(states) for surface in surfaces)
+
+    def correct(self, correction: Correction) -> FreeEnergy:
+        """Return this free energy with one more correction."""
+        shifts = correction.correct_members(self.name, self.shifts)
+        third = None if shifts is None else self.third
+        return replace(
+            self, corrections=(*self.corrections, correction), shifts=shifts, third=third
+        )
+
+    def is_known(self, states: Array) -> Any:
+        """Return True for each state at or near those at which the phase has held."""
+        return self.sampled.classify(states) > OUTSIDE
+
+    def has_held(self, states: Array) -> Any:
+        """Return True for each state between those at which the phase has held."""
+        return self.sampled.classify(states) == HELD
+
+    def describe(self, state: Any) -> str:
+        """Return a state of this phase in words."""
+        return self.domain.describe(state, self.is_solution)
+
+    def find_middle_state(self) -> Array:
+        """Return the held state that is nearest to the middle of the ranges."""
+        ranges = np.vstack([self.domain.ranges, self.fractions])
+        middle = np.asarray(ranges.mean(axis=1))
+        if self.has_held(middle):
+            return middle
+        distances = np.abs((self.held_states - middle) / (np.ptp(ranges, axis=1) + 1e-9))
+        return np.asarray(self.held_states[distances.sum(axis=1).argmin()])
+
+    def judge(self, state: Array) -> list[Reason]:
+        """Return the reasons against the uncorrected free energy at one state (3,)."""
+        reasons = [*self.reasons]
+        standing = self.sampled.classify(state)
+        if standing != HELD:
+            fact = (
+                f"{self.name} was not sampled as (meta)stable at {self.describe(state)}, where its "
+                "free energy is extrapolated"
+            )
+            low_K, high_K = self.domain.temperatures_K
+            advice = self.how_to_keep if self.domain.contains(state) else "widen pressure_GPa"
+            if not low_K - 1e-6 < state[TEMPERATURE] < high_K + 1e-6:
+                advice = "widen temperatures_K"
+            level = "doubtful" if standing == NEAR else "invalid"
+            reasons.append(Reason(Kind.EXTRAPOLATED, fact, advice, level))
+        reach = np.array([np.log(RUNG), np.ptp(self.domain.pressures_GPa) / 3 + 1e-9, 0.1])
+        for place, local_reasons in self.local_reasons:
+            gaps = np.r_[np.log(place[0] / state[0]), np.subtract(place, state)[1:]]
+            if (np.abs(gaps) < reach).all():
+                reasons += local_reasons
+        return reasons

@@ -1,0 +1,1 @@
+"""A diagram as text, JSON, figure, CSV and TDB."""

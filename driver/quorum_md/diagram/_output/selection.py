@@ -1,0 +1,107 @@
+"""The results that tables, reports and JSON show of a diagram."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple, TypeVar
+
+import numpy as np
+
+from ...averages._result import Result
+from .._boundaries.transitions import evaluate_where_known
+from .._domain import Domain
+from .._equilibria import Equilibria
+from .._results import Transition
+from .._vacancy import convert_to_log10_concentration
+
+AnyResult = TypeVar("AnyResult", bound=Result)
+_N_RANKINGS = 5
+
+
+def list_table_temperatures_K(domain: Domain) -> list[float]:
+    """Return the temperatures at which tie lines are printed."""
+    return [*map(float, np.linspace(*domain.temperatures_K, 9))]
+
+
+def list_json_temperatures_K(domain: Domain) -> list[float]:
+    """Return the temperatures at which JSON has tie lines."""
+    return [*map(float, np.linspace(*domain.temperatures_K, 21))]
+
+
+def name_compositions(
+    point: Transition, compositions: Sequence[AnyResult]
+) -> Iterator[tuple[str, AnyResult]]:
+    """Yield the compositions of an invariant point that can move, each with a title."""
+    for number, result in enumerate(compositions):
+        if result.sampling_error and not (point.kind == "congruent" and number):
+            names = [f"[{x}]" if k == number else x for k, x in enumerate(point.phases)]
+            yield f"x of {' + '.join(names)}, {point.kind}", result
+
+
+class Ranking(NamedTuple):
+    """The order of the phases at one state."""
+
+    temperature_K: float
+    pressure_GPa: float
+    phases: list[str]  # with rising free energy
+    lead: Result  # of the lowest one over the next
+    shares: dict[str, float] | None  # of the members for which each is the lowest
+
+
+def rank_phases(diagram: Equilibria) -> list[Ranking]:
+    """Rank the phases at some states along a single range."""
+    domain = diagram.domain
+    if domain.elements or domain.is_plane or len(diagram.phases) < 2:
+        return []
+    rankings = []
+    for state in np.unique(domain.make_path(_N_RANKINGS), axis=0):
+        energies_eV = evaluate_where_known(diagram.free_energies, state)
+        names = [diagram.phases[k] for k in np.argsort(energies_eV) if np.isfinite(energies_eV[k])]
+        if len(names) < 2:
+            continue
+        members_eV = np.array([diagram.free_energy(name, *state).members for name in names])
+        shares = None
+        if members_eV.size:
+            votes = np.bincount(members_eV.argmin(axis=0), minlength=len(names))
+            shares = dict(zip(names, (votes / votes.sum()).tolist(), strict=True))
+        lead = diagram.difference(*names[:2], *state)
+        rankings.append(Ranking(state[0], state[1], names, lead, shares))
+    return rankings
+
+
+def collect_numbers(diagram: Equilibria) -> dict[str, Any]:
+    """Return the results of a diagram for JSON."""
+    domain = diagram.domain
+    kelvins = list_json_temperatures_K(domain)
+    return {
+        "formula": diagram.formula,
+        "elements": domain.elements,
+        "per": domain.per,
+        "temperatures_K": domain.temperatures_K,
+        "corrections": [correction.name for correction in diagram.corrections],
+        "phases": {
+            x.name: {"free_energy": diagram.free_energy(x.name, *x.held_states.T).numbers()}
+            for x in diagram.free_energies
+        },
+        "transitions": [
+            x.numbers() | {"title": diagram.name_transition(x)} for x in diagram.transitions
+        ],
+        "triple_points": [point.numbers() for point in diagram.triple_points],
+        "melting_ranges": [melting.numbers() for melting in diagram.melting_ranges],
+        "tie_lines": [line.numbers() for kelvin in kelvins for line in diagram.tie_lines(kelvin)],
+        "stability": [x._asdict() | {"lead": x.lead.numbers()} for x in rank_phases(diagram)],
+        "vacancies": {name: _collect_vacancy(diagram, name) for name in diagram.vacancy_energies},
+    }
+
+
+def _collect_vacancy(diagram: Equilibria, phase: str) -> dict[str, Any]:
+    kelvins, pressures_GPa, _ = diagram.vacancy_energies[phase].states.T
+    formation = diagram.vacancy(phase, kelvins, pressures_GPa)
+    logarithms = convert_to_log10_concentration(formation, kelvins)
+    return {
+        "temperature_K": kelvins,
+        "pressure_GPa": pressures_GPa,
+        "free_energy": formation.numbers(),
+        "concentration": 10.0**logarithms.mean,
+        "log10_concentration": logarithms.numbers(),
+    }

@@ -1,0 +1,172 @@
+"""The results of a diagram, as users get them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import numpy as np
+
+from ..arrays import Array
+from ..averages._result import PlainResult
+from ..units import BOLTZMANN_EV_K, EV_A3_GPA
+from ._combination import LinearCombination
+from ._surface import PRESSURE, TEMPERATURE
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class Transition(PlainResult):
+    """The temperature at which phases are in equilibrium; on a flat line, the pressure.
+
+    `mean` is that of the driving potential. If some members have no transition in the range, the
+    values of all are their free energies at `mean`, divided by the slope.
+
+    After a correction to DFT, `sampling_error` is the whole error. It includes the measured error
+    of that correction, which takes the place of `model_error`.
+
+    Attributes:
+        kind: "transition" of one phase into another; in a T–x diagram also "eutectic",
+            "peritectic", "monotectic", "three phases", "congruent" or "critical".
+        phases: names of the phases; of two, that of the lower temperature or pressure first.
+        temperature_K, pressure_GPa: the state.
+        fractions: x of each phase; empty without a composition axis.
+        compositions: the same as results, with their errors.
+        entropy_k, volume_A3: rise per atom, or per molecule, with the temperature; if `mean` is a
+            pressure, with that; the volume needs a range of pressures, else it is NaN.
+        error_budget: the parts of `sampling_error` by their source; they add in squares.
+        size_error, timestep_error: the parts of `sampling_error` that are due to the finite box
+            and to the time step. Further steps lower neither.
+        n_crossing: number of members that have this transition within the range.
+        is_stable: no other phase is lower there.
+        is_t0: a phase is an alloy of one composition. Then this is T₀, at which both have the same
+            G; in equilibrium their compositions differ, and the transition spans a range.
+        of_model: the same transition before a correction to DFT, with its model error; else None.
+    """
+
+    kind: str
+    phases: tuple[str, ...]
+    temperature_K: float
+    pressure_GPa: float
+    fractions: tuple[float, ...]
+    entropy_k: float
+    volume_A3: float
+    size_error: float
+    timestep_error: float
+    n_crossing: int
+    is_stable: bool
+    _balance: LinearCombination  # the response of `mean`
+    is_t0: bool = False
+    compositions: tuple[PlainResult, ...] = ()
+    error_budget: Mapping[str, float] = field(default_factory=dict)
+    of_model: Transition | None = None
+    _composition_responses: tuple[LinearCombination, ...] = ()
+
+    @property
+    def slope_K_GPa(self) -> float:
+        """dT/dP of the line, by Clausius and Clapeyron."""
+        return self.volume_A3 / EV_A3_GPA / (self.entropy_k * BOLTZMANN_EV_K)
+
+    @property
+    def title(self) -> str:
+        """Its name in tables, such as "fcc → melt"."""
+        if self.kind not in ("transition", "congruent"):
+            pairs = zip(self.phases, self.fractions, strict=True)
+            return f"{self.kind}: {', '.join(f'{name} {x:.3f}' for name, x in pairs)}"
+        title = " → ".join(self.phases)
+        if self.is_t0:
+            title = f"T₀ of {title}"
+        if self.fractions:
+            title += f" at x = {self.fractions[0]:.3g}"
+        return title if self.is_stable else f"{title} (metastable)"
+
+    @property
+    def _axis(self) -> int:
+        """The axis of the state that `mean` belongs to."""
+        return TEMPERATURE if self.unit == "K" else PRESSURE
+
+    @property
+    def _state(self) -> Array:
+        """(3,) the state of its first phase."""
+        return np.array([self.temperature_K, self.pressure_GPa, (*self.fractions, 0.0)[0]])
+
+    def numbers(self) -> dict[str, Any]:
+        keys = "kind phases temperature_K pressure_GPa fractions entropy_k volume_A3 slope_K_GPa"
+        keys += " size_error timestep_error n_crossing is_stable is_t0 error_budget"
+        compositions = {"compositions": [result.numbers() for result in self.compositions]}
+        return super().numbers() | {key: getattr(self, key) for key in keys.split()} | compositions
+
+    def _with_errors(self) -> str:
+        text = super()._with_errors()
+        if self.of_model is None:
+            return text
+        return f"{text} (uncorrected: {self.of_model._with_errors()})"
+
+    def __repr__(self) -> str:
+        return f"<Transition {self.title}: {self}>"
+
+
+@dataclass(frozen=True)
+class TriplePoint:
+    """The state at which three phases are in equilibrium.
+
+    Attributes:
+        phases: their names.
+        temperature, pressure: results in K and GPa; those of the members to first order.
+    """
+
+    phases: tuple[str, ...]
+    temperature: PlainResult
+    pressure: PlainResult
+    _responses: Sequence[LinearCombination] = field(repr=False)
+
+    def numbers(self) -> dict[str, Any]:
+        """The point for JSON."""
+        results = {"temperature": self.temperature.numbers(), "pressure": self.pressure.numbers()}
+        return {"phases": self.phases, **results}
+
+
+@dataclass(frozen=True)
+class TieLine:
+    """Two phases that are in equilibrium at a temperature.
+
+    Attributes:
+        temperature_K: that temperature.
+        phases: their names, with rising x; the same twice for a miscibility gap.
+        fractions: x of each, as results.
+    """
+
+    temperature_K: float
+    phases: tuple[str, str]
+    fractions: tuple[PlainResult, PlainResult]
+    _responses: tuple[LinearCombination, ...] = field(repr=False)
+
+    def numbers(self) -> dict[str, Any]:
+        """The tie line for JSON."""
+        fractions = [result.numbers() for result in self.fractions]
+        return {"temperature_K": self.temperature_K, "phases": self.phases, "fractions": fractions}
+
+
+@dataclass(frozen=True)
+class MeltingRange:
+    """The temperatures between which an alloy is partly molten, and how its elements divide.
+
+    Attributes:
+        phases: names of the crystal and of the melt.
+        elements: in the order of the partition coefficients.
+        solidus, liquidus: results in K; NaN and invalid for an end that is not found.
+        partition_at_solidus, partition_at_liquidus: for each element, its fraction in the crystal
+            over that in the melt. At the liquidus the melt has the composition of the alloy.
+            `part("Ni")` gives that of one element.
+    """
+
+    phases: tuple[str, str]
+    elements: tuple[str, ...]
+    solidus: PlainResult
+    liquidus: PlainResult
+    partition_at_solidus: PlainResult
+    partition_at_liquidus: PlainResult
+
+    def numbers(self) -> dict[str, Any]:
+        """The range for JSON."""
+        return {key: x if isinstance(x, tuple) else x.numbers() for key, x in vars(self).items()}

@@ -1,1 +1,0 @@
-"""Transitions, triple points and tie lines from the free energies."""
