@@ -1,5 +1,6 @@
 """The papers that reports cite, as text and as BibTeX."""
 
+import re
 from typing import NamedTuple
 
 from .._version import __version__
@@ -161,6 +162,18 @@ SEVENNET = Paper(
     "dynamics simulations",
     "J. Chem. Theory Comput.", 20, "4857", 2024, "10.1021/acs.jctc.4c00190",
 )
+SEVENNET_MULTIFIDELITY = Paper(
+    "Kim2025",
+    "Kim, J. and Kim, J. and Kim, J. and Lee, J. and Park, Y. and Kang, Y. and Han, S.",
+    "Data-efficient multifidelity training for high-fidelity machine learning interatomic "
+    "potentials",
+    "J. Am. Chem. Soc.", 147, "1042", 2025, "10.1021/jacs.4c14455",
+)
+SEVENNET_OMNI = Paper(
+    "Kim2026", "Kim, J. and You, J. and Park, Y. and others",
+    "Optimizing cross-domain transfer for universal machine learning interatomic potentials",
+    "Nat. Commun.", 17, "3432", 2026, "10.1038/s41467-026-70195-8",
+)
 UHLENBECK_FORD = Paper(
     "PaulaLeite2016", "Paula Leite, R. and Freitas, R. and Azevedo, R. and de Koning, M.",
     "The Uhlenbeck-Ford model: Exact virial coefficients and application as a reference system in "
@@ -172,3 +185,17 @@ WIGNER = Paper(
     "Phys. Rev.", 40, "749", 1932, "10.1103/PhysRev.40.749",
 )
 # fmt: on
+
+# each paper on a foundation model, with a pattern for the call of its calculator
+_OF_CALCULATORS = {
+    SEVENNET: r"SevenNet(D3)?Calculator\b",
+    SEVENNET_MULTIFIDELITY: r"SevenNet(D3)?Calculator\(.*(?i:net[-_]mf)",
+    SEVENNET_OMNI: r"SevenNet(D3)?Calculator\(.*(?i:net[-_]omni)",
+    MACE_MP: r"mace_mp\b",
+    CHGNET: r"CHGNetCalculator\b",
+}
+
+
+def find_papers(call: str) -> list[Paper]:
+    """Return the papers on the foundation model of a call such as "mace_mp('medium')"."""
+    return [paper for paper, pattern in _OF_CALCULATORS.items() if re.match(pattern, call)]

@@ -12,13 +12,6 @@ from . import papers
 from .content import Sentence, count
 from .provenance import files_of, text_of
 
-# the papers on foundation models, by the name of their calculator
-_PAPERS = {
-    "SevenNetCalculator": papers.SEVENNET,
-    "mace_mp": papers.MACE_MP,
-    "CHGNetCalculator": papers.CHGNET,
-}
-
 
 def methods_of_training(
     file: InputFile[Any], model: Path, n_members: int, n_rounds: int, n_calculations: int
@@ -50,9 +43,8 @@ def methods_of_training(
 
 
 def papers_on_calculator(file: InputFile[Any]) -> list[papers.Paper]:
-    """The paper on the calculator, if it is a known foundation model."""
-    paper = _PAPERS.get(calculator_of(file).partition("(")[0])
-    return [paper] if paper else []
+    """The papers on the calculator, if it is a known foundation model."""
+    return papers.find_papers(calculator_of(file))
 
 
 def calculator_of(file: InputFile[Any]) -> str:
