@@ -67,3 +67,19 @@ def test_cold_smearing_tells_only_whether_there_is_a_gap(tmp_path, entropy_Ry, e
     result = record(tmp_path, ESPRESSO.format("Marzari-Vanderbilt", 0.02, entropy_Ry))
     assert str(electrons.read_smearing(result)) == "Marzari–Vanderbilt smearing of 0.272 eV"
     np.testing.assert_equal(electrons.estimate_missing_eV(result, 0.2), expected_eV)
+
+
+def test_no_break_spaces_do_not_hide_a_smearing(tmp_path):
+    result = record(tmp_path, OUTPUTS["espresso"].replace("= ", "=\u00a0"))
+    assert electrons.has_thermal_electrons(result, 0.128)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        OUTPUTS["espresso"].replace("Fermi-Dirac smearing, width", "gaussian broad."),
+        OUTPUTS["outcar"].replace("0.13", "0.00"),
+    ],
+)
+def test_a_smearing_of_unknown_width_is_not_taken_for_a_gap(tmp_path, text):
+    assert np.isnan(electrons.estimate_missing_eV(record(tmp_path, text), 0.2))

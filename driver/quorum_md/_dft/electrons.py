@@ -79,7 +79,7 @@ def record_output(result: Atoms, output: Path | None) -> None:
     entropy_eV = 2 * (results.get("energy", math.nan) - results.get("free_energy", math.nan))
     if output is not None:
         kind = format_of_file(output) or "gpaw"
-        text = "".join(lines_of(output, "an output of DFT"))
+        text = "".join(lines_of(output, "an output of DFT")).replace("\u00a0", " ")
         result.info[SETTINGS_KEY] = settings_in(text, kind)
         if kind in _ENTROPY_PATTERNS:
             pattern, unit_eV = _ENTROPY_PATTERNS[kind]
@@ -136,7 +136,7 @@ def estimate_missing_eV(result: Atoms, kT_eV: float) -> float:
     is_insulator = smearing.kind == FIXED or abs(entropy_eV) < _INSULATOR_EV
     if is_insulator or has_thermal_electrons(result, kT_eV):
         return 0.0
-    if smearing.kind not in _ENTROPY_FACTORS:
+    if smearing.kind not in _ENTROPY_FACTORS or not smearing.width_eV:  # an OUTCAR may round to 0
         return math.nan
     states_per_eV = entropy_eV / (_ENTROPY_FACTORS[smearing.kind] * smearing.width_eV**2)
     return sommerfeld_free_energy_eV(states_per_eV, kT_eV) + entropy_eV / 2

@@ -1,12 +1,15 @@
 """The name of a calculator, from the source of the file that makes it."""
 
 import ast
+from collections import Counter
 from contextlib import suppress
 
 from .code import Code
 
 # keywords that choose the level of theory of a foundation model
 _LEVEL_KEYWORDS = ("modal", "head", "task_name", "dispersion")
+_MODEL_KEYWORDS = ("model", "model_path", "model_paths")
+_WRAPPER_KEYWORDS = ("dft", "calc", "calcs")  # they take another calculator
 
 
 def name_calculator(code: Code) -> str:
@@ -38,11 +41,41 @@ def _find_calls(source: bytes) -> set[str]:
         if "calculator" in f"{node.module}.{alias.name}".lower() or alias.name == "GPAW"
         if not alias.name.endswith("Profile")
     }
+    constants = _find_constants(nodes)
     calls = set()
     for call in (node for node in nodes if isinstance(node, ast.Call)):
-        if name := imported.get(ast.unparse(call.func)):
-            given = [*call.args, *(x.value for x in call.keywords if x.arg == "model")]
-            texts = [repr(x.value) for x in given if isinstance(x, ast.Constant)]
-            texts += [ast.unparse(x) for x in call.keywords if x.arg in _LEVEL_KEYWORDS]
-            calls.add(f"{name}({', '.join(texts)})" if texts else name)
+        name = imported.get(ast.unparse(call.func))
+        if not name:
+            continue
+        keywords = _collect_keywords(call, constants)
+        if keywords.keys() & _WRAPPER_KEYWORDS:
+            return set()
+        given = [("", x) for x in call.args]
+        given += [("", x) for key, x in keywords.items() if key in _MODEL_KEYWORDS]
+        given += [(f"{key}=", x) for key, x in keywords.items() if key in _LEVEL_KEYWORDS]
+        texts = [key + ast.unparse(constants.get(ast.unparse(x), x)) for key, x in given]
+        calls.add(f"{name}({', '.join(texts)})" if texts else name)
     return calls
+
+
+def _find_constants(nodes: list[ast.AST]) -> dict[str, ast.expr]:
+    """Return the values of the variables that are assigned only once."""
+    names = [x.id for x in nodes if isinstance(x, ast.Name) and isinstance(x.ctx, ast.Store)]
+    n_assignments = Counter([*names, *(x.arg for x in nodes if isinstance(x, ast.arg))])
+    values = {ast.unparse(x.targets[0]): x.value for x in nodes if isinstance(x, ast.Assign)}
+    return {name: value for name, value in values.items() if n_assignments[name] == 1}
+
+
+def _collect_keywords(call: ast.Call, constants: dict[str, ast.expr]) -> dict[object, ast.expr]:
+    """Return the keyword arguments of a call, with those of a dictionary that it unpacks."""
+    keywords: dict[object, ast.expr] = {}
+    for keyword in call.keywords:
+        value = constants.get(ast.unparse(keyword.value), keyword.value)
+        if keyword.arg:
+            keywords[keyword.arg] = keyword.value
+        elif isinstance(value, ast.Dict):
+            items = zip(value.keys, value.values, strict=True)
+            keywords |= {key.value: x for key, x in items if isinstance(key, ast.Constant)}
+        elif isinstance(value, ast.Call) and ast.unparse(value.func) == "dict":
+            keywords |= {x.arg: x.value for x in value.keywords}
+    return keywords

@@ -41,7 +41,7 @@ _PATTERNS = {
         "ecutwfc": r"kinetic-energy cutoff += +(?P<value>[\d.]+)",
         "ecutrho": r"charge density cutoff += +(?P<value>[\d.]+)",
         "the functional": r"Exchange-correlation *=[^(]*\((?P<value>(?: *\d+){4})",
-        "the smearing": r"k points= *\d+ +(?P<value>\S+ smearing, width.*|\(tetra.*)",
+        "the smearing": r"k points= *\d+ +(?P<value>\S.*)",
         "the pseudopotential": r"for +(?P<of>\w+) +read from file:\s+(?:.*/)?(?P<value>\S+)",
     },
     "aims-output": {
@@ -69,6 +69,7 @@ _PATTERNS = {
 def settings_in(header: str, kind: str) -> str:
     """The value of `SETTINGS_KEY` for the header of an output of GPAW, or in one of `FORMATS`."""
     settings = {"the code": "GPAW" if kind == "gpaw" else FORMATS[kind].code}
+    header = header.replace("\u00a0", " ")
     for name, pattern in _PATTERNS[kind].items():
         for match in re.finditer(pattern, header):
             value = re.sub(r"\d*\.\d+(?!\S)", lambda x: f"{float(x[0]):.4g}", match["value"])
