@@ -182,3 +182,11 @@ def test_one_calculation_of_magnetic_iron(code, capsys):
     assert "Fermi–Dirac smearing of 0.0862 eV" in said
     least = re.search(r"forces, stress, moments from (\S+)", said)[1]
     assert 1.5 < float(least) < 3.5
+
+
+def test_the_template_of_aims_names_the_release_of_ase_that_it_needs(monkeypatch):
+    inputs_of("aims")
+    monkeypatch.delitem(sys.modules, "ase.calculators.aims", raising=False)
+    monkeypatch.setitem(sys.modules, "ase.io.aims", None)
+    with pytest.raises(ImportError, match=r"FHI-aims; run `pip install 'ase<3\.31'`"):
+        runpy.run_path("dft.py")

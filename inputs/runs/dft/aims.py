@@ -5,8 +5,14 @@ FHI-aims takes a mesh of k-points, so that learn.toml needs only_meshes = true.
 
 import os
 
-from ase.calculators.aims import Aims, AimsProfile
 from ase.units import kB
+
+try:  # ASE has announced that it will move the files of FHI-aims to a plugin
+    from ase.calculators.aims import Aims, AimsProfile
+except ImportError as error:
+    raise ImportError(
+        "this release of ASE no longer writes the files of FHI-aims; run `pip install 'ase<3.31'`"
+    ) from error
 
 COMMAND = "aims.x"  # or "srun aims.x"
 # a whole path, since each calculation runs in a folder of its own
