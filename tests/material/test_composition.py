@@ -7,15 +7,24 @@ from pathlib import Path
 import numpy as np
 import pytest
 from ase.build import bulk
-from test_crystal import CELLS, box_of, folder  # noqa: F401
+from test_crystal import CELLS, REST, box_of, folder  # noqa: F401
 
 from quorum_md import QuorumError
 from quorum_md._material.composition import read_atomic_fractions, to_atomic_formula
 from quorum_md._material.symmetry import symmetry_of
+from quorum_md.cli import main
 from quorum_md.errors import QuorumWarning
+from quorum_md.learning._crystal import as_table
+from quorum_md.learning._plan import describe_alloy
+from quorum_md.learning._report import numbers
+from quorum_md.learning._state.folder import Folder
+from quorum_md.learning._state.rounds import Round
+from quorum_md.learning.input import read_learn
 from quorum_md.phases._alloy.sites import arrangements
 from quorum_md.phases._output.alloys import alloy_numbers, describe_compositions
 from quorum_md.phases._system import read_system
+from quorum_md.pinning.crystal import identity_of
+from quorum_md.pinning.input import read_pin
 
 GAMMA_PRIME = "Al 0 0 0 0.88\nNi 0 0 0 0.12\nNi 0 .5 .5 1"
 RICH_IN_NICKEL = "Al 0 0 0 0.4\nNi 0 0 0 0.6\nNi 0 .5 .5 1"
@@ -181,3 +190,57 @@ def test_results_show_both_per_cents_and_the_sites():
         "occupancy_percent": [[12, 88], [100, 0]],
     }
     assert alloy_numbers(system, system.phases[1])["site_percent"] is None
+
+
+@pytest.mark.parametrize("command", CELLS)
+def test_every_command_takes_weight_per_cent(command):
+    box = box_of(command, 'structure = "fcc", formula = "Cu-50.8Au wt%"')
+    assert box.symbols.count("Au") / len(box) == pytest.approx(0.25, abs=0.005)
+    with pytest.raises(QuorumError, match="either wt% or at%"):
+        box_of(command, 'structure = "fcc", formula = "Cu-50Au"')
+
+
+def test_a_template_takes_weight_per_cent():
+    words = ["new", "phases", "--code", "sevennet", "--structure", "hcp"]
+    assert main([*words, "--formula", "Ti-6Al-4V wt%"]) == 0
+    assert Path("phases.toml").read_text().count('"Ti0.8620') == 2
+
+
+@pytest.mark.parametrize("command", ["pin", "learn"])
+def test_commands_with_one_mixed_sublattice_refuse_another(command):
+    write_cif(RICH_IN_NICKEL)
+    with pytest.raises(QuorumError, match=r"sublattices .*\(Al0.4Ni0.6\)Ni3"):
+        box_of(command, 'file = "x.cif", formula = "Ni-10Al at%"')
+
+
+@pytest.mark.parametrize(("command", "told"), [("pin", "not used"), ("learn", "without its order")])
+def test_a_formula_beside_an_ordered_cell_gets_a_warning(command, told):
+    write_cif(ORDERED)
+    with pytest.warns(QuorumWarning, match=told):
+        box_of(command, 'file = "x.cif", formula = "Ni0.75Al0.25"')
+
+
+def test_active_learning_keeps_the_carbon_of_a_carbide_on_its_sites():
+    write_cif(CARBIDE)
+    Path("x.toml").write_text(
+        'phases.x = { file = "x.cif", formula = "Ti0.33Zr0.33Hf0.33C" }\n'
+        f"state.temperatures_K = [900]\ndft.atoms = 16\n{REST['learn']}"
+    )
+    assert "C alone has 50 % of the sites" in describe_alloy(read_learn("x.toml"))[0]
+    assert numbers(read_learn("x.toml"))["alloy"]["occupancy_percent"][1] == [0, 0, 0, 100]
+
+
+def test_an_antifluorite_is_told_from_one_on_the_wrong_sites(monkeypatch):
+    keys = 'structure = "fluorite", formula = "Ni2Ti", lattice_A = 6'
+    atoms = box_of("pin", keys)
+    assert identity_of(read_pin("x.toml"), atoms).startswith("fluorite TiNi2,")
+    with monkeypatch.context() as former:
+        former.setattr("quorum_md._material.cells._order_for_fluorite", str)
+        former.setitem(REST, "learn", REST["learn"].replace('"a"', '"volume"'))
+        box_of("learn", keys)
+        begun = Folder(read_learn("x.toml"))
+        begun.file.folder.mkdir(exist_ok=True)
+        begun.rounds.crystal = as_table(begun.cell)
+        begun.rounds.add(Round(40, 0, 8, 1.0, 1.0, 0.1, []))
+    with pytest.raises(QuorumError, match="wrong sites"):
+        Folder(read_learn("x.toml"))

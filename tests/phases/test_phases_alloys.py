@@ -240,3 +240,14 @@ def test_one_element_on_two_sublattices_has_their_ideal_entropy(tmp_path):
     error_eV = np.hypot(pure.sampling_error, mixed.sampling_error)
     assert abs(mixed.mean - pure.mean - exact_eV) < 3 * error_eV < 0.005
     assert mixed.verdict == "ok"
+
+
+def test_a_folder_of_an_antifluorite_on_the_wrong_sites_is_refused(tmp_path, monkeypatch):
+    use(monkeypatch, {"x": FCC})
+    path = write(tmp_path, alloy("fluorite", "Cu2Ag"), elements=["Cu", "Ag"])
+    with monkeypatch.context() as former:
+        former.setattr("quorum_md._material.cells._order_for_fluorite", str)
+        assert run(path, Alone()) == 0
+    for resume in (analyse, lambda x: run(x, Alone())):
+        with pytest.raises(QuorumError, match="antifluorite had its atoms on the wrong sites"):
+            resume(path)

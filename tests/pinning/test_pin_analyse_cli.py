@@ -1,6 +1,7 @@
 """`quorum pin analyse`: what is printed, numbers, figures, exit codes."""
 
 import json
+import shutil
 import subprocess
 import sys
 from dataclasses import replace
@@ -216,3 +217,28 @@ def test_sentences_of_one_kind_are_one():
 
     many = ["the term is 44 % (limit 30 %)", "other", "the term is 68 % (limit 30 %)"]
     assert _collapsed(many) == ["the term is 68 % (limit 30 %) (2 of this kind)", "other"]
+
+
+def copy_with(folder, target, **keys):
+    """Copy the jobs with further keys in job.json, and return the words that analyse them."""
+    for path in shutil.copytree(folder / "pin", target / "pin").glob("*/job.json"):
+        path.write_text(json.dumps(json.loads(path.read_text()) | keys))
+    return ["pin", "analyse", str(target / "pin"), "--discard", "0"]
+
+
+def test_an_alloy_states_its_composition(folder, tmp_path, capsys):
+    half = bulk_job(MODEL, "solid", 1000.0, 0).n_atoms // 2
+    counts = {"Cu": half, "Au": half}
+    words = copy_with(folder, tmp_path, is_alloy=True, counts=counts, elements=[*counts])
+    assert main([*words, "--json", str(tmp_path / "a.json")]) == 0
+    assert "Cu 50, Au 50 at% (Cu 24.4, Au 75.6 wt%)" in capsys.readouterr().out
+    assert json.loads((tmp_path / "a.json").read_text())["alloy"]["atomic_percent"] == [50, 50]
+
+
+@pytest.mark.parametrize(("formula", "code"), [("Mg2Si", 2), ("SiMg2", 0)])
+def test_jobs_of_an_antifluorite_on_wrong_sites_are_refused(
+    folder, tmp_path, capsys, formula, code
+):
+    words = copy_with(folder, tmp_path, crystal=f"fluorite {formula}, interface (100), 0a1b")
+    assert main(words) == code
+    assert ("wrong sites" in capsys.readouterr().err) == bool(code)

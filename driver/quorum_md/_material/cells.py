@@ -26,6 +26,7 @@ from .composition import read_atomic_fractions
 COMPOUNDS = ("zincblende", "rocksalt", "cesiumchloride", "fluorite", "wurtzite")
 _OF_ONE_ELEMENT = ("fcc", "bcc", "hcp", "sc", "diamond", "bct")
 PHASE_NAME = r"[A-Za-z0-9][\w-]{0,39}"  # it names a folder too
+FORMER_ANTIFLUORITE = "up to 0.3.0, an antifluorite had its atoms on the wrong sites"
 _CLOSEST_A = 0.5  # less than any bond
 _NOBLE_GASES = (2, 10, 18, 36, 54)  # they touch at their van der Waals radii
 _LOOSE = 1.1  # first guess of a bond, in sums of covalent radii: the search comes from outside

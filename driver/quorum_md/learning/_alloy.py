@@ -16,8 +16,10 @@ from ase.data import atomic_numbers
 from numpy.random import Generator
 
 from .._dft.inputs import MOMENTS, STATED, stated
+from .._material.composition import Composition, to_atomic_formula
 from ..arrays import Integers
-from ..errors import QuorumError
+from ..errors import QuorumError, warn
+from ..structures._sublattices import Sublattices
 from .cells import scaled
 
 _TERM = r"([A-Z][a-z]?)\s*(\d+\.?\d*|\.\d+)?\s*"
@@ -25,7 +27,11 @@ _SAME = 2e-3  # largest difference of two fractions that are the same
 
 
 def fractions_of(formula: str) -> dict[str, float]:
-    """Atomic fractions of a formula such as Cu0.5Au0.5 or Cu3Au; raises `QuorumError`."""
+    """Atomic fractions of a formula such as Cu3Au or "Cu-30Ni wt%"; raises `QuorumError`."""
+    try:
+        formula = to_atomic_formula(formula)
+    except QuorumError as error:
+        raise QuorumError(f"formula: {error}") from None
     terms = re.findall(_TERM, formula) if re.fullmatch(rf"\s*({_TERM})+", formula) else []
     amounts = {element: float(amount or 1) for element, amount in terms}
     is_sound = all(atomic_numbers.get(x) and 0 < amount < np.inf for x, amount in amounts.items())
@@ -71,6 +77,12 @@ class Alloy:
         """The part of the mixed sites of a structure that each element has."""
         symbols = atoms.symbols[self.sites(atoms)]
         return {element: symbols.count(element) / max(1, len(symbols)) for element in self.elements}
+
+    def measure_composition(self, atoms: Atoms, is_melt: bool) -> Composition:
+        """Count the atoms of a structure on the mixed sites, and on each of the others."""
+        counts = Counter(atoms.symbols)
+        groups = [self.elements, *((x,) for x in self.fixed)]
+        return Composition([{x: counts[x] for x in group} for group in groups], not is_melt)
 
     def off_by(self, atoms: Atoms) -> float:
         """Largest difference between the fractions of a structure and those of the formula."""
@@ -118,15 +130,44 @@ def _atomic_volume_A3(element: str) -> float:
     return float(crystal.get_volume() / len(crystal))
 
 
-def alloy_of(formula: str, cell: Atoms, moments: dict[str, float]) -> Alloy:
+def _keep_sublattices(formula: str, sublattices: Sublattices, fixed: list[str]) -> list[str]:
+    """Return the elements that keep their sites, by the occupancies of a CIF or else as `fixed`.
+
+    The others are swapped among all remaining sites. That gets a warning if it joins sublattices,
+    and raises `QuorumError` if the occupancies keep some of these elements apart.
+    """
+    shared = {x for site in sublattices.occupancies if len(site) > 1 for x in site}
+    if shared and sublattices.has_composition(fractions_of(formula)):
+        fixed = sorted(sublattices.amounts.keys() - shared)
+    joined = [site for site in sublattices.occupancies if not site.keys() <= {*fixed}]
+    if len(joined) > 1:
+        fact = f'formula: "{formula}" mixes {len(joined)} sublattices of the cell {sublattices}'
+        if shared and any(site.keys() != joined[0].keys() for site in joined):
+            raise QuorumError(
+                f"{fact}, expected one whose elements have no other; correct it, or give a cell "
+                "with one element on all sites that are to mix"
+            )
+        warn(
+            f"{fact}, so that the runs begin without its order; for the ordered crystal give no "
+            "formula, and to keep an element on its sites give it the fraction that the cell has"
+        )
+    return fixed
+
+
+def alloy_of(
+    formula: str, cell: Atoms, moments: dict[str, float], sublattices: Sublattices | None = None
+) -> Alloy:
     """The alloy of a formula on the sites of a cell; raises `QuorumError`.
 
     An element with the same fraction in both keeps its sites, if two others or more are left.
+    `sublattices` are those of the file of a crystal, whose order is not lost in silence.
     """
     fractions, counts = fractions_of(formula), Counter(cell.get_chemical_symbols())
     fixed = [x for x, part in fractions.items() if abs(counts[x] / len(cell) - part) < _SAME]
     if len(fractions) - len(fixed) < 2 or sum(counts[x] for x in fixed) == len(cell):
         fixed = []
+    if sublattices:
+        fixed = _keep_sublattices(formula, sublattices, fixed)
     mixed = {element: part for element, part in fractions.items() if element not in fixed}
     if others := moments.keys() - mixed.keys():
         raise QuorumError(f"magnetic_moments: got {min(others)}, expected {', '.join(mixed)}")

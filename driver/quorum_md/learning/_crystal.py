@@ -19,6 +19,7 @@ from .._remedies import Remedy, worded
 from ..elements import _is_natural
 from ..errors import QuorumError
 from ..files import _fingerprint
+from ..structures._sublattices import Sublattices, find_sublattices
 from ._alloy import _atomic_volume_A3, fractions_of
 from ._state.formats import ROUNDS, ROUNDS_FORMAT
 from .cells import k_points, scaled
@@ -51,6 +52,14 @@ def read_cell(file: LearnFile, table: str = "structure") -> Atoms:
     if not all(np.isfinite(values).all() for values in stated(atoms).values()):
         raise file.error(table, f"file: {name}: has moments or charges that are not finite")
     return bare(atoms)
+
+
+def read_sublattices(file: LearnFile) -> Sublattices | None:
+    """Read the sublattices in the file of a solid alloy; None for a melt or a named lattice."""
+    table = file.settings.structure
+    if not table.file or table.phase == "melt":
+        return None
+    return find_sublattices(cells.read_cell(file, table.file, True, frame_of_cells(file)))
 
 
 def _named_cell(table: StructureTable, alloy: str) -> Atoms:

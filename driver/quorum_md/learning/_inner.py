@@ -7,7 +7,7 @@ from ._diagram.template import for_formula
 from ._diagram.verified import VerifiedDiagram
 from ._figure import errors_figure
 from ._loop import PERSON
-from ._plan import make_plan
+from ._plan import describe_alloy, make_plan
 from ._reference import make_reference
 from ._report import check, numbers, status
 from ._state.folder import Folder
@@ -22,6 +22,7 @@ __all__ = [
     "VerifiedDiagram",
     "check",
     "diagram_report",
+    "describe_alloy",
     "errors_figure",
     "for_formula",
     "make_plan",

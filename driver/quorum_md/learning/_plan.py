@@ -16,6 +16,7 @@ from ase import Atoms
 
 from .._dft.inputs import K_POINTS, mesh_of
 from .._material.cells import check_melt, sites_of
+from .._material.composition import Composition
 from .._programs import how_to_install_lammps, search_path
 from .._reasons import Problem, problem_in
 from ..errors import QuorumError, warn
@@ -24,7 +25,7 @@ from ..native import installed_version
 from ..pinning._inner import check_interface
 from ..toml_input import InputFile
 from ._alloy import Alloy, alloy_of
-from ._crystal import barostat_of, is_crystal_of, read_cell
+from ._crystal import barostat_of, is_crystal_of, read_cell, read_sublattices
 from ._observable import resolved_observable
 from ._reference import make_reference
 from ._runs.by_phases import first_obstacle
@@ -102,6 +103,21 @@ def make_plan(file: LearnFile) -> Plan:
     return Plan(cell, cells, checked, crystal, observables, barostat, alloy)
 
 
+def find_composition(file: LearnFile) -> Composition | None:
+    """Return the composition of the runs of an alloy; None for another material."""
+    structure = file.settings.structure
+    if not structure.formula:
+        return None
+    plan = make_plan(file)
+    return plan.alloy and plan.alloy.measure_composition(plan.crystal, structure.phase == "melt")
+
+
+def describe_alloy(file: LearnFile) -> list[str]:
+    """Return a sentence on the composition and the sites of an alloy; none for another material."""
+    composition = find_composition(file)
+    return [composition.describe("the alloy")] if composition else []
+
+
 def _for_dft(file: LearnFile, cell: Atoms, table: str) -> tuple[list[Atoms], Atoms]:
     """The cells for the fits, and that of the verification, with the k_points of a table."""
     dft = file.settings.dft
@@ -146,7 +162,9 @@ def _alloy_in(file: LearnFile, cell: Atoms, small: Atoms, large: Atoms) -> tuple
     """The alloy of learn.toml, and the arrangement in a large cell with which its runs begin."""
     structure = file.settings.structure
     try:
-        alloy = alloy_of(structure.formula, cell, structure.magnetic_moments)
+        alloy = alloy_of(
+            structure.formula, cell, structure.magnetic_moments, read_sublattices(file)
+        )
     except QuorumError as error:
         raise file.error("structure", str(error)) from error
     if (n_sites := len(alloy.sites(small))) < 2 * len(alloy.elements):

@@ -20,7 +20,7 @@ from ..files import STOPPED
 from ..lammps import plugin
 from ._goals import goal_of
 from ._loop import MET, PERSON, describe_activity, is_active
-from ._plan import Plan, check_programs, make_plan
+from ._plan import Plan, check_programs, describe_alloy, find_composition, make_plan
 from ._state.folder import Folder
 from ._state.rounds import Value, model_of, read_rounds
 from ._state.verified import DftValue
@@ -38,7 +38,7 @@ def status(file: LearnFile, tell: Tell) -> int:
     for number in range(len(rounds.rounds)):
         tell("\n".join(rounds.lines(number)))
     next_step = [] if is_active(file.folder) else [folder.sentence()]
-    tell("\n".join([*describe_activity(file.folder), *next_step]))
+    tell("\n".join([*describe_alloy(file), *describe_activity(file.folder), *next_step]))
     return MET if folder.is_done else STOPPED
 
 
@@ -56,7 +56,9 @@ def numbers(file: LearnFile) -> dict[str, Any]:
             inputs["n_atoms"] = len(make_plan(file).crystal)
         observables = [_numbers_of(value, dft) for value, dft in values]
         sections += [{"inputs": inputs, "observables": observables}] if values else []
+    composition = find_composition(file)
     return {
+        "alloy": composition and composition.numbers(),
         "n_calculations": folder.labels.n_done,
         "n_members": rounds.rounds[-1].n_members if rounds.rounds else None,
         "reached": folder.is_done,
@@ -95,7 +97,7 @@ def check(file: LearnFile, tell: Tell, with_dft: bool = False) -> int:
     goal = goal_of(plan, folder)
     if plan.second:
         tell(f"second crystal: {_cell(plan.second)}; DFT: {_calculations(plan.second)}")
-    for line in [*goal.method_lines, *goal.describe_reference()]:
+    for line in [*describe_alloy(file), *goal.method_lines, *goal.describe_reference()]:
         tell(line)
     settings = labeller.read_settings()
     names = ", ".join(settings.scripts | settings.data) or "no file"

@@ -36,7 +36,7 @@ from ._goals.study import NotCovered, Study
 from ._loop import LOCK, Loop, end_of, largest_spread_eV
 from ._loop import MET as MET
 from ._loop import PERSON as PERSON
-from ._plan import Plan, check_programs, make_plan
+from ._plan import Plan, check_programs, describe_alloy, make_plan
 from ._runs.snapshots import HALTED, MELT, STRAINED_MELT, Conditions
 from ._state.folder import Folder
 from ._state.rounds import Round, Value, model_of
@@ -151,7 +151,11 @@ class _Loop(Loop):
         """Make ready for rounds: the engine, earlier results, and the volume of the crystal."""
         self._prepare(self.settings.run.engine == "lammps")
         self.tell(f"{self.settings.average._aim}; {self.goal.plan.runs_in_words}")
-        for line in [*self.goal.method_lines, *self.goal.describe_reference()]:
+        for line in [
+            *describe_alloy(self.file),
+            *self.goal.method_lines,
+            *self.goal.describe_reference(),
+        ]:
             self.tell(line)
         self.goal.relax()
 

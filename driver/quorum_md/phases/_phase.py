@@ -10,7 +10,7 @@ from functools import cached_property
 import numpy as np
 from ase import Atoms
 
-from .._material.cells import on_grid
+from .._material.cells import FORMER_ANTIFLUORITE, on_grid
 from .._material.symmetry import is_disordered
 from ..diagram._free_energy import ElementFractions
 from ..files import _fingerprint
@@ -141,7 +141,7 @@ class Phase:
         sites = self.alloy.sites if self.alloy else ()
         sizes = [sum(site.values()) for site in sites] or [*self.counts.values()]
         if self.table.structure == "fluorite" and sizes[0] > sizes[-1]:
-            return "up to 0.3.0, an antifluorite had its atoms on the wrong sites"
+            return FORMER_ANTIFLUORITE
         if self.of_file and "occupancy" in self.of_file.info and len(sites) > 1:
             return "up to 0.3.0, the occupancies of a CIF were ignored"
         return ""

@@ -3,7 +3,7 @@
 from typing import Any
 
 from ..errors import QuorumError
-from .jobs import JobFolder, Planned, planned_jobs
+from .jobs import JobFolder, Planned, _check_former_sites, planned_jobs
 from .prepare import Ready
 
 
@@ -28,6 +28,7 @@ def check_unchanged(ready: Ready, folder: JobFolder) -> None:
     A job of 0.2.0 or earlier has only digests of whole scripts, and none of their commands.
     """
     content, fixed, path = folder.content(), fixed_settings(ready, folder.job), ready.file.path
+    _check_former_sites(folder.path, content)
     has_same_commands = content.get("force_field", "") == fixed.get("force_field")
     for key, current in fixed.items() if content else ():
         stored = content.get(key, [] if key == "masses_Da" else current)

@@ -18,7 +18,7 @@ from scipy.spatial.transform import Rotation
 
 from .._limits import BOX_ATOMS
 from .._material.box import FilledBox, Frame, no_volume, trial_log
-from .._material.cells import check_melt, named_cell, on_grid
+from .._material.cells import check_melt, correct_former_formula, named_cell, on_grid
 from .._material.symmetry import freedom_of
 from .._reasons import problem_in
 from ..arrays import Array
@@ -135,7 +135,9 @@ def _is_cubic(file: PinFile, unit: Atoms) -> bool:
 def identity_of(file: PinFile, atoms: Atoms) -> str:
     """Identify a crystal: lattice or file, interface, and a digest of elements and positions."""
     crystal = file.settings.crystal
-    name = crystal.file or f"{crystal.structure} {crystal.formula}"
+    # the order of the formula tells an antifluorite from one that 0.3.0 began on the wrong sites
+    formula = correct_former_formula(crystal.structure, crystal.formula) or crystal.formula
+    name = crystal.file or f"{crystal.structure} {formula}"
     places = on_grid(atoms.get_scaled_positions(wrap=False), 1e6)
     digest = _fingerprint(f"{atoms.get_chemical_formula()} {list(atoms.numbers)} {places}", 12)
     return f"{name}, interface ({crystal.interface}), {digest}"

@@ -14,16 +14,18 @@ from .. import _limits
 from .._limits import at_most
 from .._material import cells
 from .._material import potential as shared
+from .._material.composition import is_in_percent, read_atomic_fractions
 from .._material.isotopes import with_isotopes
-from .._reasons import problem_in
+from .._reasons import Problem, problem_in
 from .._remedies import Remedy, worded
 from .._spellings import Layout, Spellings, Tables
 from ..checks import at_least, duration_s, expect, one_of
-from ..elements import ISOTOPES_DA, formula
+from ..elements import ISOTOPES_DA, _counts_of, formula
 from ..errors import QuorumError, warn
 from ..files import read_json
 from ..models.potential import find_model
 from ..order_parameters import BACKENDS
+from ..structures._sublattices import find_sublattices
 from ..toml_input import InputFile, read_file
 from ..units import LAMMPS_UNITS
 from ..values import Element, FilePath, either
@@ -40,18 +42,20 @@ class Crystal:
 
     # name of the lattice, as in ase.build.bulk: fcc, bcc, hcp, diamond, zincblende, rocksalt, …
     structure: Annotated[str, str.lower] = ""
-    formula: str = ""  # chemical formula: "Ar", "GaAs"
+    formula: str = ""  # chemical formula: "Ar", "GaAs"; or a random alloy: "Cu-30Ni wt%"
     lattice_A: float = 0.0  # guess of the lattice parameter; by default LAMMPS finds it
     c_A: float = 0.0  # second lattice parameter, of hcp or wurtzite
     file: FilePath = ""  # file of the cell in any format of ASE, in place of a named lattice
     interface: str = "100"  # Miller indices of the plane that touches the melt; four for hcp
-    # fraction of each element, for a random alloy
+    # atomic fraction of each element, for a random alloy
     composition: dict[Element, float] = field(default_factory=dict)
     _melt: str = ""  # the formula of its melt, if [phases] names that too
 
     def __post_init__(self) -> None:
         just_one = bool(self.structure) != bool(self.file)
         expect(just_one, "structure", self.structure, "one of structure (with formula) and file")
+        if is_in_percent(self.formula):
+            self._convert_percent()
         alloy = "one element, and for an alloy composition = { Ni = 0.4, Pd = 0.6 } beside it"
         expect(self.file or "." not in self.formula, "formula", self.formula, alloy)
         if self.formula and not self.file:
@@ -68,6 +72,17 @@ class Crystal:
         good = abs(sum(parts) - 1) <= 1e-6 and min(parts) >= 0
         expect(good, "composition", self.composition, "fractions that add up to 1")
         _ = self.miller  # checks it
+
+    def _convert_percent(self) -> None:
+        """Turn an alloy in wt% or at% into `composition`, on the lattice of its first element."""
+        good = not self.composition and self.structure not in COMPOUNDS
+        expect(good, "formula", self.formula, "per cent only for one site, without composition")
+        try:
+            fractions = read_atomic_fractions(self.formula)
+        except QuorumError as error:
+            raise QuorumError(f"formula: {error}") from None
+        object.__setattr__(self, "composition", fractions)
+        object.__setattr__(self, "formula", "" if self.file else next(iter(fractions)))
 
     @property
     def miller(self) -> tuple[int, int, int]:
@@ -339,6 +354,13 @@ def read_pin(path: str) -> PinFile:
     """Read and check pin.toml; raises `QuorumError`."""
     file = read_file(path, PinInput)
     table, crystal = file.settings.potential, file.settings.crystal
+    if crystal.file and crystal.formula and not crystal.composition:
+        own = _unit_of(file).get_chemical_formula(empirical=True)
+        if _counts_of(crystal.formula) != _counts_of(own):
+            warn(
+                f"{path}: formula: is not used, as {crystal.file} gives the crystal {own}; remove "
+                "it, or give a random alloy as composition"
+            )
     present = table.elements or crystal.composition or dict.fromkeys(_unit_of(file).symbols)
     names = ["H" if x in ISOTOPES_DA and "H" not in present else x for x in present]
     known = with_isotopes(file, table._shared(), names, ())
@@ -375,9 +397,15 @@ def _cell_of_file(file: PinFile) -> Atoms:
     crystal = file.settings.crystal
     try:
         with worded({Remedy.MIXED_SITES: "give the random alloy as `composition`"}):
-            return cells.read_cell(file, crystal.file, bool(crystal.composition))
+            cell = cells.read_cell(file, crystal.file, bool(crystal.composition))
     except QuorumError as error:
         raise file.error("crystal", problem_in(error)) from error
+    sublattices = find_sublattices(cell)
+    if not sublattices.is_ordered and len(sublattices.occupancies) > 1:
+        fact = f"mixes on all sites, but {crystal.file} has the sublattices {sublattices}"
+        advice = "give one arrangement as the file, or take `quorum phases`"
+        raise file.error("crystal", Problem(fact, advice, "composition"))
+    return cell
 
 
 def _force_field(file: PinFile) -> shared.ForceField:

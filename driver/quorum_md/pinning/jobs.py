@@ -19,6 +19,7 @@ import numpy as np
 
 from .. import files
 from .._formats import Format
+from .._material.cells import FORMER_ANTIFLUORITE, correct_former_formula
 from .._reasons import Reason
 from ..arrays import Array
 from ..errors import QuorumError
@@ -148,6 +149,7 @@ class Job:
     _departures: tuple[Departure, ...] = ()  # from the data of the model, in steps of the series
     _interval_steps: int = 1
     _force_field: str = ""  # fingerprint of the commands of LAMMPS, if the job has one
+    _is_alloy: bool = False  # its crystal is a random alloy
 
     def __getitem__(self, column: str) -> Array:
         return self.columns[column]
@@ -207,6 +209,7 @@ def read_job(folder: str | Path) -> Job:
     """Read one job folder; raises `QuorumError` if its files are missing or damaged."""
     place, cure = Path(folder), f"put it back from a copy, or remove {folder} to run the job again"
     content = files.read_json(place / JOB, cure)
+    _check_former_sites(place, content)
     settings = {key: content[key] for key in _JOB_KEYS if content.get(key) is not None}
     job = from_table(str(place / JOB), Job, settings)
     # a job that was copied without its checkpoint has no checksum
@@ -233,9 +236,20 @@ def read_job(folder: str | Path) -> Job:
         job,
         _departures=departures,
         _interval_steps=content.get("interval_steps", 1),
+        _is_alloy=content.get("is_alloy", False),
         _force_field=content.get("force_field", ""),
     )
     return replace(job, folder=str(folder), columns=columns, members_eV=members)
+
+
+def _check_former_sites(folder: Path, content: dict[str, Any]) -> None:
+    """Raise `QuorumError` if job.json is that of an antifluorite on the wrong sites."""
+    structure, _, formula = str(content.get("crystal", "")).partition(",")[0].partition(" ")
+    if formula.isalnum() and correct_former_formula(structure, formula):
+        raise QuorumError(
+            f"{folder}: is not the crystal {formula} ({FORMER_ANTIFLUORITE}); run it again with "
+            "another folder in [output]"
+        )
 
 
 def _departures_in(folder: Path, checkpoint: dict[str, Any]) -> list[Departure]:

@@ -18,6 +18,7 @@ import numpy as np
 from ase import Atoms
 
 from .._material.cells import nearest_distance
+from .._material.composition import Composition
 from .._material.symmetry import symmetry_of
 from ..arrays import Array
 from ..errors import QuorumError, QuorumWarning, warn
@@ -403,10 +404,12 @@ def describe(ready: Ready) -> str:
     box, crystal, atoms = ready.box, ready.file.settings.crystal, ready.box.atoms
     counts = " ".join(f"{n} {e}" for e, n in atoms.symbols.formula.count().items())
     jobs = planned_jobs(ready.file)
+    alloy = Composition([atoms.symbols.formula.count()])
     n_pinned = sum(job.kind == "pinned" for job in jobs)
     return "\n".join([
         f"crystal    {crystal.file or crystal.structure + ' ' + crystal.formula}, interface "
         f"({crystal.interface}), {len(atoms)} atoms ({counts})",
+        *([alloy.describe("alloy      the crystal")] if crystal.composition else []),
         f"symmetry   space group {symmetry_of(_unit_of(ready.file))}; the solid "
         + ("keeps its shape" if box.cubic else "has three free edges"),
         f"box        {words(atoms.cell.lengths())} Å, {words(box.repeats)} cells of "

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from .. import former
+from .._material.composition import Composition
 from .._model_notes import notes_on_tuning
 from .._reasons import as_reason, full_reasons, reasons_for_json
 from ..averages._rounding import rounded
@@ -46,6 +47,7 @@ class Report:
     solid_fraction: float  # composition of the crystal
     liquidus: Liquidus | None  # needs three or more melts
     controls: list[tuple[Point, float | None]]  # runs with another κ, and their `compare`
+    _alloy: Composition | None = None  # of a crystal that is a random alloy
 
     @property
     def points(self) -> list[Point]:
@@ -145,7 +147,9 @@ def analyse(
         for melt in dict.fromkeys(x for x, _ in usual)
     ]
     branches = [_with_models(branch, pinned[0]._models) for branch in branches]
-    x_s = first_fraction(next((job for job in jobs if job.kind == "solid"), pinned[0]))
+    crystal = next((job for job in jobs if job.kind == "solid"), pinned[0])
+    counts = {element: n for element, n in crystal.counts.items() if n}
+    x_s = first_fraction(crystal)
     # Δh of the crystal in its own melt, at temperatures without a pinned run in that melt
     known = {p.temperature_K for b in branches if _of_crystal(b, x_s) for p in b.points}
     fusions = []
@@ -164,6 +168,7 @@ def analyse(
         solid_fraction=x_s,
         liquidus=melting.liquidus(branches, x_s, fusions),
         controls=[(p, melting.compare(p, usual.get(k[:2]))) for k, p in points.items() if k[2]],
+        _alloy=Composition([counts]) if crystal._is_alloy else None,
     )
 
 
@@ -199,6 +204,8 @@ def lines(report: Report) -> list[str]:
             kappa = p.runs[0].job.kappa_eV
             text.append(f"{p.temperature_K:16.1f} {kappa:10.4g} {_delta_mu(p)}{against}")
         text.append("")
+    if report._alloy:
+        text += _wrapped(report._alloy.describe("the crystal"), "", "  ")
     models = next((x.melting.origin.models for x in report.branches if x.melting), {})
     for sentence in [*report.refused, *notes_on_tuning(models, Path(report.folder).parent)]:
         text += _wrapped(sentence, "", "  ")
@@ -321,6 +328,7 @@ def numbers(report: Report) -> dict[str, Any]:
     """All results, for `write_report`; energies per atom, Δμ = μ_solid − μ_liquid."""
     return _named(report, "folder elements solid_fraction n_members refused") | {
         "melting": report.melting and for_json(report.melting),
+        "alloy": report._alloy and report._alloy.numbers(),
         "branches": [_branch(branch) for branch in report.branches],
         "liquidus": report.liquidus
         and asdict(report.liquidus) | reasons_for_json(full_reasons(report.liquidus)),

@@ -72,6 +72,7 @@ class _JobRun:
         self.about = {  # content of job.json, except for what the engine reports
             **workflow.fixed(job),
             "cubic": workflow.ready.box.cubic,
+            "is_alloy": bool(settings.crystal.composition),
             "kind": job.kind,
             "temperature_K": job.temperature_K,
             "counts": {e: int((symbols == e).sum()) for e in settings.potential.elements},

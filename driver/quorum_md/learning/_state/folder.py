@@ -24,6 +24,7 @@ from ase import Atoms
 
 from ..._dft.labeller import Labeller
 from ..._dft.store import CALCULATIONS, LABELS
+from ..._material.cells import FORMER_ANTIFLUORITE, correct_former_formula
 from ...errors import few, warn
 from ...files import CONTINUE, writing
 from .._alloy import fractions_of
@@ -83,6 +84,8 @@ class Folder:
         if not self._is_same_crystal(labels.frames):
             table = self.file.settings.structure
             given = f"file: {table.file}" if table.file else f"structure: {table.structure}"
+            if correct_former_formula(table.structure, table._of_lattice):
+                given += f" ({FORMER_ANTIFLUORITE})"
             return "structure", (
                 f"{given} has another crystal, or other moments or charges, than the results "
                 f"in {self.file.settings.output.folder}"
