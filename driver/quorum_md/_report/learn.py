@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from .._reasons import full_reasons, without_advice
-from ..learning._inner import Folder, LearnFile, errors_figure, make_plan, model_of
+from ..learning._inner import Folder, LearnFile, describe_alloy, errors_figure, make_plan, model_of
 from ..phases._inner import Landscape, read_landscape
 from . import papers
 from .content import Page, Picture, Row, Sentence, Table, count, listed
@@ -52,7 +52,10 @@ def learn_page(file: LearnFile) -> Page:
             *_verification(folder),
         ],
         pictures=[Picture(errors_figure(rounds.rounds, average, rounds.verified_points), _CAPTION)],
-        notes=[f"{name} is not verified: {why}" for name, why in uncovered.items()],
+        notes=[
+            *describe_alloy(file),
+            *(f"{name} is not verified: {why}" for name, why in uncovered.items()),
+        ],
         evidence=[*_rounds(folder), *(evidence_of_diagram(diagram) if diagram else [])],
         files=[
             *page.files,
