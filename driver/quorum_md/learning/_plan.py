@@ -109,7 +109,8 @@ def find_composition(file: LearnFile) -> Composition | None:
     if not structure.formula:
         return None
     plan = make_plan(file)
-    return plan.alloy and plan.alloy.measure_composition(plan.crystal, structure.phase == "melt")
+    assert plan.alloy is not None
+    return plan.alloy.measure_composition(plan.crystal, structure.phase == "melt")
 
 
 def describe_alloy(file: LearnFile) -> list[str]:

@@ -139,7 +139,7 @@ class Phase:
     def former_fault(self) -> str:
         """How releases up to 0.3.0 may have built another crystal from the same line; or ""."""
         sites = self.alloy.sites if self.alloy else ()
-        sizes = [sum(site.values()) for site in sites] or [*self.counts.values()]
+        sizes = [float(sum(site.values())) for site in sites] or [*self.counts.values()]
         if self.table.structure == "fluorite" and sizes[0] > sizes[-1]:
             return FORMER_ANTIFLUORITE
         if self.of_file and "occupancy" in self.of_file.info and len(sites) > 1:

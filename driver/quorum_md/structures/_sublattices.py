@@ -51,10 +51,11 @@ class Sublattices:
 
     def has_composition(self, amounts: Mapping[str, float | Fraction]) -> bool:
         """True if a formula has the atomic fractions of the cell, within their rounding."""
-        own = {x: n / sum(self.sizes) for x, n in self.amounts.items()}
-        total = sum(amounts.values())
+        own = {x: float(n) / sum(self.sizes) for x, n in self.amounts.items()}
+        total = float(sum(amounts.values()))
         return own.keys() == amounts.keys() and all(
-            abs(amounts[x] / total - fraction) < min(_ROUNDING, _RELATIVE_ROUNDING * fraction)
+            abs(float(amounts[x]) / total - fraction)
+            < min(_ROUNDING, _RELATIVE_ROUNDING * fraction)
             for x, fraction in own.items()
         )
 
