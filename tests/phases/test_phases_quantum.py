@@ -69,6 +69,7 @@ def paths_block(bench, state, number, n_steps, start, kind):
         "kinetic_eV": kT / 2 * shares[1:].sum() * noise,
         "square_forces_per_Da": kT / HBAR2 * (shares * squares).sum() * noise,
         "gaps_eV": phase.n_atoms * OFFSETS_EV + 1e-3 * correlated(generator, rows, 3),
+        "outside_share": 0.0,
         **{"change": "", "outside": "", "steps": n_steps * n_beads, "recorded_steps": n_steps},
     }
 

@@ -12,8 +12,11 @@ import ase.io
 import numpy as np
 import pytest
 
+from quorum_md import Diagram
 from quorum_md._model_notes import notes_in, targets_in
+from quorum_md.analysis._reports import as_json
 from quorum_md.cli import main
+from quorum_md.diagram._output.selection import collect_numbers
 from quorum_md.lammps.plugin import build
 from quorum_md.learning._inner import diagram_report
 from quorum_md.models import load_potential
@@ -50,6 +53,7 @@ LONG = ("phases_dft", "phases_dft_binary", "phases_dft_charges")
 FINISHED_WORK = ("output.extxyz", "[0-9]*.npz", "model.pt", "part-*.json", "series.dat")
 # a new folder of these means that stored work was not recognised
 FRESH_STARTS = ("phases/former-*", "phases/search/dft-*")
+MOVED_PART = 0.3  # of its error: 0.3.0 corrected tie lines to DFT with other priors
 MOST_CHECKS = 8  # stored structures that a later release may compute again, to check its DFT
 
 
@@ -69,7 +73,8 @@ def results_in(content, place=""):
         yield place, {x: content[x] for x in ("mean", "sampling_error", "model_error", "verdict")}
     if isinstance(content, dict | list):
         for key, part in content.items() if isinstance(content, dict) else enumerate(content):
-            yield from results_in(part, f"{place}/{key}")
+            if key != "compositions":  # no stored release has them
+                yield from results_in(part, f"{place}/{key}")
 
 
 def results_of(command):
@@ -180,7 +185,24 @@ def test_a_folder_gives_the_results_of_its_release(stored):
         assert found[name].get("verdict") == result.get("verdict"), name
         for key in result.keys() - {"verdict"}:
             now, before = (np.array(x[key], float) for x in (found[name], result))
-            np.testing.assert_allclose(now, before, 1e-5, 1e-9 if COMMANDS[kind][1] else 1e-5)
+            margin = 1e-9 if COMMANDS[kind][1] else 1e-5
+            if "/tie_lines" in name and "dft/" in name and not name.endswith("/of_model"):
+                margin = MOVED_PART * result["sampling_error"]
+            np.testing.assert_allclose(now, before, 1e-5, margin, err_msg=name)
+    if COMMANDS[kind][0] == PHASES[0]:
+        check_saved_diagram()
+
+
+def check_saved_diagram():
+    """The diagram in out.json has the results beside it, by itself."""
+    diagram = Diagram.load("out.json")
+    of_model = diagram.without("dft") if "dft" in diagram.corrections else diagram
+    written = dict(results_in(json.loads(Path("out.json").read_text())))
+    loaded = dict(results_in(as_json(collect_numbers(of_model._equilibria))))
+    assert loaded.keys() == {name for name in written if "dft" not in name}
+    for name, result in loaded.items():
+        for key, value in result.items():
+            assert value == pytest.approx(written[name][key], rel=1e-5), name
 
 
 @pytest.mark.slow

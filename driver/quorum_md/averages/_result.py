@@ -24,9 +24,9 @@ from .._unit_symbols import same_unit, unit_product
 from ..arrays import Array
 from ..checks import nearest
 from ..errors import QuorumError
+from ._model_error import spread, upper_bound
 from ._origin import Origin, check_same_committee, joined_origin, other_potentials
 from ._rounding import rounded
-from .expansion import spread, upper_bound
 from .verdict import worst
 
 _MOST_BEND = 0.3  # second over first order of a formula, within one sampling error

@@ -368,7 +368,9 @@ def _add_tune(parser: Parser, add: Add) -> None:
     """
     parser.usage = "quorum tune MODEL SOURCE [SOURCE ...] --target TARGET -o OUT.pt [options]"
     add("model", metavar="MODEL", help="committee of `quorum fit`, or one of this package")
-    sources = "finished with MODEL: a LAMMPS log, an i-PI input, a record, or a phases.toml"
+    sources = (
+        "finished with MODEL: a LAMMPS log, an i-PI input, a record, a phases.toml or its JSON"
+    )
     add("sources", nargs="+", metavar="SOURCE", help=sources)
     wanted = "a value that the model is to have; repeatable"
     add("--target", type=TEXT, action="append", required=True, metavar="TARGET", help=wanted)

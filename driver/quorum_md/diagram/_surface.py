@@ -116,6 +116,7 @@ def fit_surface(
     values: Array,
     widths: Callable[..., Array],
     rates: Sequence[Sequence[float]],
+    add_margin: Callable[..., Sequence[float]] = lambda *best: [CAUTION * rate for rate in best],
 ) -> Fit:
     """Fit a surface, with the prior that has the largest evidence.
 
@@ -125,6 +126,7 @@ def fit_surface(
         values: the data (m,) or (m, K), divided by their errors.
         widths: gives the expected sizes (p,) of the coefficients for some rates.
         rates: the values to try for each argument of `widths`.
+        add_margin: widens the best of these, since few data tend to suggest too narrow a prior.
     """
     n_columns = values.size // len(values)
 
@@ -142,7 +144,7 @@ def fit_surface(
         return float(cost), Fit(surface, residuals, (data_rows**2).sum(axis=1))
 
     best = min(itertools.product(*rates), key=lambda chosen: solve(chosen)[0])
-    return solve([CAUTION * rate for rate in best])[1]
+    return solve(add_margin(*best))[1]
 
 
 def fit_values(states: Array, values: Array, variances: Array) -> Surface:

@@ -11,80 +11,30 @@ from __future__ import annotations
 import math
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 from ase import Atoms
-from ase.calculators.calculator import Calculator, PropertyNotImplementedError, all_changes
-from ase.data import atomic_numbers, chemical_symbols
+from ase.calculators.calculator import Calculator
+from ase.data import chemical_symbols
 
 from .. import former
-from ..arrays import VOIGT, Array, Integers
+from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
-from ._alarm import DynamicsWatch, alarm_of
+from ._ase_calculator import QuorumCalculator as QuorumCalculator
 from ._data_range import DataRange
 from ._ewald import NEUTRAL_E, check_boundaries
-
-# Models that come with the package: data/<name>.pt
-DATA = Path(__file__).resolve().parent.parent / "data"
-
-
-@dataclass(frozen=True)
-class Prediction:
-    """Energies and gradients of one structure of N atoms, for a committee of K members.
-
-    Attributes:
-        energy_eV: energy that drives the dynamics: the mean of the members, or U of a weighted
-            baseline
-        member_energies_eV: (K,) energies of the members
-        forces_eV_A: (N, 3) exact gradient −∂energy/∂positions; None unless requested
-        virial_eV: (3, 3) −∂energy/∂strain, symmetric; stress (ASE's sign) is −virial/volume
-        member_forces_eV_A: (K, N, 3) forces of the members; None unless requested
-        member_virials_eV: (K, 3, 3) virials of the members; None unless requested
-        atom_energies_eV: (N,) energies of the atoms; None if the model does not give them
-        atom_member_energies_eV: (N, K) energies of the atoms by each member, likewise. Of members
-            from all weights these are the heads, which do not add up to their energies.
-        baseline_energy_eV: V_b of a weighted baseline, else None
-        mixing: w of a weighted baseline, else None
-    """
-
-    energy_eV: float
-    member_energies_eV: Array
-    forces_eV_A: Array | None = None
-    virial_eV: Array | None = None
-    member_forces_eV_A: Array | None = None
-    member_virials_eV: Array | None = None
-    atom_energies_eV: Array | None = None
-    atom_member_energies_eV: Array | None = None
-    baseline_energy_eV: float | None = None
-    mixing: float | None = None
-
-    @property
-    def spread_eV(self) -> float:
-        """Standard deviation of the member energies (ddof = 1); its relative error is 1/√(2(K−1)).
-
-        It is NaN for a single model, which has no model error.
-        """
-        if len(self.member_energies_eV) < 2:
-            return float("nan")
-        energies_eV = np.asarray(self.member_energies_eV)  # np.std is four times slower
-        deviations_eV = energies_eV - energies_eV.sum() / len(energies_eV)
-        return math.sqrt(deviations_eV @ deviations_eV / (len(energies_eV) - 1))
-
-
-def find_model(path: str | Path) -> Path:
-    """Find a model file: ``path`` itself, or the model of this name that comes with the package."""
-    file = Path(path)
-    if file.is_file():
-        return file
-    shipped = DATA / f"{file.name}.pt"
-    if str(path) == file.name and shipped.is_file():
-        return shipped
-    names = ", ".join(sorted(p.stem for p in DATA.glob("*.pt")))
-    raise QuorumError(f"{path}: no such model file; give a .pt file or a shipped model ({names})")
+from ._prediction import Evaluation as Evaluation
+from ._prediction import Prediction as Prediction
+from ._shipped import DATA as DATA
+from ._shipped import find_model as find_model
+from ._weighted_baseline import WeightedBaseline as WeightedBaseline
+from ._weighted_baseline import composition_offsets as composition_offsets
+from ._weighted_baseline import offsets_table as offsets_table
+from ._weighted_baseline import parse_offsets as parse_offsets
 
 
 def check_gpu(device: str) -> None:
@@ -124,33 +74,6 @@ def check_cell(atoms: Atoms, where: str) -> None:
             f"{where}: periodic directions {letters}, but the cell is flat or shorter than "
             "0.5 Å along them; set the cell in Å, or pbc to false"
         )
-
-
-@dataclass(frozen=True)
-class Evaluation:
-    """Energies of S structures in M columns, and gradients of their linear combinations."""
-
-    energies_eV: Array  # (S, M)
-    atom_energies_eV: list[Array] | None  # for each structure (n, M) energies of its atoms
-    # Takes factors (S, M), and returns forces (N, 3) and virials (3, 3) of Σ_m factor · column m
-    # for each structure. It works only if the evaluation was made with gradients.
-    gradient: Callable[[Array], tuple[list[Array], list[Array]]]
-
-    def _with_shared(self, parts: Sequence[tuple[Array, Array, Array]]) -> Evaluation:
-        """Add a term to all columns: for each structure its energies (n,), forces and virial."""
-        energies, forces, virials = zip(*parts, strict=True)
-
-        def gradient(cotangents: Array) -> tuple[list[Array], list[Array]]:
-            factors = cotangents.sum(axis=1)
-            of_forces, of_virials = (
-                [x + factor * term for x, factor, term in zip(own, factors, terms, strict=True)]
-                for own, terms in zip(self.gradient(cotangents), (forces, virials), strict=True)
-            )
-            return of_forces, of_virials
-
-        both = zip(self.atom_energies_eV or [], energies, strict=True)
-        tables = [table + term[:, None] for table, term in both]
-        return Evaluation(np.array([table.sum(axis=0) for table in tables]), tables, gradient)
 
 
 class Potential(ABC):
@@ -369,193 +292,6 @@ class Potential(ABC):
     def calculator(self, outside: str = "warn", members: bool = True) -> Calculator:
         """This potential as an ASE calculator; `QuorumCalculator` explains the options."""
         return QuorumCalculator(self, outside=outside, members=members)
-
-
-class QuorumCalculator(Calculator):
-    """A committee as an ASE calculator.
-
-    ``energy`` and ``free_energy`` (equal, in eV), ``forces`` (N, 3) in eV/Å, ``stress`` (6,) in
-    eV/Å³ and ``energies`` (N,) belong to the potential that drives the dynamics.
-    ``results["energy_ensemble"]`` (K,) has the energies of the members, and
-    ``results["energy_uncertainty"]`` their standard deviation, except for a single model. Both are
-    also put into ``atoms.info``, so that extxyz files keep them. With ``members=False`` they are
-    computed only by ``get_property("energy_ensemble", atoms)``, which saves time if the members
-    differ in all weights.
-
-    The keyword *outside* says what happens when dynamics leaves the data of the built-in potential:
-    "warn" once (the default); "stop", which writes the frame to ``outside-STEP.extxyz`` and raises
-    QuorumError; or "ignore".
-    """
-
-    implemented_properties = [
-        "energy",
-        "free_energy",
-        "forces",
-        "stress",
-        "energies",
-        "energy_ensemble",
-    ]
-
-    def __init__(self, potential: Potential, **kwargs: Any):
-        self._always_members = kwargs.pop("members", True)
-        outside = kwargs.pop("outside", "warn")  # all other keywords are ASE's
-        super().__init__(**kwargs)
-        self.results: dict[str, Any] = {}
-        self.potential = potential
-        alarm = alarm_of(potential.name, potential._data_range, outside)
-        self._watch = alarm and DynamicsWatch(alarm)
-
-    def check_state(self, atoms: Atoms, tol: float = 1e-15) -> list[str]:
-        """Changes of the atoms since the last calculation.
-
-        ASE's own comparison, with a tolerance, takes longer than the model in small cells.
-        """
-        known = self.atoms
-        if known is None or len(known) != len(atoms) or tol > 1e-15 or self.ignored_changes:
-            return super().check_state(atoms, tol)
-        old, new = ({**x.arrays, "cell": x.cell.array, "pbc": x.pbc} for x in (known, atoms))
-        return [
-            name
-            for name in all_changes
-            if (name in old) != (name in new)
-            or (name in old and old[name].tobytes() != new[name].tobytes())
-        ]
-
-    def calculate(
-        self,
-        atoms: Atoms | None = None,
-        properties: Sequence[str] = ("energy",),
-        system_changes: Sequence[str] = all_changes,
-    ) -> None:
-        """Compute energies and, if requested, forces, with the stress of a periodic cell."""
-        super().calculate(atoms, properties, system_changes)
-        structure = atoms if atoms is not None else self.atoms
-        assert structure is not None
-        gradients = "forces" in properties or "stress" in properties
-        stress = all(structure.pbc) and self.potential.has_virial
-        if "stress" in properties and not stress:
-            name = self.potential.name
-            raise PropertyNotImplementedError(f"{name} gives no stress, or not all pbc are true")
-        has_members = self._always_members or "energy_ensemble" in properties
-        (result,) = self.potential.evaluate(
-            structure, forces=gradients, virial=gradients and stress, member_energies=has_members
-        )
-        members: dict[str, Any] = {"energy_ensemble": result.member_energies_eV}
-        if len(result.member_energies_eV) > 1:
-            members["energy_uncertainty"] = result.spread_eV
-        if not has_members:
-            for name in members:  # those of an earlier step
-                structure.info.pop(name, None)
-            members = {}
-        structure.info.update(members)
-        energy_eV = result.energy_eV
-        known: dict[str, Any] = {} if system_changes else self.results
-        self.results = {**known, "energy": energy_eV, "free_energy": energy_eV, **members}
-        if result.atom_energies_eV is not None:
-            self.results["energies"] = result.atom_energies_eV
-        if gradients:
-            self.results["forces"] = result.forces_eV_A
-        if result.virial_eV is not None:
-            virial_eV = 0.5 * (result.virial_eV + result.virial_eV.T)
-            self.results["stress"] = -virial_eV.ravel()[VOIGT] / structure.get_volume()
-        if self._watch:
-            self._watch(structure, result.atom_member_energies_eV)
-
-
-@dataclass(frozen=True)
-class WeightedBaseline:
-    """Baseline potential that takes over where the members of a committee disagree.
-
-    The dynamics is driven by U = V_b + w (V̄ − V_b) with w = σ_b² / (σ_b² + s²). V_b is the energy
-    of the baseline. V̄ and s² (ddof = 1) are mean and variance of the K calibrated member energies.
-    The baseline is the last of K + 1 columns.
-
-    Attributes:
-        sigma_eV: σ_b, expected error of the baseline in the total energy of the simulated system
-        correction: whether the committee predicts V − V_b in place of V
-
-    Source: G. Imbalzano et al., J. Chem. Phys. 154, 074102 (2021), doi:10.1063/5.0036522.
-    """
-
-    sigma_eV: float
-    correction: bool = False
-
-    def __post_init__(self) -> None:
-        if not (np.isfinite(self.sigma_eV) and self.sigma_eV > 0):
-            raise QuorumError(f"baseline error {self.sigma_eV} eV; expected a positive number")
-
-    @property
-    def baseline_in_member(self) -> float:
-        """∂(member energy)/∂(baseline column): 1 if members are corrections to it."""
-        return 1.0 if self.correction else 0.0
-
-    def members(self, columns: Array) -> Array:
-        """(…, K) energies of the members, from columns (…, K + 1)."""
-        return columns[..., :-1] + self.baseline_in_member * columns[..., -1:]
-
-    def drive(self, columns: Array) -> tuple[Array, Array, Array]:
-        """Energy that drives the dynamics, from columns (…, K + 1).
-
-        A committee with one member has no spread: w is 1, and U is the energy of this member.
-
-        Returns:
-            U (…), its derivatives ∂U/∂column (…, K + 1), and w (…).
-        """
-        members, base = self.members(columns), columns[..., -1]
-        k, mean = members.shape[-1], members.mean(axis=-1)
-        deviations, freedom, sigma2 = members - mean[..., None], max(k - 1, 1), self.sigma_eV**2
-        w = sigma2 / (sigma2 + (deviations**2).sum(axis=-1) / freedom)
-        slope = 2 * (mean - base) * w**2 / (sigma2 * freedom)
-        # The derivative by the baseline is 1 − w. If members are corrections to it, it also shifts
-        # all of them, which does not change their deviations.
-        cotangents = np.empty(columns.shape)
-        cotangents[..., :-1] = w[..., None] / k - slope[..., None] * deviations
-        cotangents[..., -1] = 1 - w + self.baseline_in_member * w
-        return base + w * (mean - base), cotangents, w
-
-
-def composition_offsets(
-    compositions: Array, difference_eV: Array, species: tuple[str, ...]
-) -> dict[str, float]:
-    """Energy per atom of each element that aligns a baseline with a committee.
-
-    Without these offsets, V̄ − V_b is as large as the energies of the free atoms in DFT, and w
-    would mix in those instead of the interaction. They are found by least squares. A warning says
-    if the compositions do not determine them.
-
-    Args:
-        compositions: (S, len(species)) number of atoms of each element in S structures
-        difference_eV: (S,) mean of the committee minus the baseline
-    """
-    solution, _, rank, _ = np.linalg.lstsq(compositions, difference_eV, rcond=None)
-    if rank < len(species):
-        warn(
-            f"offsets: the structures do not tell {' '.join(species)} apart, so that the offsets "
-            "hold at their compositions only; add others to align at any"
-        )
-    return dict(zip(species, solution.tolist(), strict=True))
-
-
-def parse_offsets(text: str, what: str = "offsets") -> dict[str, float]:
-    """Read numbers for elements, such as energies in eV per atom, from ``Nb=-9.1,Mo=-10.2``."""
-    offsets = {}
-    for part in filter(None, text.replace(" ", "").split(",")):
-        name, _, value = part.partition("=")
-        try:
-            offsets[name] = float(value)
-        except ValueError:
-            raise QuorumError(f"{what}: got {part!r}; expected SYMBOL=NUMBER, as Nb=-9.1") from None
-    return offsets
-
-
-def offsets_table(offsets: Mapping[str, float]) -> Array:
-    """(119,) offsets by atomic number; 0 for elements without one."""
-    table = np.zeros(119)
-    for symbol, value in offsets.items():
-        if symbol not in atomic_numbers:
-            raise QuorumError(f"offsets: {symbol!r} is not a chemical element")
-        table[atomic_numbers[symbol]] = value
-    return table
 
 
 # --- Fixed positions and changing elements (see `frozen`) -----------------------------------------

@@ -61,6 +61,7 @@ _SHARED_VOLUME_PART = 0.03
 _OWN_ENTROPY_K = 0.6
 _OWN_VOLUME_PART = 0.03
 _SLOPE_FACTORS = 1.0, 3.0, 10.0, 30.0  # on these, if cells at several states call for it
+_SLOPE_MARGIN = 2.0  # further factor in that case
 _NODE_KT = 0.1  # of what all phases share at one pressure, beyond any polynomial
 _ELECTRONIC_RIDGE = 0.01
 _UNLIKE_WEIGHT = 0.01  # of a melt in the correction of a crystal without cells, and vice versa
@@ -101,6 +102,11 @@ def measure_deficits(
             large = volume.apply(fit)[0] if axis == PRESSURE else cells.enthalpy_eV(place)
             deficits[k, axis] = large - small[k]
     return deficits, slopes[axes[0]] * deficits[:, axes[0]]
+
+
+def _add_margin(entropy_factor: float, volume_factor: float, curvature_kT: float) -> list[float]:
+    factors = [x * _SLOPE_MARGIN if x > 1 else x for x in (entropy_factor, volume_factor)]
+    return [*factors, CAUTION * curvature_kT]
 
 
 class _CorrectionFit:
@@ -188,12 +194,14 @@ class _CorrectionFit:
 
     @cached_property
     def fit(self) -> Fit:
-        tried = [*[np.divide(_SLOPE_FACTORS, CAUTION).tolist()] * 2, _CURVATURES_KT]
+        tried = _SLOPE_FACTORS, _SLOPE_FACTORS, _CURVATURES_KT
         rates = [
             x if degree else x[:1] for x, degree in zip(tried, self.basis.degrees, strict=True)
         ]
         scaled = self.values_eV / self.errors_eV
-        return fit_surface(self.basis, self.rows, scaled, self._compute_widths_eV, rates)
+        return fit_surface(
+            self.basis, self.rows, scaled, self._compute_widths_eV, rates, _add_margin
+        )
 
     def _compute_widths_eV(
         self, entropy_factor: float, volume_factor: float, curvature_kT: float
