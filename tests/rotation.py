@@ -33,7 +33,7 @@ LONGEST_FILES = """
     test_pin_run_ipi.py test_ipi_pressure.py test_ipi_oscillators.py
     test_pinned_mean.py test_averaged.py test_phases_quantum.py test_verify_examples.py
     test_verify.py test_swaps.py test_kernel.py test_fix_swap.py test_runs.py test_weights.py
-    test_potential_table.py
+    test_potential_table.py test_released_types.py
 """.split()
 
 
