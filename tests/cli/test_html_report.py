@@ -18,10 +18,12 @@ from test_view import CHROMIUM, QUIET
 import hangs
 from exact_transitions import ThreeSpins, isobar, log_of
 from ipi_like import harmonic_run, write_run
+from quorum_md import locate
 from quorum_md._report import papers
 from quorum_md._report.content import Page, Picture, Row, Sentence, Table
 from quorum_md._report.phases_from_dft import verified_phases_page
 from quorum_md._report.results import results_table
+from quorum_md._report.reweight import positions_page
 from quorum_md._report.template import html_of
 from quorum_md.averages._origin import Origin
 from quorum_md.averages._result import PlainResult
@@ -183,6 +185,16 @@ def test_reweight_names_the_method_that_was_used(tmp_path, option, words, other)
     assert_same(page.row("volume"), value, "mean", "sampling_error", "model_error")
     assert f"by {words}" in page.text["methods"] and other not in page.text["methods"]
     assert page.row("input.xml") == digest("input.xml")
+
+
+@pytest.mark.parametrize("has_committee", [True, False])
+def test_a_transition_that_is_not_found_does_not_deny_the_committee(has_committee):
+    model = ThreeSpins(n_sites=40, moves=4000)
+    runs = (model.with_members(4, 0.03, 0.03) if has_committee else model).runs(
+        isobar(930, 1060, 2), 100, 1
+    )
+    (table,) = positions_page([locate(runs, "q", 2.0)], runs).results
+    assert ("Without a committee" in table.explanation) != has_committee
 
 
 def test_a_located_transition_in_a_file_of_any_name():

@@ -81,7 +81,9 @@ def _results(folder: Folder) -> list[Table]:
             of_dft.append((title, dft.result()))
     return [
         dft_table("Results at the level of DFT", of_dft),
-        results_table("Results of the committee, not verified by DFT", of_committee),
+        results_table(
+            "Results of the committee, not verified by DFT", of_committee, has_committee=True
+        ),
     ]
 
 
@@ -167,4 +169,7 @@ def _rounds(folder: Folder) -> list[Table]:
         for k, entry in rounds
         for x, _, _ in folder.rounds.compared(entry)
     ]
-    return [Table("Fits", head, rows, text), results_table("Values of each committee", values)]
+    return [
+        Table("Fits", head, rows, text),
+        results_table("Values of each committee", values, has_committee=True),
+    ]

@@ -77,7 +77,7 @@ def positions_page(transitions: Sequence[Transition], runs: Sequence[Run]) -> Pa
     text = "The overlap is the share of exchanges between two states that would be accepted."
     return Page(
         f"A transition in {observables}",
-        [results_table("Transitions", titled)],
+        [results_table("Transitions", titled, has_committee=runs[0].energies_eV.shape[1] > 1)],
         methods,
         pictures=[
             Picture(
