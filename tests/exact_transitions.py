@@ -249,6 +249,15 @@ class Ising(Model):
         return sweep
 
 
+def two_phases(model, of_cold, of_hot, n_frames, seed=0):
+    """Runs that begin in the cold phase at some states, and then in the hot phase at others."""
+    runs = []
+    for k, (start_K, states) in enumerate([(500.0, of_cold), (3000.0, of_hot)]):
+        start = start_K, states[0][1]
+        runs += model.runs([start, *states], n_frames, 2 * seed + k, discard=0.1)[1:]
+    return runs
+
+
 def log_of(runs):
     """The text of a LAMMPS log that has these runs one after another."""
     parts, first = [], 0

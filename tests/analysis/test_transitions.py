@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from scipy.optimize import brentq
 
-from exact_transitions import K_EV, Ising, ThreeSpins, TwoStateLiquid, isobar, isotherm
+from exact_transitions import K_EV, Ising, ThreeSpins, TwoStateLiquid, isobar, isotherm, two_phases
 from quorum_md import QuorumError, Result, locate
 from quorum_md._reasons import Kind
 from quorum_md.averages._passes import exchange_drift, expected_acceptance, passes
@@ -228,14 +228,25 @@ def test_a_staircase_that_hardly_passes():
 
 
 def test_phases_that_never_change_behind_a_large_bath():
-    """The enthalpy passes all the time, and the states overlap. Only the comparison of each run
+    """The enthalpy vibrates widely, and the states overlap. Only the comparison of each run
     with the others shows that the peak is where the runs were started anew, not the true one."""
     model = TwoStateLiquid(20000, coupling=6.0, n_sites=30, moves=40)
     states = isobar(1100, 1140, 4)
     cold = model.runs([(500.0, None), *states[:2]], 4000, 0)[1:]
     hot = model.runs([(3000.0, None), *states[2:]], 4000, 1)[1:]
     found = locate([*cold, *hot], *HEAT)
-    assert found.mean > 1080 and min(found.passes) > 20 and Kind.HYSTERESIS in kinds(found)
+    assert found.mean > 1080 and found.passes == (0, 0)
+    assert (found.verdict, kinds(found)) == ("invalid", {Kind.HYSTERESIS})
+
+
+@pytest.mark.parametrize("feature", [HEAT, CROSSING, ("pe", "steepest"), ("q", 2.0)])
+def test_heating_and_cooling_in_two_phases_points_to_free_energies(feature):
+    states = isobar(850, 1200, 6)
+    model = TwoStateLiquid(600, coupling=9.0, n_sites=30)
+    found = locate(two_phases(model, states[:-1], states[1:], 300), *feature)
+    assert (found.verdict, kinds(found)) == ("invalid", {Kind.HYSTERESIS})
+    assert found.passes in (None, (0, 0)) and not found.next_states
+    assert "`quorum phases`" in found.reasons[0]
 
 
 def test_what_speaks_against_a_run_speaks_against_the_transition(smooth):

@@ -88,6 +88,10 @@ def main(which, n_seeds="20", first="0"):
         z = np.array([(x.mean - exact) / x.sampling_error for x in found])
         verdicts, known = [x.verdict for x in found], z[np.isfinite(z)]
         kinds = Counter(kind for x in found for kind in {*x.reason_kinds})
+        kinds["clear hysteresis"] = sum(
+            ("hysteresis", "invalid") in [(y.kind, y.level) for y in x.reason_details]
+            for x in found
+        )
         of_all = f"{known.mean():5.2f} {np.sqrt(np.mean(known**2)):5.2f}" if len(known) else "–"
         print(row(name, verdicts, z), "", of_all, dict(kinds), flush=True)
         every_verdict, every_z = every_verdict + verdicts, [*every_z, *z]

@@ -31,7 +31,8 @@ from ..runs._conditions import Trait
 from ..runs._dielectric import CONSTANT, TENSOR, column_of, sources_in, without_crystal
 from ..runs._fluctuations import fluctuation_named
 from ..runs._ipi_masses import masses_beside
-from ..runs.pool import pooled, pooled_order
+from ..runs._overlaps import Group
+from ..runs.pool import _choose_group, _pool_group, pooled_order
 from ..runs.run import Observable, Run
 from ..tables import Column, PathLike
 from ._control_variates import ControlVariates
@@ -67,7 +68,6 @@ class TrajectoryObservables:
         self._faults: dict[str, str] = {}  # by observable, see `Observable.fault`
         self.runs: list[Run] = []  # with what their trajectories show
         self.controls: ControlVariates | None = None
-        self._n_frames = sum(len(run.steps) for run in runs)
         self._with_sources: dict[str, list[tuple[Run, tuple[str, ...]]]] = {}  # runs with notes
         plain = [name for name in names if not fluctuation_named(name)]
         self._series: dict[str, list[tuple[Run, Series]]] = {name: [] for name in plain}
@@ -140,18 +140,23 @@ class TrajectoryObservables:
         return name in self._series or name in self._with_sources
 
     def pooled(
-        self, name: str, temperature_K: float | None = None, pressure_bar: float | None = None
+        self,
+        name: str,
+        temperature_K: float | None = None,
+        pressure_bar: float | None = None,
+        _group: Group | None = None,
     ) -> tuple[Run, Observable]:
-        """One observable, and the frames of all runs in which it is known; see `pool.pooled`."""
+        """One observable, and the frames of the runs in which it is known; see `pool.pooled`."""
         state = temperature_K, pressure_bar
+        group = _group or _choose_group(self.runs, *state)  # by all rows, also without positions
         if name in self._with_sources:
-            return self._change(*_dielectric(name, self._with_sources[name], *state))
+            return self._change(*_dielectric(name, self._with_sources[name], group, *state))
         parts = self._series[name]
         runs = [run for run, _ in parts]
         # the weights depend on the frames only
-        key = *state, b"|".join(run.steps.tobytes() for run in runs)
+        key = *state, b"|".join(runs[k].steps.tobytes() for k in group.numbers)
         if key not in self._pooled:
-            self._pooled[key] = pooled(runs, *state)
+            self._pooled[key] = _pool_group(runs, group, *state)
         recipe = RECIPES.get(name.partition(":")[0])
         if recipe in MOVING and (self._pooled[key].carried or runs[0].exchange):
             raise QuorumError(
@@ -163,7 +168,7 @@ class TrajectoryObservables:
                 f"{name}: follows atoms in time, which no weights carry from one pressure to "
                 "another; give --each pressure in place of --at-pressure"
             )
-        ordered = [parts[k][1] for k in pooled_order(runs)]
+        ordered = [parts[k][1] for k in pooled_order(runs) if k in group.numbers]
         values = np.concatenate([series.values for series in ordered])
         notes = [f"{name}: {note}" for note in _merged([series.notes for series in ordered])]
         if runs[0].energies_eV.shape[1] == 1:  # there are no members to differ
@@ -171,8 +176,9 @@ class TrajectoryObservables:
         own = [note for series in ordered for note in full_sentences(series, series.notes)]
         doubts = {note.kind: note for note in own if isinstance(note, Reason)}
         details = [f"{name}: {note}" for note in own if isinstance(note, Reason | Detail)]
-        if len(values) < self._n_frames and recipe not in MOVING:
-            notes.append(f"{name}: {len(values)} of {self._n_frames} frames have positions")
+        n_frames = sum(len(self.runs[k].steps) for k in group.numbers)
+        if len(values) < n_frames and recipe not in MOVING:
+            notes.append(f"{name}: {len(values)} of {n_frames} frames have positions")
         unit = "" if ordered[0].unit == "1" else ordered[0].unit
         committee, axes = ordered[0].committee, ordered[0].axes
         fault = self._faults.get(name, "")
@@ -317,17 +323,18 @@ def _with_columns(
 def _dielectric(
     name: str,
     parts: Sequence[tuple[Run, tuple[str, ...]]],
+    group: Group,
     temperature_K: float | None,
     pressure_bar: float | None,
 ) -> tuple[Run, Observable]:
     """A dielectric constant in the pooled runs that `_with_columns` gave."""
-    notes = dict.fromkeys(note for _, own in parts for note in own)
-    if len(parts) > 1 and OF_IONS in notes:
+    notes = dict.fromkeys(note for k in group.numbers for note in parts[k][1])
+    if len(group.numbers) > 1 and OF_IONS in notes:
         raise QuorumError(
             f"{name}: the dipole of ions has another constant in each run; add crystal=FILE "
             "with the unit cell, or average the runs one by one"
         )
-    frames = pooled([run for run, _ in parts], temperature_K, pressure_bar)
+    frames = _pool_group([run for run, _ in parts], group, temperature_K, pressure_bar)
     if OF_IONS in notes:
         frames = replace(frames, _traits=frames._traits | {Trait.IONS})
     observable = frames.observable(name)

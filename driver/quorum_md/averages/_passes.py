@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from itertools import pairwise
-from typing import NamedTuple
 
 import numpy as np
 
@@ -23,7 +23,19 @@ def expected_acceptance(lower: Array, upper: Array) -> float:
     return min(1.0, 2 * float(n_reversed) / (len(lower) * len(upper)))
 
 
-def passes(order: Array, weights: Array, pool: FrameWeights) -> tuple[int, int] | None:
+def overlap_of(first: Array, second: Array) -> float:
+    """`expected_acceptance` for a quantity in two runs, whichever has the larger values.
+
+    It is 1 for a quantity that has the same constant value in both.
+    """
+    if first.min() == first.max() == second.min() == second.max():
+        return 1.0
+    return min(expected_acceptance(first, second), expected_acceptance(second, first))
+
+
+def passes(
+    order: Array, weights: Array, pool: FrameWeights, stuck: Iterable[int] = ()
+) -> tuple[int, int] | None:
     """How often runs and replicas went from low values of a quantity to high ones, and back.
 
     A side begins at the typical deviation from the mean towards it: at 1.25 σ of a Gaussian, and in
@@ -32,6 +44,8 @@ def passes(order: Array, weights: Array, pool: FrameWeights) -> tuple[int, int] 
     Args:
         order: (n,) the quantity.
         weights: (n,) weights of the frames at the transition; their sum is 1.
+        stuck: numbers of runs that stay in one phase. They reach both sides only by vibrations,
+            which are not counted.
 
     Returns:
         None if the replicas of an exchange are not known.
@@ -41,6 +55,9 @@ def passes(order: Array, weights: Array, pool: FrameWeights) -> tuple[int, int] 
     for sign in (-1, 1):
         own = np.maximum(sign * deviations, 0.0)
         sides += sign * (own * (weights @ own) > (1 - 1e-9) * (weights @ own**2))
+    of_runs = np.split(sides, np.cumsum(pool.lengths)[:-1])
+    for k in stuck:
+        of_runs[k][:] = 0
     paths: list[Integers] = []
     for runs, exchange in pool.sources():
         if exchange is None:
@@ -53,31 +70,23 @@ def passes(order: Array, weights: Array, pool: FrameWeights) -> tuple[int, int] 
     return int((changes > 0).sum()), int((changes < 0).sum())
 
 
-class Outlier(NamedTuple):
-    """The run whose average differs most from what all runs together give at its state."""
+def misfits(values: Array, pool: FrameWeights) -> Array:
+    """(runs,) standard errors between each run's average of a quantity (n,) and that of the pool.
 
-    run: int = 0
-    sigmas: float = 0.0  # the difference over the sampling error of the run
-
-
-def outlier(values: Array, weights: Array, pool: FrameWeights) -> Outlier:
-    """Compare each plain run that bears on a transition with the pool, by a quantity (n,).
-
-    A run that stays in a phase beyond the transition lacks frames that its neighbours predict.
-    `weights` (n,) are those at the transition.
+    A run that stays in a phase beyond the transition lacks frames that its neighbours predict at
+    its state. States of a replica exchange get 0.
     """
-    ends = np.cumsum([0, *pool.lengths])
     exchanged = {k for exchange in pool.exchanges for k in exchange.runs}
-    values, worst = values - values[0], Outlier()
-    for k, (start, end) in enumerate(pairwise(ends)):
-        if k in exchanged or weights[start:end].sum() < 0.02:
+    values = values - values[0]
+    sigmas = np.zeros(len(pool.lengths))
+    for k, (start, end) in enumerate(pairwise(np.cumsum([0, *pool.lengths]))):
+        if k in exchanged:
             continue
         state = np.searchsorted(np.cumsum(pool.counts), start, side="right")
         change = abs(values[start:end].mean() - pool.states[:, state] @ values)
         error = float(np.sqrt(variance_of_mean(values[start:end])))
-        if error and change / error > worst.sigmas:
-            worst = Outlier(k, float(change / error))
-    return worst
+        sigmas[k] = change / error if error else 0.0
+    return sigmas
 
 
 def exchange_drift(order: Array, weights: Array, pool: FrameWeights) -> float:

@@ -59,7 +59,7 @@ def fluctuation_doubt(growth: float, error: float) -> str:
     return Reason(
         Kind.WRONG_ENSEMBLE,
         f"energies grow {growth:.2g} times as much with temperature as they fluctuate, expected 1",
-        "take a canonical thermostat, and discard more of the start",
+        "take a canonical thermostat, and discard more of the start, or pool each phase alone",
     )
 
 

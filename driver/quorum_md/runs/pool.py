@@ -6,13 +6,12 @@ Runs at several temperatures or pressures are combined by MBAR (Shirts & Chodera
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import pairwise
 
 import numpy as np
 
-from .._reasons import full_sentences
+from .._reasons import Kind, Reason, full_sentences
 from ..arrays import Array
 from ..averages import ensemble
 from ..averages.canonical import fluctuation_doubt, growth_ratio
@@ -23,6 +22,7 @@ from ..units import _BAR_GPA, EV_A3_BAR, thermal_energy_eV
 from ._bias_changes import doubt_of_change
 from ._bias_energy import StatedBias, paired, taken_off
 from ._conditions import Trait
+from ._overlaps import Group, OverlapGraph, state_in_words, state_of
 from ._relaxation import Relaxation, of_pool, of_states
 from .run import Run, exchanges_of_runs, positive_temperature, volumes_A3
 
@@ -84,18 +84,59 @@ def pooled(
     All runs must be at constant volume, or all at constant pressure. The default temperature and
     pressure are the first run's. Raises `QuorumError` for path integrals, for biased runs among
     several, and for different systems or potentials.
+
+    If runs at several states fall into groups without overlap, such as a crystal and its melt, the
+    result has only the frames of the group nearest to the wanted state, and a note on the others.
     """
+    group = _choose_group(runs, temperature_K, pressure_bar)
+    return _pool_group(runs, group, temperature_K, pressure_bar)
+
+
+def _target(
+    first: Run, temperature_K: float | None, pressure_bar: float | None
+) -> tuple[float, float | None]:
+    """The wanted temperature in K and pressure in bar; by default those of the first run."""
+    target_K = first.temperature_K if temperature_K is None else positive_temperature(temperature_K)
+    if pressure_bar is None:
+        return target_K, first.pressure_bar
+    _check_pressure(first)
+    return target_K, float(pressure_bar)
+
+
+def _choose_group(
+    runs: Sequence[Run], temperature_K: float | None, pressure_bar: float | None
+) -> Group:
+    """Choose the runs that `pooled` uses at a state."""
+    if len({*map(state_of, runs)}) == 1:  # such as arrangements of an alloy, which weigh the same
+        return Group(range(len(runs)))
+    target_K, target_bar = _target(runs[0], temperature_K, pressure_bar)
+    _check_pool(runs, {run.temperature_K for run in runs} == {target_K})
+    return OverlapGraph(runs).group_at((target_K, target_bar or 0.0))
+
+
+def _pool_group(
+    runs: Sequence[Run], group: Group, temperature_K: float | None, pressure_bar: float | None
+) -> Run:
+    """Pool a group among some runs, with its notes and doubts."""
+    frames = _pool_all(
+        [runs[k] for k in group.numbers], *_target(runs[0], temperature_K, pressure_bar)
+    )
+    if not group.notes:
+        return frames
+    return replace(
+        frames, notes=(*frames.notes, *group.notes), doubts=(*group.doubts, *frames.doubts)
+    )
+
+
+def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> Run:
+    """Pool runs at a `target` temperature in K and a pressure, whether they overlap or not."""
     first = runs[0]
-    target = first.temperature_K if temperature_K is None else positive_temperature(temperature_K)
-    if pressure_bar is not None:
-        _check_pressure(first)
-    target_bar = first.pressure_bar if pressure_bar is None else float(pressure_bar)
     if len(runs) == 1 and (target, target_bar) == (first.temperature_K, first.pressure_bar):
         return first
     one_state = {run.temperature_K for run in runs} == {target}
     _check_pool(runs, one_state)
     runs = [runs[k] for k in pooled_order(runs)]
-    states = sorted({_state(run) for run in runs})
+    states = sorted({state_of(run) for run in runs})
     lengths = [len(run.steps) for run in runs]
     driving, constant_volume = _driving(runs), first.pressure_bar is None
     volume = np.zeros(1) if constant_volume else np.concatenate([volumes_A3(run) for run in runs])
@@ -104,16 +145,10 @@ def pooled(
     def enthalpy(pressure_bar: float) -> Array:
         return driving + pressure_bar / EV_A3_BAR * volume
 
-    doubts, starts = (
-        [doubt for run in runs for doubt in full_sentences(run, run.doubts)],
-        np.cumsum(lengths)[:-1],
-    )
-    is_free = not biases and not first.biases
-    for k, (cold, hot) in enumerate(pairwise(map(_state, runs))):
-        if is_free and cold[0] < hot[0] and cold[1] == hot[1]:  # two temperatures, one pressure
-            parts = np.split(enthalpy(cold[1]), starts)
-            growth = growth_ratio(parts[k], parts[k + 1], runs[k].kT_eV, runs[k + 1].kT_eV)
-            doubts.append(fluctuation_doubt(*growth))
+    doubts = [doubt for run in runs for doubt in full_sentences(run, run.doubts)]
+    starts = np.cumsum(lengths)[:-1]
+    if len(states) > 1 and not biases and not first.biases:
+        doubts += _check_links(runs)
     if len(states) == 1 and not biases:
         ((kelvin, own_bar),) = states
         weights = ensemble.temperature_weights(
@@ -131,7 +166,7 @@ def pooled(
         bias = np.concatenate(biases) if biases else 0.0
         reduced = [(enthalpy(p) + bias) / thermal_energy_eV(T) for T, p in states]
         target_u = enthalpy(wanted[1]) / thermal_energy_eV(target)
-        counts = [sum(len(run.steps) for run in runs if _state(run) == state) for state in states]
+        counts = [sum(len(run.steps) for run in runs if state_of(run) == state) for state in states]
         weights = replace(ensemble.mbar_weights(reduced, counts, target_u), lengths=tuple(lengths))
     if first.weights is not None and not biases:  # a single run, with a bias removed
         weights = replace(weights, values=weights.values * first.weights.values)
@@ -162,15 +197,34 @@ def pooled(
     )
 
 
+def _check_links(runs: Sequence[Run]) -> Iterator[str]:
+    """Find reasons against overlapping runs that differ by more, or less, than their states do."""
+    graph = OverlapGraph(runs)
+    for a, b in graph.links:
+        if state_of(runs[a]) == state_of(runs[b]):
+            continue
+        lower, upper = graph.reduced_differences(a, b)
+        growth, error = growth_ratio(lower, upper, 1.0, np.inf)  # the expected slope is 1
+        doubt = fluctuation_doubt(growth, error)
+        if doubt and runs[a].pressure_bar != runs[b].pressure_bar:
+            doubt = Reason(
+                Kind.WRONG_ENSEMBLE,
+                f"the runs at {state_in_words(runs[a])} and at {state_in_words(runs[b])} differ "
+                f"{growth:.2g} times as much as their fluctuations predict, expected 1",
+                "check the barostat, and discard more of the start, or pool each phase alone",
+            )
+        yield doubt
+
+
 def _relaxation_of(runs: Sequence[Run], weights: Sequence[float]) -> Relaxation | None:
     """The relaxation of the states that carry the weight, from the weight of each run."""
-    totals = dict.fromkeys(map(_state, runs), 0.0)
+    totals = dict.fromkeys(map(state_of, runs), 0.0)
     for run, weight in zip(runs, weights, strict=True):
-        totals[_state(run)] += weight
+        totals[state_of(run)] += weight
     kelvins, bars = {x[0] for x in totals}, {x[1] for x in totals}
     states = []
     for (kelvin, bar), weight in totals.items():
-        parts = [x._relaxation for x in runs if x._relaxation and _state(x) == (kelvin, bar)]
+        parts = [x._relaxation for x in runs if x._relaxation and state_of(x) == (kelvin, bar)]
         if parts and weight >= _CARRIES * max(totals.values()):
             words = [f"{kelvin:g} K"] * (len(kelvins) > 1)
             words += [f"{bar * _BAR_GPA:g} GPa"] * (len(bars) > 1)
@@ -180,7 +234,7 @@ def _relaxation_of(runs: Sequence[Run], weights: Sequence[float]) -> Relaxation 
 
 def _advice_on_weights(runs: Sequence[Run], target_K: float, target_bar: float | None) -> str:
     """Advice for weights that leave too few frames at a state; "" if all runs are at it."""
-    kelvins, bars = {_state(run)[0] for run in runs}, {_state(run)[1] for run in runs}
+    kelvins, bars = {state_of(run)[0] for run in runs}, {state_of(run)[1] for run in runs}
 
     def span(values: set[float], factor: float, unit: str) -> str:
         ends = dict.fromkeys(f"{factor * x:g}" for x in (min(values), max(values)))
@@ -228,11 +282,7 @@ def _with_named_departures(run: Run) -> Run:
 
 def pooled_order(runs: Sequence[Run]) -> list[int]:
     """Order of the runs in `pooled`: by temperature and pressure."""
-    return sorted(range(len(runs)), key=lambda k: (_state(runs[k]), k))
-
-
-def _state(run: Run) -> tuple[float, float]:
-    return run.temperature_K, run.pressure_bar or 0.0
+    return sorted(range(len(runs)), key=lambda k: (state_of(runs[k]), k))
 
 
 def check_models(runs: Sequence[Run]) -> None:

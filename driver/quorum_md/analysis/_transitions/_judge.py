@@ -15,10 +15,14 @@ from ...averages.expansion import spread, upper_bound
 from ...averages.reweighting import Reweighted
 from ...averages.verdict import DRIFT, INDEPENDENT_DOUBTFUL, Evidence, Order, _expansion
 from ...runs._curve import PooledCurve
+from ...runs._overlaps import OverlapGraph
 from ._search import Finding
 
 PASSES, _FEWEST_PASSES = 20, 3  # in each direction, for "ok" and for "doubtful"
 _HYSTERESIS = 3.5  # errors between one run and the pool
+_CLEAR_HYSTERESIS = 10.0  # the same for "invalid", if passes are few too
+_BEARS = 0.02  # least weight at the transition of a run that is tested for hysteresis
+_USE_PHASES = "find this transition from free energies, with `quorum phases`"
 # Reasons against the average at the transition that say nothing about its position. A member may
 # move a sharp transition by more than its width, and the overlap of states has a test of its own.
 _OF_AVERAGE_ONLY = Kind.HIGHER_ORDERS, Kind.UNRESOLVED_ORDER, Kind.FEW_WEIGHTED_FRAMES
@@ -45,7 +49,9 @@ def judge_sampling(
     # a plain run passes most often at the transition itself
     more = around if pool.exchanges else [found.near(root.x)]
     advice = "run longer at {}" if pool.exchanges else "add a long run at {}"
-    counts = _passes.passes(curve.order, weights, pool)
+    quantities = curve.order, curve.scanned.conjugate(curve.frames)
+    misfits = np.max([_passes.misfits(x, pool) for x in quantities], axis=0)
+    counts = _passes.passes(curve.order, weights, pool, np.flatnonzero(misfits > _HYSTERESIS))
     if counts is None:
         fact = "the files do not say which replica is in each state, so passes are not counted"
         found.doubt(Kind.FEW_PASSES, fact, "give the record of `quorum remd`, or an i-PI input")
@@ -62,21 +68,36 @@ def judge_sampling(
             f"(limit {INDEPENDENT_DOUBTFUL:.0f})"
         )
         found.doubt(Kind.SHORT_RUN, fact, "run longer at {}", around)
-    quantities = curve.order, curve.scanned.conjugate(curve.frames)
-    run, sigmas = max((_passes.outlier(x, weights, pool) for x in quantities), key=lambda x: x[1])
+    shares = np.add.reduceat(weights, np.cumsum([0, *pool.lengths[:-1]]))
+    misfits = np.where(shares < _BEARS, 0.0, misfits)
+    run = int(misfits.argmax())
+    sigmas = misfits[run]
     if sigmas > _HYSTERESIS:
         x = curve.scanned.of(found.scan.stretches[found.stretch].runs[run])
         fact = (
             f"a run at {found.listed([x])} is {sigmas:.1f} standard errors from what all runs "
             f"give there (limit {_HYSTERESIS:g}), as if it stayed in the phase that it began in"
         )
-        found.doubt(Kind.HYSTERESIS, fact, "run longer at {}", sorted({x, *around}))
+        if sigmas > _CLEAR_HYSTERESIS and min(counts or [0]) < PASSES:
+            found.doubt(Kind.HYSTERESIS, fact, _USE_PHASES, level="invalid")
+        else:
+            found.doubt(Kind.HYSTERESIS, fact, "run longer at {}", sorted({x, *around}))
     if (drift := _passes.exchange_drift(curve.order, weights, pool)) > DRIFT:
         fact = f"the replicas still drift there, by {drift:.1f} times the error of this change"
         found.doubt(Kind.DRIFT, fact, "discard more of the start, or run longer at {}", around)
     if not found.next_states and any(x.kind in CURED_BY_LENGTH for x in found.reasons):
         found.next_states += around
     return counts
+
+
+def judge_phases(found: Finding) -> None:
+    """Add a reason if runs at one state do not overlap, beside the root or where none was found."""
+    scan = found.scan
+    places = [*map(scan.scanned.of, OverlapGraph(scan.runs).states_with_two_phases())]
+    near = scan.states if np.isnan(found.x) else found.states_around(found.x)
+    if any(x in near for x in places):
+        fact = f"runs at the same state stay in different phases, at {found.listed(places)}"
+        found.doubt(Kind.HYSTERESIS, fact, _USE_PHASES, level="invalid")
 
 
 def members_at(found: Finding, root: Root, curve: PooledCurve, average: Reweighted) -> Members:

@@ -24,7 +24,7 @@ from ...tables import PathLike
 from .._per import Per
 from .._sections import as_runs, files_by_run, notes_on, trajectory_of_each
 from .._trajectories import TrajectoryFiles
-from ._judge import Members, judge_sampling, members_at
+from ._judge import Members, judge_phases, judge_sampling, members_at
 from ._report import Transition
 from ._scan import Scan, only_part, scanned_in
 from ._search import Feature, search
@@ -129,7 +129,10 @@ def _transition(scan: Scan, name: str, part: str | int | None, feature: Feature)
         members = members_at(found, root, curve, average)
     else:  # a run that left the data of its model may be the cause
         found.reasons += [*filter(None, (reason_of(x.departures, x.steps) for x in scan.runs))][:1]
+    judge_phases(found)
     overruling = [reason for reason in found.reasons if reason.kind in _OF_RUNS]
+    if not overruling and not min(passes or [0]):  # the advice to run longer would mislead
+        overruling = [x for x in found.reasons if (x.kind, x.level) == (Kind.HYSTERESIS, "invalid")]
     reasons: list[str] = [*dict.fromkeys(overruling or found.reasons)]
     label = _label(curve, part)
     title = f"{feature.words} of {label}"

@@ -11,12 +11,13 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from ...arrays import Array
-from ...averages._passes import expected_acceptance
+from ...averages._passes import overlap_of
 from ...averages.ensemble import reference_energies
 from ...checks import nearest
 from ...errors import QuorumError
 from ...runs._curve import PRESSURE, TEMPERATURE, PooledCurve, Scanned
-from ...runs.pool import _check_pool, pooled, pooled_order
+from ...runs._overlaps import Group
+from ...runs.pool import _check_pool, _pool_group, pooled_order
 from ...runs.run import Observable, Run
 from .._per import Per
 from .._sections import observables_of
@@ -74,7 +75,7 @@ class Scan:
             np.concatenate([self.scanned.conjugate(self.runs[k]) for k in np.where(places == x)[0]])
             for x in self.states
         ]
-        self.overlaps = np.array([expected_acceptance(*pair) for pair in pairwise(conjugates)])
+        self.overlaps = np.array([overlap_of(*pair) for pair in pairwise(conjugates)])
         cuts = np.flatnonzero(self.overlaps < LEAST_OVERLAP)
         self.gaps = [self._gap(k, *conjugates[k : k + 2]) for k in cuts.tolist()]
         self.stretches = []
@@ -107,10 +108,11 @@ class Scan:
         """An observable with the frames of a stretch, weighted for a temperature or pressure."""
         kelvin, pressure_bar = self.scanned.state(x, self.runs[0])
         pressure_bar = pressure_bar if self.scanned is PRESSURE else None
+        group = Group(range(len(stretch.runs)))  # two phases at a state are judged as hysteresis
         if stretch.along is not None and name in stretch.along:
-            chosen = [stretch.along.pooled(name, kelvin, pressure_bar)]
+            chosen = [stretch.along.pooled(name, kelvin, pressure_bar, group)]
         else:
-            frames = pooled(stretch.runs, kelvin, pressure_bar)
+            frames = _pool_group(stretch.runs, group, kelvin, pressure_bar)
             chosen = observables_of(frames, None, kelvin, [name], self._units)
         if len(chosen) > 1:
             raise QuorumError(
