@@ -165,6 +165,7 @@ extern "C" void lammpsplugin_init(void *lmp, void *handle, void *regfunc)
       {"quorum/swap", "fix quorum/swap: trials that exchange or change the types of atoms"},
       {"quorum/seeds", "fix quorum/seeds: the random numbers that fix quorum/swap has used"},
       {"quorum/charges", "fix quorum/charges: adds the energy of kspace_style to the members"},
+      {"quorum/hmc", "fix quorum/hmc: restores the members after a rejected move of fix hmc"},
       {"quorum/bias", "fix quorum/bias: biases on order parameters, from PLUMED's input"}};
   for (const auto &[name, info] : fixes) {
     plugin.name = name;

@@ -173,3 +173,18 @@ def test_a_run_that_would_be_wrong_is_refused_with_its_cure(model, tmp_path):
     run_one_by_one(folders)
     for folder, (_, _, words) in zip(folders, cases, strict=True):
         assert_refused(folder, [words])
+
+
+def test_members_keep_the_energy_of_kspace_when_a_command_evaluates_again(model, tmp_path):
+    commands = [
+        "group one id 1\nfix n one numdiff 2 0.01",
+        "compute b all born/matrix numdiff 1e-3 virial\nfix a all ave/time 2 1 2 c_b[1]",
+        "timestep 0.004\nfix h all hmc 2 1 600",
+    ]
+    start = system(tmp_path, salt((1, 1, 1)), f"quorum {model}")
+    start = start.replace("read_data", "atom_modify map yes\nread_data")
+    start += f"{KSPACE}\n{OUTPUT.format(tag='x')}undump d\nfix i all nve\nthermo 2\n"
+    tables = run_lammps("".join(f"{start}{x}\nrun 4\n" for x in commands), tmp_path).tables()
+    for command, table in zip(commands, tables, strict=True):
+        members = [x for name, x in table.items() if name.startswith("c_members")]
+        np.testing.assert_allclose(np.mean(members, axis=0), table["PotEng"], err_msg=command)

@@ -220,9 +220,16 @@ double Charges::kspace_energy(double scale) const
   return force->kspace->energy * scale / kspace_scale();
 }
 
+std::vector<PairQuorum *> LAMMPS_NS::quorum_styles(Force &force)
+{
+  std::vector<PairQuorum *> styles;
+  if (!force.pair) return styles;
+  for (auto *part : parts_of_pair(force))
+    if (auto *pair = dynamic_cast<PairQuorum *>(part)) styles.push_back(pair);
+  return styles;
+}
+
 void FixCharges::pre_reverse(int, int)
 {
-  if (!force->pair) return;
-  for (auto *part : parts_of_pair(*force))
-    if (auto *pair = dynamic_cast<PairQuorum *>(part)) pair->take_kspace_energy();
+  for (auto *pair : quorum_styles(*force)) pair->take_kspace_energy();
 }

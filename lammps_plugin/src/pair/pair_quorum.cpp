@@ -97,16 +97,16 @@ static std::array<double, 2> against_first(const double *row, int n)
           (squares[0] + squares[1]) + (squares[2] + squares[3])};
 }
 
-// Writes LAMMPS's energies: of the members, of the driving potential, and per atom with its spread.
-void PairQuorum::take_rows(const std::vector<double> &rows_eV, const quorum::Drive &drive)
+// Writes LAMMPS's energies of the driving potential, in all and per atom, and the spread per atom.
+void PairQuorum::take_rows(const std::vector<double> &rows_eV, const quorum::Drive &drive,
+                           bool with_spread)
 {
   const int n_columns = facts_.n_columns;
   const bool per_atom = model_->info().energies_per_atom;
   if (eflag_atom && !per_atom)
     error->all(FLERR, "pair_style quorum: {} gives no energies per atom; leave out pe/atom",
                options_.file);
-  std::fill(spread_.begin(), spread_.end(), per_atom ? 0.0 : std::nan(""));
-  for (int m = 0; m < nextra; m++) pvector[m] = unit_ * totals_eV_[m];
+  if (with_spread) std::fill(spread_.begin(), spread_.end(), per_atom ? 0.0 : std::nan(""));
   for (size_t c = 0; c < rows_eV.size() / size_t(n_columns); c++) {
     const double *row = rows_eV.data() + c * size_t(n_columns);
     auto [sum, squares] = against_first(row, n_members_);
@@ -118,7 +118,8 @@ void PairQuorum::take_rows(const std::vector<double> &rows_eV, const quorum::Dri
     if (!per_atom) continue;
     const int i = layout_.atom[c];
     if (eflag_atom) eatom[i] += energy;
-    if (n_members_ > 1) spread_[i] = std::abs(unit_) * std::sqrt(squares / (n_members_ - 1));
+    if (with_spread && n_members_ > 1)
+      spread_[i] = std::abs(unit_) * std::sqrt(squares / (n_members_ - 1));
   }
 }
 
@@ -277,7 +278,8 @@ void PairQuorum::compute(int eflag, int vflag)
   // models refuse systems without atoms: an empty rank only takes part in what all ranks do
   const bool empty = layout_.cluster.n_centers == 0 && !model_->info().whole_system;
   const std::string who = "pair_style quorum: " + options_.file + ": ";
-  const bool deviation = deviation_ && deviation_->is_due(update->ntimestep);
+  const bool perturbed = is_perturbed();
+  const bool deviation = !perturbed && deviation_ && deviation_->is_due(update->ntimestep);
   const std::vector<double> none;
   const std::vector<double> *rows_eV = &none;
   totals_eV_.assign(facts_.n_columns, 0.0);
@@ -296,12 +298,13 @@ void PairQuorum::compute(int eflag, int vflag)
     drive = quorum::weighted_baseline(totals, model_->info().sigma_eV);
     together([&] { if (!empty) take_gradient(model_->gradient(drive.cotangents, deviation)); }, who);
   }
-  take_rows(*rows_eV, drive);
-  if (charges_) {
-    const double energy = charges_->add(*this, numbers_, scale());
-    for (int m = 0; m < nextra; m++) pvector[m] += energy;
-    kspace_energy_ = 0.0;
-  }
+  take_rows(*rows_eV, drive, !perturbed);
+  double coulomb_energy = charges_ ? charges_->add(*this, numbers_, scale()) : 0.0;
+  if (perturbed) return;
+  // fix numdiff ends with the atoms of the step again, after fix quorum/charges has had its turn
+  if (!charges_ || modify->get_fix_by_style("^numdiff").empty()) kspace_energy_ = 0.0;
+  if (comm->me == 0) coulomb_energy += kspace_energy_;
+  for (int m = 0; m < nextra; m++) pvector[m] = unit_ * totals_eV_[m] + coulomb_energy;
   if (deviation) write_deviation();
   if (model_->info().has_remainders) add_remainders(direct, empty);
   if (lookout_ && lookout_->is_due() && unit_ != 0.0)
@@ -310,14 +313,27 @@ void PairQuorum::compute(int eflag, int vflag)
     utils::logmesg(lmp, "  {} takes {:.3g} ms per step\n", options_.file, 1e3 * model_->info().seconds);
 }
 
+// True if a compute calls the style with a strained cell or another factor, after the forces of the
+// step. The members and the spread then stay those of the step, as LAMMPS's own energy does.
+bool PairQuorum::is_perturbed() const
+{
+  for (const auto *compute : modify->get_compute_list())
+    if (compute->invoked_vector == update->ntimestep)
+      for (const char *style : {"born/matrix", "fep", "fep/ta"})
+        if (std::strcmp(compute->style, style) == 0) return true;
+  return false;
+}
+
 // True if a compute pair may read the members at this step. Monte Carlo fixes, for one, ask for the
 // energy at many other steps. A minimisation does not know its last step in advance.
 bool PairQuorum::are_members_due() const
 {
   if (!eflag_global || input->variable->find("quorum_no_members") >= 0) return false;
   const auto step = update->ntimestep;
-  const bool is_certain = update->whichflag != 1 || update->setupflag || step == update->laststep ||
+  bool is_certain = update->whichflag != 1 || update->setupflag || step == update->laststep ||
       step == output->next;
+  // a rejected move may return to this state at a later step
+  for (const auto *fix : modify->get_fix_by_style("^hmc")) is_certain |= step % fix->nevery == 0;
   for (auto *compute : modify->get_compute_by_style("^pair$"))
     if (is_certain || compute->matchstep(step)) return true;
   return false;

@@ -75,11 +75,12 @@ class PairQuorum : public Pair {
   void build_layout(bool direct);
   const std::vector<double> &summed(const std::vector<double> &rows_eV);
   const std::vector<double> &evaluate_lists();
-  void take_rows(const std::vector<double> &rows_eV, const quorum::Drive &drive);
+  void take_rows(const std::vector<double> &rows_eV, const quorum::Drive &drive, bool with_spread);
   void take_virial(const quorum::Tensor &virial);
   template <class... Edges> void take_atom_virials(const Edges &...edges);
   void take_gradient(const quorum::Gradient &gradient);
   void write_deviation();
+  bool is_perturbed() const;
   bool are_members_due() const;
   void add_remainders(bool direct, bool empty);
 
@@ -112,5 +113,8 @@ class PairQuorum : public Pair {
   double coulomb_cutoff_A_ = 0.0;         // value of the keyword coulomb; 0 without it
   double kspace_energy_ = 0.0;            // that the members hold on the first rank
 };
+
+// The pair style if it is quorum, or such parts of a hybrid.
+std::vector<PairQuorum *> quorum_styles(Force &force);
 
 }    // namespace LAMMPS_NS

@@ -10,6 +10,7 @@
 #include "fix.h"
 #include "force.h"
 #include "memory.h"
+#include "pair/fix_hmc_members.h"
 #include "pair/model_file.h"
 #include "pair/python_model.h"
 #include "pair/spare_model.h"
@@ -199,6 +200,9 @@ void PairQuorum::load()
     utils::logmesg(lmp, "  {} (SHA-256 {}) runs in {}\n", options_.file, sha256, info.evaluator);
   if (comm->me == 0 && !info.member_scale.empty())
     utils::logmesg(lmp, "  quorum: a member whose deviation is scaled by {}\n", info.member_scale);
+  if (comm->me == 0 && n_members_ > 1)
+    utils::logmesg(lmp, "  quorum: kind of members: {}\n",
+                   info.has_remainders ? "from all weights" : "models or heads");
 
   lookout_.reset();
   if (info.built_in_cutoff_A > 0.0 && outside_ != "ignore")
@@ -361,6 +365,7 @@ void PairQuorum::init_style()
   model_->use_elements(number_of_type_);
   check_masses();
   init_charges();
+  FixHmcMembers::renew(*modify);
   check_computes();
   renew_fixes();
   const bool alone = comm->nprocs == 1;
