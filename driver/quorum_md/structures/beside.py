@@ -23,7 +23,6 @@ from .foreign import _types_and_masses, types_of_data
 
 _NAMES = re.compile(r"(log|in|input)\b.*|.*\.(log|in|inp|lmp|lammps|lmps)(\.gz|\.xz|\.bz2)?")
 _HEAD_CHARACTERS = 1 << 20  # part of a log that is read: its commands are at the start
-_MOST_FILES = 50
 _SETS_MASSES = re.compile(r"(m?eam|adp|eim|bop)\b")  # pair styles, from their files
 _Commands = Sequence[Sequence[str]]
 
@@ -55,14 +54,13 @@ def _masses_beside(dump: str) -> Masses:
 def _beside(dump: str, _: int) -> tuple[DumpFacts, Masses]:
     path, facts, masses = Path(dump), [], list[Masses]()
     files = sorted(file for file in path.parent.iterdir() if _NAMES.fullmatch(file.name))
-    for file in files[:_MOST_FILES]:
+    for file in files:
         if file.is_file() and file != path:
-            try:
-                with open_text(file, "a log or script of LAMMPS") as text:
-                    head = text.read(_HEAD_CHARACTERS)
-            except QuorumError:  # another kind of file
+            status = file.stat()
+            writers = _find_dump_commands(file.absolute(), (status.st_mtime_ns, status.st_size))
+            if not any(_writes(words, path.name) for words in writers):
                 continue
-            commands = [words_of(command) for _, command in commands_of(head)]
+            commands = [words_of(command) for _, command in commands_of(_read_head(file))]
             if dumps := [words for words in commands if _writes(words, path.name)]:
                 groups = {words[2 if words[0] == "dump" else 1] for words in dumps}
                 units = dict(words[:2] for words in commands if len(words) > 1).get("units")
@@ -84,6 +82,21 @@ def _beside(dump: str, _: int) -> tuple[DumpFacts, Masses]:
     most = max(masses, key=lambda each: len(each.of_types), default=Masses())
     agree = all(each.of_types.items() <= most.of_types.items() for each in masses)
     return agreed, most if agree else Masses()
+
+
+def _read_head(file: Path) -> str:
+    """The start of a log or script; empty for another kind of file."""
+    with suppress(QuorumError), open_text(file, "a log or script of LAMMPS") as text:
+        return text.read(_HEAD_CHARACTERS)
+    return ""
+
+
+@lru_cache(maxsize=4096)  # valid until the file changes
+def _find_dump_commands(file: Path, _: tuple[int, int]) -> list[list[str]]:
+    """The commands of a file that may write a dump. Its other lines are not parsed, for speed."""
+    lines = re.sub(r"&[ \t\r]*\n", " ", _read_head(file)).split("\n")
+    commands = (text for line in lines if "dump" in line for _, text in commands_of(line))
+    return [*map(words_of, commands)]
 
 
 def _writes(words: list[str], name: str) -> bool:
