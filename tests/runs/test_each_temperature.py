@@ -44,7 +44,7 @@ def test_each_temperature_has_its_average(tmp_path, monkeypatch, capsys):
     for run in runs:
         alone = load_run(log, temperature_K=run.temperature_K)
         np.testing.assert_array_equal(run.energies_eV, alone.energies_eV)
-        assert "left out: run 1 (5 rows), differ" in run.notes[0]
+        assert "left out: run 1 (5 rows), no molecular dynamics" in run.notes[0]
     what = ["--each", "temperature", "--observable", "heat_capacity", "--observable", "pe"]
     assert main(["reweight", log, *what, "--json", "all.json", "--record", "all.h5"]) == 0
     lines = capsys.readouterr().out.splitlines()

@@ -26,6 +26,7 @@ from ..errors import QuorumError, QuorumWarning, few, warn
 from ..files import with_digests, write_atomically
 from ..mpi import _n_started
 from ..order_parameters import find_kernel, open_variables
+from ..runs._member_kind import ALL_WEIGHTS, STATEMENT
 from ..runs.ipi_files import MOVING_CELL
 from . import BIAS_FILE, PES_FILE, patches
 from ._lookout import Lookout, spare_members
@@ -278,6 +279,8 @@ class SamplingRun:
             if models:
                 names = {model.potential.digest: model.model for model in models}
                 output.out.write(f"# {with_digests(names)}\n")
+            if any(model.potential._has_remainders for model in models):
+                output.out.write(f"# {STATEMENT}{ALL_WEIGHTS}\n")
         lines = [part.after_binding(simulation) for part in self.parts]
         options = copy_options(self._text)
         options += state_line("models", self._digests) if self._digests else ""

@@ -23,6 +23,7 @@ from ..errors import QuorumError
 from ..files import with_digests
 from ..models import load_potential
 from ..models.potential import Potential
+from ..runs._member_kind import ALL_WEIGHTS, STATEMENT
 from ..units import LAMMPS_UNITS
 from .replica import check_masses
 
@@ -87,6 +88,8 @@ def attach(
     if digest := getattr(potential, "digest", ""):  # as pair_style quorum does, for readers of logs
         name = re.sub(r"[^\w./-]", "_", potential.name, flags=re.ASCII)
         lmp.command(f'print "  {with_digests({digest: name})}"')
+    if potential._has_remainders:
+        lmp.command(f'print "  {STATEMENT}{ALL_WEIGHTS}"')
     lmp.command(f"fix {fix} all external pf/callback 1 1")
     lmp.command(f"fix_modify {fix} energy yes virial yes")
     lmp.fix_external_set_vector_length(fix, potential.n_members)

@@ -115,7 +115,8 @@ def taken_off(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
 def _unconfirmed(run: Run, stated: StatedBias, sources: list[Bias]) -> tuple[Run, StatedBias]:
     """Take off a bias that is one of `sources` or a part of one, but equals no column of a run."""
     if len(sources) != 1:
-        if held := [bias for bias in run.biases if bias.in_energies]:
+        held = [bias for bias in run.biases if bias.in_energies and bias.column]
+        if held:
             raise QuorumError(
                 f"--bias {stated.name}: {run.roles.driving} holds the energies of "
                 f"{', '.join(bias.name for bias in held)}; give the column of one, {held[0].column}"
@@ -287,7 +288,7 @@ def _report(run: Run, bias: Bias) -> _Report | None:
 def _rest_of_energy(run: Run, bias: Bias) -> _Report | None:
     """The part of LAMMPS's potential energy that no style explains, if one bias is in it."""
     names = [name for name in ("PotEng", "E_pair", "E_mol") if run.table.has(name)]
-    held = [other for other in run.biases if other.in_energies]
+    held = [other for other in run.biases if other.in_energies and other.column]
     if names[:2] != ["PotEng", "E_pair"] or held != [bias]:
         return None
     total_eV, *parts_eV = map(run.table.energy_eV, names)

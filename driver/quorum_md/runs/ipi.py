@@ -8,6 +8,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 
 import numpy as np
@@ -22,6 +23,7 @@ from ..units import HARTREE_EV, ipi_unit
 from . import _departures, ipi_files
 from ._assembly import assemble
 from ._ipi_masses import masses_of_input
+from ._member_kind import ALL_WEIGHTS, STATEMENT, restore_mark
 from .ipi_files import Force, IpiInput, IpiSystem
 from .pool import interleaved
 from .run import ALLOWED_KT, REPLICA, Bias, ColumnRoles, Run, positive_temperature, rms
@@ -202,6 +204,8 @@ def _read(
             )
         rows, frames = tables.match_steps((table.path, steps), (paths[0], at))
         table, steps, energies_eV = table.take(rows), steps[rows], tables.taken(energies_eV, frames)
+        if _states_linear_members(table.files[0]):
+            energies_eV = restore_mark(energies_eV, _LAST_DIGIT_EV)
     else:
         energies_eV = table.energy_eV(DRIVING)[:, None]
     tables.check_finite(paths[0] if paths else table.path, steps, energies_eV)
@@ -228,6 +232,12 @@ def _read(
         departures=_departures.of_ipi_properties(table.path, _place_of_step(table)),
     )
     return _with_reference(run, reference, own.forces)
+
+
+def _states_linear_members(path: str) -> bool:
+    """True if the header of a properties file says that the members are from all weights."""
+    header = takewhile(lambda line: line.lstrip().startswith("#"), tables.text_lines(path, "i-PI"))
+    return any(STATEMENT + ALL_WEIGHTS in line for line in header)
 
 
 def _place_of_step(table: Table) -> int:
@@ -334,6 +344,7 @@ def _files(
 
 # rounding: 9 printed digits, i-PI's eV (9e-8 off CODATA), and models in single precision
 _RELATIVE_DIGITS = 3e-7
+_LAST_DIGIT_EV = 1e-8 * HARTREE_EV  # of extras
 
 
 def _with_reference(run: Run, wanted: str | int | None, forces: Sequence[Force]) -> Run:

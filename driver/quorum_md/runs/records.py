@@ -32,6 +32,7 @@ from ..tables import Column, PathLike, Table
 from ._assembly import assemble
 from ._conditions import Trait
 from ._departures import Departure
+from ._stages import Stages
 from .lammps.script import ALIASES
 from .run import Bias, ColumnRoles, Run
 
@@ -43,7 +44,7 @@ VERSION = 1
 # fields of `ColumnRoles` that are stored as lists
 _LISTED_ROLES = (
     "positions with_driving with_members no_observable momenta forces energies pressures "
-    "accumulated _displacements _accepted_swaps _point_dipoles _wandering"
+    "accumulated _displacements _accepted_swaps _point_dipoles _wandering _inherited"
 )
 
 
@@ -128,6 +129,8 @@ def _write(group: h5py.Group, run: Run) -> None:
     group.attrs["timestep_fs"] = np.nan if run.timestep_fs is None else run.timestep_fs
     if run.damping_time_fs is not None:
         group.attrs["damping_time_fs"] = run.damping_time_fs
+    if run._stages.stages:
+        group.attrs["stages"] = run._stages.as_json()
     if run._n_held:
         group.attrs["n_held"] = run._n_held
     group.attrs["traits"] = sorted(trait.value for trait in run._traits)
@@ -221,6 +224,7 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
         exchange=str(attributes.get("exchange", "")),
         damped=bool(attributes.get("damped", False)),
         damping_time_fs=float(attributes.get("damping_time_fs", 0.0)) or None,
+        _stages=Stages.from_json(attributes.get("stages", "{}")),
         _traits=frozenset(traits),
         _n_held=float(attributes.get("n_held", 0.0)),
         doubts=tuple(restored(x, level, kind).but(advice=cure) for kind, x, cure, level in doubts),

@@ -41,6 +41,7 @@ from ._conditions import Trait, broken_conditions, conduction
 from ._departures import Departure, reason_of
 from ._fluctuations import MODULI, Fluctuation, converted, fluctuation_named
 from ._relaxation import Relaxation
+from ._stages import Stages
 
 if TYPE_CHECKING:
     from ..observables import Axis
@@ -106,6 +107,7 @@ class ColumnRoles:
     _accepted_swaps: tuple[str, ...] = ()  # running counts
     _point_dipoles: tuple[str, ...] = ()  # dipoles that have each charge on its atom
     _wandering: tuple[str, ...] = ()  # columns that may drift without harm to other averages
+    _inherited: tuple[str, ...] = ()  # columns that have their roles from what they are made of
 
 
 @dataclass(frozen=True)
@@ -164,6 +166,7 @@ class Run(PlainText):
     # finds the masses of its atoms, which takes further files and is seldom needed
     _masses: Callable[[], Masses] | None = field(default=None, compare=False)
     _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
+    _stages: Stages = field(default_factory=Stages)  # of a log that repeats its steps
 
     def __post_init__(self, _sentences: Sentences = ()) -> None:
         super().__post_init__(_sentences)
@@ -359,8 +362,10 @@ class Run(PlainText):
         """Columns to average by default: those that fluctuate, without copies of the energy."""
         roles = self.roles
         counters = tuple(column.name for column in self.table.columns if self._counts(column))
-        others = counters + roles.no_observable + roles.momenta + roles.forces
-        others += roles.with_driving + roles.with_members + roles.accumulated
+        others = roles.momenta + roles.forces + roles.with_driving + roles.with_members
+        others = tuple(name for name in others if name not in roles._inherited)  # the user's own
+        others += counters + roles.no_observable + roles.accumulated
+        others += roles.momenta if self.carried else ()
         others += tuple(name for name in roles._displacements if name.startswith(_FOR_VERDICT))
         if Trait.MODE_TEMPERATURES in self._traits:  # only one kinetic energy is right then
             others = (*(x for x in others if x != "kinetic_cv"), "kinetic_td", "spring")

@@ -16,8 +16,11 @@ from ...structures.beside import _masses_of
 from ...tables import Column, PathLike, Table, check_finite, match_steps
 from ...units import LAMMPS_UNITS, thermal_energy_eV
 from .._assembly import assemble
-from ..run import ALLOWED_KT, Bias, Run, positive_temperature
+from .._stages import Stages
+from ..run import ALLOWED_KT, Run, positive_temperature
+from ._biases import find_biases
 from ._damping import damping_time_fs, damps
+from ._dumps import find_stages
 from ._temper import at_one_temperature, exchanged_K
 from ._traits import roles_of, swap_trials, traits_of
 from .driving import with_driving_potential
@@ -178,20 +181,17 @@ def _run_in(
         departures=log.departures,
         first_step=int(log.steps[0]),
         _masses=partial(_masses_of, commands, Path(contents.paths[0]).absolute()),
+        _stages=Stages(() if exchange else find_stages(tables, log)),
     )
     run = with_driving_potential(run, reference, log, rerun=bool(committee))
     held = fixes_in_energy(log) if alone or run.energies_eV is not energies_eV else []
-    biases = [
-        Bias(fix.name, f"f_{k}" if fix.adds_energy else "", fix in held, " ".join(fix.args))
-        for k, fix in script.fixes.items()
-        if fix.is_bias and f"f_{k}" != script.members
-    ]
+    biases = find_biases(script, held)
     name = DRIVING if alone and run.reference_name == "mean" else run.reference_name
     doubts = _barostat_doubts(tables, run, script)
     if script.one_seed:
         doubts += (script.one_seed,)
     starts = tuple(int(x.column("Step")[0]) for x in tables if "Step" in x.names and len(x.values))
-    run = replace(run, reference_name=name, biases=tuple(biases), doubts=doubts, _starts=starts)
+    run = replace(run, reference_name=name, biases=biases, doubts=doubts, _starts=starts)
     return assemble(run, discard, log.returns)
 
 

@@ -9,6 +9,7 @@ from .._conditions import Trait
 from ..run import ColumnRoles
 from ._columns import accumulated, users_of
 from ._damping import shares_kicks
+from ._inherited import inherit_roles
 from .script import Script, number_of, vocabulary
 
 # place of the number of accepted moves in the vector of a fix
@@ -52,10 +53,10 @@ def roles_of(script: Script) -> ColumnRoles:
         if words[0] == "msd" and ("average", "yes") not in pairwise(words)
     ]
     return replace(
-        vocabulary(script),
+        inherit_roles(vocabulary(script), script),
         accumulated=accumulated(script),
         _displacements=tuple(displacements),
         _accepted_swaps=tuple(f"{name}[{_ACCEPTED[style]}]" for name, style in swaps.items()),
-        _point_dipoles=tuple(name for name, words in computes.items() if words[0] == "dipole"),
+        _point_dipoles=users_of({name for name, x in computes.items() if x[0] == "dipole"}, script),
         _wandering=users_of({*wandering, *swaps}, script),
     )

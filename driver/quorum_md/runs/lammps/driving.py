@@ -54,11 +54,46 @@ def with_driving_potential(
     run = replace(run, reference=energies.candidate, reference_name=str(energies.candidate))
     if not energies.column and energies.is_candidate(run, energies.potential_eV):
         return replace(run, checked=True)
-    return (
+    run = (
         _without_mean(run, energies)
         or _as_stated(run, energies)
         or _compared(_with_other_energies(run, energies), energies)
     )
+    if not rerun:
+        _refuse_members_of_trials(run, energies)
+    return run
+
+
+def _refuse_members_of_trials(run: Run, energies: _Energies) -> None:
+    """Raise `QuorumError` if a row may have the members of a rejected move or of a perturbation.
+
+    A plugin that states the kind of its members keeps those of the row's configuration. In a
+    hybrid, `compute fep` still leaves the perturbed scalar of `compute pair`.
+    """
+    script = energies.log.script
+    if not script.member_columns or energies.potential_eV is None:
+        return
+    is_kept = bool(script._member_kind) and not script.is_external(script.members)
+    is_part = bool(script.other_styles()) and not energies.whole
+    differs = not energies.is_candidate(run, energies.potential_eV)
+    causes = {}
+    for fix in script.fixes.values():
+        # in a hybrid, the difference passes for the energy of the other styles
+        if fix.style == "hmc" and not is_kept and (differs or is_part):
+            causes[fix.name] = "run with the present pair_style quorum (`quorum lammps build`)"
+    for name, (style, *_) in script.computes.items():
+        if (
+            style in ("fep", "fep/ta")
+            and differs
+            and not energies.whole
+            and (is_part or not is_kept)
+        ):
+            causes[f"compute {name} ({style})"] = "run without that compute"
+    for cause, advice in causes.items():
+        raise QuorumError(
+            f"{energies.log.path}: {cause} leaves the energies of its trials in the rows, expected "
+            f"members that belong to PotEng; use `quorum score` on the dump, or {advice}"
+        )
 
 
 class _Energies:

@@ -22,6 +22,7 @@ from ...files import read_digests
 from ...tables import NumberRows, PathLike, taken, text_blocks, text_lines, whole_numbers
 from .. import _departures
 from .._departures import Departure
+from .._member_kind import STATEMENT
 from ..run import most_common_stride
 from ._steps import counted_steps
 from .headings import Headings
@@ -41,7 +42,7 @@ from .script import (
 _COMMANDS = frozenset(
     "units clear read_restart write_restart displace_atoms velocity group pair_style pair_coeff "
     "fix unfix fix_modify compute uncompute thermo thermo_style thermo_modify variable timestep "
-    "reset_timestep log boundary".split()
+    "reset_timestep log boundary dump dump_modify undump shell".split()
 ).union(_SYSTEM, _FORCE_FIELD)
 # commands that write a table
 _RUNS = set("run minimize rerun temper temper/npt temper/grem neb neb/spin prd tad hyper".split())
@@ -75,6 +76,7 @@ class ThermoTable:
     returns: tuple[int, ...] = ()  # steps at which it resumes after a run with other settings
     departures: tuple[Departure, ...] = ()  # stretches outside the data of the model
     unread: str = ""  # the reason why it has no rows, with advice
+    _numbers: tuple[int, ...] = ()  # of the tables whose rows were joined in it
 
     def column(self, name: str) -> Array:
         """(n,) values of the first column with that name."""
@@ -243,6 +245,8 @@ class _Reader:
             self.commands.append(("LAMMPS",))
         elif _CHARGES in line:
             self.commands.append((_CHARGES,))
+        elif line.lstrip().startswith(STATEMENT):
+            self.commands.append((STATEMENT, line.partition(STATEMENT)[2].strip()))
         elif _SCALED in line:
             self.commands.append((_SCALED, line.split()[-1]))
         elif _departures.MARK in line:

@@ -13,6 +13,7 @@ import numpy as np
 
 from ...arrays import Array
 from ...errors import QuorumError, few
+from .._member_kind import ALL_WEIGHTS, restore_mark
 from ._columns import accumulates
 from .log import ThermoTable
 from .script import ACCELERATOR, Fix, Script, Words, number_of
@@ -98,6 +99,8 @@ def member_energies_eV(log: ThermoTable) -> Array:
         )
     energies: Array = np.take(log.values, [log.names.index(name) for name in names], axis=1)
     energies *= unit_eV
+    if log.script._member_kind == ALL_WEIGHTS:
+        return restore_mark(energies, max(last_digit_eV(log, name) for name in names))
     return energies
 
 
@@ -120,7 +123,11 @@ def _drives(table: ThermoTable, columns: Words) -> bool:
 
 def last_digit_eV(log: ThermoTable, name: str) -> float:
     """Size in eV of the last digit with which a column of energies was printed."""
-    return log.script.factors.energy_eV * _last_digit(log.column(name))
+    unit_eV = log.script.factors.energy_eV
+    if log.script.norm and log.n_atoms and name[:2] != "v_":  # it was printed per atom
+        printed = [float(f"{x / log.n_atoms:.15g}") for x in log.column(name)[:40]]
+        return unit_eV * log.n_atoms * _last_digit(np.array(printed))
+    return unit_eV * _last_digit(log.column(name))
 
 
 def _last_digit(values: Array) -> float:

@@ -14,6 +14,7 @@ from typing import Any
 from ..._reasons import Kind, Reason
 from ...tables import number
 from ...units import LAMMPS_UNITS, LammpsUnits
+from .._member_kind import STATEMENT
 from ..run import REPLICA, ColumnRoles
 
 Words = tuple[str, ...]  # an echoed command, without its comment, with variables filled in
@@ -70,6 +71,7 @@ POTENTIALS = {
     ),
     **dict.fromkeys("cmap external mdi/qm mdi/qmmm plumed quorum/bias".split(), True),
 }
+_HARD_WALL = "wall/reflect"
 # functions and keywords of variables whose value changes during a run
 _OF_TIME = re.compile(
     r"\b(changes|ramp|swiggle|cwiggle|vdisplace|stagger|logfreq|stride|step|elapsed|elaplong|time)\b"
@@ -130,14 +132,15 @@ class Fix:
     @property
     def adds_energy(self) -> bool:
         """True if the fix applies a potential and reports its energy."""
-        return self.style in POTENTIALS or self.style.startswith("wall/")
+        is_soft_wall = self.style.startswith("wall/") and self.style != _HARD_WALL
+        return self.style in POTENTIALS or is_soft_wall
 
     @property
     def is_bias(self) -> bool:
         """True if the fix applies a potential that is not part of a force field."""
         if self.style in ("quorum/swap", "atom/swap"):  # with chemical potentials
             return not {"sgc", "vcsgc", "mu"}.isdisjoint(self.args)
-        if self.style in ("spring/rg", "sgcmc"):  # these do not report their energy
+        if self.style in ("spring/rg", "sgcmc", _HARD_WALL):  # these do not report their energy
             return True
         return self.adds_energy and self.style not in ("cmap", "mdi/qm", "mdi/qmmm")
 
@@ -180,6 +183,7 @@ class Script:
     _member_scale: float = 1.0  # as in `quorum import --member --scale`
     _is_open: bool = False  # a direction is not periodic
     _n_types: int = 0  # of atoms, as far as create_box and mass show it
+    _member_kind: str = ""  # as the engine states it, see `_member_kind`
 
     @property
     def factors(self) -> LammpsUnits:
@@ -230,6 +234,14 @@ class Script:
             words += fix.args if fix.style in ("adapt", "adapt/fep") else ()
         return list(dict.fromkeys(word for word in words if word[:2] == "v_"))
 
+    def _expand(self, variable: str) -> str:
+        """The value or formula of a variable, followed by those of all variables that it uses."""
+        names = [variable]
+        for name in names:
+            used = re.findall(r"\bv_\w+", str(self.variables.get(name, "")))
+            names += [other for other in dict.fromkeys(used) if other not in names]
+        return " ".join(str(self.variables.get(name, "unknown")) for name in names)
+
     @property
     def one_seed(self) -> str:
         """A note if two fixes draw the same random numbers, which makes averages wrong; or ""."""
@@ -269,7 +281,7 @@ class Script:
         for name, words in followed.items():
             for word in dict.fromkeys(words):
                 value = self.variables.get(word)
-                if _OF_TIME.search(str(value)):
+                if _OF_TIME.search(self._expand(word)):
                     problems.append(f"{name} follows {word} ({value})")
                 elif name == "the potential" and not isinstance(value, float):
                     problems.append(f"{name} follows {word}: add {word} to thermo_style")
@@ -309,11 +321,13 @@ def another_process(s: Script) -> Script:
 def after(s: Script, words: Words, seen_table: bool) -> Script:
     """Settings after one command. Changes of the system count only after the first table."""
     if words[0] == "LAMMPS":
-        return replace(another_process(s), models={}, _member_scale=1.0)
+        return replace(another_process(s), models={}, _member_scale=1.0, _member_kind="")
     if words[0] == MODEL:
         return replace(s, models={**s.models, words[1]: words[2]})
     if words[0] == _CHARGES:
         return replace(s, _has_charges=True)
+    if words[0] == STATEMENT:
+        return replace(s, _member_kind=words[1])
     if words[0] == _SCALED:
         return replace(s, _member_scale=number_of(words[1], {}) or 1.0)
     s = _with_box(replace(s, echoed=True), words)
@@ -339,6 +353,7 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         case ["timestep", value, *_]:
             return replace(s, timestep=number_of(value, {}))
         case ["pair_style", *args]:
+            s = replace(s, _member_kind="")
             return replace(s, pair=(tuple(args),), models={}, _has_charges=False, _member_scale=1.0)
         case ["pair_coeff", *args]:
             return replace(s, pair=(*s.pair, tuple(args)))
@@ -359,11 +374,13 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
             return replace(s, fixes={**s.fixes, name: fix}, timestep=timestep)
         case ["unfix", name, *_]:
             return replace(s, fixes=_without(s.fixes, name))
-        case ["variable", name, "equal" | "vector", *formula] if formula:
+        case ["variable", name, "equal" | "vector" | "atom", *formula] if formula:
             text = " ".join(formula)
             constant = number_of(text, {})
             variable = {f"v_{name}": text if constant is None else constant}
             return replace(s, variables=s.variables | variable)
+        case ["variable", name, "delete"]:
+            return replace(s, variables=_without(s.variables, f"v_{name}"))
         case ["fix_modify", name, *args] if name in s.fixes and "energy" in args[:-1]:
             fix = replace(s.fixes[name], in_energy=dict(pairwise(args))["energy"] in _ON)
             return replace(s, fixes={**s.fixes, name: fix})

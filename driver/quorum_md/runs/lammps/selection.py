@@ -20,7 +20,7 @@ from ._changes import change_between
 from ._columns import redefined
 from .log import ThermoTable
 from .members import fixes_in_energy, how_to_print, potential_energy
-from .script import DRIVING
+from .script import DRIVING, _ranges
 
 _LeftOut = dict[str, list[ThermoTable]]  # tables that are not averaged, by the reason
 
@@ -98,7 +98,7 @@ def select(
         )
     later = [t for t in every if t.number > last.number and t.path == last.path and not t.unread]
     if again := [str(t.number) for t in later if t.steps[0] < min(last.steps[-1], t.steps[-1])]:
-        notes.append(f"run {again[-1]} has the same steps: give a --trajectory without its frames")
+        notes.append(f"run {again[-1]} has the same steps: its frames do not belong to these rows")
     if len({table.script.timestep for table in same if len(table.values) > 1}) > 1:
         notes.append("the time step changes between the runs; for motion choose one by --runs")
         same = [replace(table, script=replace(table.script, timestep=None)) for table in same]
@@ -293,7 +293,9 @@ def _join(path: str, same: list[ThermoTable], last: ThermoTable, notes: list[str
     departures: tuple[Departure, ...] = ()
     for table in same:
         departures = *up_to(departures, int(table.steps[0])), *table.departures
-    return replace(last.joined(same, parts), path=path, returns=returns, departures=departures)
+    numbers = tuple(table.number for table, rows in zip(same, parts, strict=True) if rows.any())
+    joined = replace(last.joined(same, parts), path=path, _numbers=numbers)
+    return replace(joined, returns=returns, departures=departures)
 
 
 def table_groups(
@@ -341,7 +343,22 @@ def table_groups(
         if common == settings(last)[1]:
             groups.setdefault(visit if each == "state" else own, []).extend(map(_number, alike))
     used = {number for group in groups.values() for number in group}
-    if not numbers and (others := [table for table in tables if table.number not in used]):
-        reason = f"differ from the last one in more than the {each}; --runs chooses others"
-        notes += _listed({reason: others})
+    left_out: _LeftOut = {}
+    for table in tables:
+        if not numbers and table.number not in used:
+            left_out.setdefault(_explain_omission(table, each), []).append(table)
+    notes += _listed(left_out)
     return [*groups.values()]
+
+
+def _explain_omission(table: ThermoTable, each: str) -> str:
+    """The reason why a table is in none of the runs of `table_groups`."""
+    script = table.script
+    if table.command not in ("run", ""):
+        return f"no molecular dynamics: {table.command}"
+    ranges = (x for fix in script.fixes.values() for x in _ranges(fix, script.variables))
+    ramped = dict.fromkeys(quantity for quantity, start, stop in ranges if start != stop)
+    if ramped:
+        return f"on a ramp of the {' and the '.join(ramped)}, and so not in equilibrium"
+    other = f"differ from the last one in more than the {each}; --runs chooses others"
+    return script.ensemble.problem or other

@@ -1,0 +1,37 @@
+"""The line with which engines state the kind of their members, and its use by the readers.
+
+Averages know linear members by a relation between their energies (`averages._linear_members`).
+The rounding of a large system's energies hides it, so readers restore it if the kind is stated.
+"""
+
+import numpy as np
+
+from ..arrays import Array
+from ..averages._linear_members import MIRROR
+
+STATEMENT = "quorum: kind of members: "  # pair_style quorum prints the same words
+ALL_WEIGHTS = "from all weights"
+_SINGLE_PRECISION = 3e-7  # relative error of an energy
+_NEGLIGIBLE = 1e-3  # rounding over the change of a member's deviation from frame to frame
+
+
+def restore_mark(energies_eV: Array, last_digit_eV: float) -> Array:
+    """The energies (n, K) with the mark of linear members that are nearest to rounded ones.
+
+    Their mean stays. They are returned unchanged if rounding does not explain the difference, as
+    for some of the members, or for those of several fits.
+    """
+    n_frames, n_members = energies_eV.shape
+    if n_members < 4 or n_frames < 2 or not np.isfinite(energies_eV).all():
+        return energies_eV
+    normal = np.zeros(n_members)
+    normal[:2] = -MIRROR, 1.0
+    normal -= normal.mean()
+    deviations_eV = energies_eV - energies_eV.mean(axis=1, keepdims=True)
+    misses_eV = deviations_eV @ normal
+    rounding_eV = last_digit_eV / 2 + _SINGLE_PRECISION * np.abs(energies_eV).max()
+    is_rounding = np.abs(misses_eV).max() <= np.abs(normal).sum() * rounding_eV
+    change_eV = np.median(np.abs(np.diff(deviations_eV[:, 0])))
+    if not is_rounding or misses_eV.std() <= _NEGLIGIBLE * change_eV:
+        return energies_eV
+    return np.asarray(energies_eV - np.outer(misses_eV, normal / (normal @ normal)))
