@@ -17,7 +17,7 @@ from ..files import sha256_of
 from ..observables import Series, Trajectory
 from ..runs.run import ALLOWED_KT, Run, volumes_A3
 from ..structures.frames import Frames, join
-from ..structures.scan import frame_format, scan
+from ..structures.scan import frame_format
 from ..tables import in_order, match_steps, number
 
 _KEYS = ("energy", "potential_energy")  # energy in extended XYZ, in any letter case
@@ -89,7 +89,7 @@ def _energies_in_frames(trajectory: Watched, run: Run) -> tuple[Integers, Array]
     if frame_format(trajectory.path) != "xyz":
         return None
     steps, energies = {*run.steps.tolist()}, dict[int, float]()
-    for k, frame in enumerate(scan(trajectory.path, lambda _: None)):
+    for k, frame in enumerate(trajectory.scan()):
         pairs = {key.lower(): text for key, text in frame.header.pairs.items()}
         texts = [pairs[key] for key in _KEYS if key in pairs]
         step = frame.header.step if trajectory.every is None else k * trajectory.every

@@ -223,6 +223,9 @@ def trajectory_of_each(runs: Sequence[Run], files: TrajectoryFiles) -> Trajector
         raise QuorumError(
             f"--trajectory: got {len(files)} for {len(runs)} runs; give one for each, or one of all"
         )
+    for file in files[0] if len(files) == 1 < len(runs) else ():
+        for run in runs:
+            run._stages.check_shared(file.path if isinstance(file, Trajectory) else str(file))
     return [*files] * len(runs) if len(files) == 1 else files
 
 

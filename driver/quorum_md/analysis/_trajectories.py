@@ -78,7 +78,7 @@ class TrajectoryObservables:
                     f"--trajectory: got {len(files)} files for a run of {run.n_beads} bead(s), "
                     "expected one for each; join those of restarts (cat a.dump b.dump > all.dump)"
                 )
-            files = [with_masses(file, run) for file in files]
+            files = [with_masses(run._stages.select_frames(file), run) for file in files]
             step_fs = run.timestep_fs if timestep_fs is None else timestep_fs
             sources = _computed_sources(names, run)
             requests = [_request(name, step_fs, run.temperature_K, function) for name in plain]

@@ -136,7 +136,7 @@ def _of_runs(
         raise QuorumError("the run does not say where its positions are; give --trajectory")
     candidates, reading = [], {**(reading or {}), "_together": paths_in([files])}
     for run, path in zip(runs, files, strict=True):
-        trajectory = with_masses(opened(path, reading), run)
+        trajectory = with_masses(run._stages.select_frames(opened(path, reading)), run)
         stored = np.concatenate([frames.steps for frames in trajectory.chunks()])
         common = np.isin(run.steps, stored)
         if common.any():

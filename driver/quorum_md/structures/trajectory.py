@@ -80,6 +80,14 @@ class Trajectory:
         self._stated = Stated(self.path, self.elements, units, cell, _together)
         self._masses = Masses()  # of its run
         self._asks_for_cell = True  # False if the caller knows what a missing cell means
+        self._places: Sequence[range] | None = None  # of the frames that are read; None for all
+
+    def _with_places(self, places: Sequence[range]) -> "Trajectory":
+        """This trajectory with only the frames at some places in its file, in rising order."""
+        other = copy(self)
+        other._places = places
+        other._first = None
+        return other
 
     def _with_masses(self, masses: Masses) -> "Trajectory":
         """This trajectory with the masses of its run, which count unless it has its own."""
@@ -131,7 +139,13 @@ class Trajectory:
 
     def scan(self, grows: bool = True) -> Iterator[RawFrame]:
         """Find the frames without parsing their atoms, see `scan.scan`."""
-        return scan(self.path, self.note, self.units or (lambda: self.facts_beside().units), grows)
+        units = self.units or (lambda: self.facts_beside().units)
+        frames = scan(self.path, self.note, units, grows)
+        places = self._places
+        if places is None:
+            return frames
+        numbered = zip(range(places[-1].stop), frames, strict=False)
+        return (frame for k, frame in numbered if any(k in part for part in places))
 
     def note(self, sentence: str) -> None:
         """Add a note about this file, unless it exists already."""

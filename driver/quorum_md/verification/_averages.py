@@ -318,7 +318,11 @@ def _one_state(
         if len(own) not in (0, run.n_beads):
             text = f"got {len(own)} files for a run of {run.n_beads} beads"
             raise QuorumError(f"--trajectory: {text}; give that of each bead")
-    known = [[opened(x, reading) for x in own] for _, own in pairs if all(x for _, x in pairs)]
+    known = [
+        [run._stages.select_frames(opened(x, reading)) for x in own]
+        for run, own in pairs
+        if all(x for _, x in pairs)
+    ]
     return [run for run, _ in pairs], known
 
 
