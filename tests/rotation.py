@@ -34,7 +34,7 @@ LONGEST_FILES = """
     test_pinned_mean.py test_averaged.py test_phases_quantum.py test_verify_examples.py
     test_verify.py test_swaps.py test_kernel.py test_fix_swap.py test_runs.py test_weights.py
     test_potential_table.py test_released_types.py
-    test_logged_members.py
+    test_logged_members.py test_corrections.py test_phase_diagram.py
 """.split()
 
 

@@ -94,7 +94,6 @@ def test_quantum_nuclei_and_dft_stack(use, monkeypatch):
 @pytest.mark.slow
 def test_the_errors_of_two_corrections_over_seeds(use, monkeypatch):
     scores = np.transpose([score_quantum_dft(use, monkeypatch, seed) for seed in range(16)])
-    print(*map(rms, scores), scores.mean(axis=1))
     assert all(0.6 < rms(row) < 1.4 and abs(row.mean()) < 0.6 for row in scores)
 
 
@@ -230,7 +229,6 @@ def test_the_errors_of_a_eutectic_over_seeds(use):
         # above the true melting point of an element, a line has no exact value
         lines = [x for x in found.tie_lines if np.abs(x.temperature_K - drawn[2:]).min() > 15]
         scores["tie lines"] += tie_scores(replace(found, tie_lines=lines), truths)[0]
-    print({name: rms(x) for name, x in scores.items()})
     assert all(0.6 < rms(x) < 1.4 for x in scores.values())
 
 
@@ -250,7 +248,6 @@ def test_the_errors_of_a_melting_line_over_seeds(use):
         for point in found.diagram.transitions:
             exact_K = brentq(gap(truths, "fcc", "melt"), 900, 1900, (point.pressure_GPa,))
             scores.append(score(point, exact_K))
-    print(rms(scores))
     assert 0.6 < rms(scores) < 1.4
 
 
@@ -276,5 +273,4 @@ def test_the_error_of_a_composition_is_its_change_with_the_free_energies(use, ki
     changes = np.subtract(tilt(size_eV).fractions, tilt(-size_eV).fractions) / 2
     pairs = zip(tilt(0.0).compositions, plain.transitions[0].compositions, strict=True)
     errors = [np.sqrt(x.sampling_error**2 - y.sampling_error**2) for x, y in pairs]
-    print(errors, changes)
     assert errors == pytest.approx(np.abs(changes), rel=0.2)

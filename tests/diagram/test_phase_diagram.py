@@ -189,7 +189,6 @@ def test_a_notebook_with_a_calculator_of_its_own(monkeypatch):
     diagram = Diagram.load("cu.json")
     assert {"text/plain": repr(diagram)} in [x.get("data") for x in shown]
     (point,) = diagram.transitions
-    print(repr(diagram))
     assert abs(point.mean - 1.2 * 1255) < 3 * np.hypot(point.sampling_error, 1.2 * 8) < 120
     labels = Path("cu/phases/labels.extxyz").read_bytes()
     assert {"text/plain": repr(diagram)} in [x.get("data") for x in run_notebook(DEFINITION, CALL)]

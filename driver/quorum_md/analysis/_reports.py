@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 
+from .._reasons import full_sentences
 from .._stored_reasons import with_reasons
 from .._unit_symbols import split_per, symbol
 from ..averages._origin import Origin
@@ -133,7 +134,8 @@ def report_of_every_state(file: str, observables: Sequence[str]) -> dict[str, An
     if kind != "LAMMPS" and Path(file).suffix != ".xml":
         raise QuorumError(f"{file}: expected a log, i-PI input, record or averages in JSON")
     sections = averages_of(file, observables, each="temperature")
-    for note in dict.fromkeys(note for section in sections for note in section.frames.notes):
+    notes = (note for x in sections for note in full_sentences(x.frames, x.frames.notes))
+    for note in dict.fromkeys(notes):
         if isinstance(note, LeftOutRuns):
             warn(f"{file}: {note} (an option of `quorum reweight`; plot its --json file)")
     return report_of(sections, each="temperature")

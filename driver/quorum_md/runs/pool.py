@@ -147,7 +147,7 @@ def _pool_all(runs: Sequence[Run], target: float, target_bar: float | None) -> R
 
     doubts = [doubt for run in runs for doubt in full_sentences(run, run.doubts)]
     starts = np.cumsum(lengths)[:-1]
-    if len(states) > 1 and not biases and not first.biases:
+    if len(states) > 1 and not biases and all(bias.in_energies for bias in first.biases):
         doubts += _check_links(runs)
     if len(states) == 1 and not biases:
         ((kelvin, own_bar),) = states

@@ -12,6 +12,7 @@ from itertools import groupby, pairwise, takewhile
 import numpy as np
 
 from ..._alarm_terms import EXTRAPOLATED
+from ..._reasons import Problem
 from ...errors import QuorumError, few
 from ...tables import current_branch
 from .._departures import Departure, up_to
@@ -29,7 +30,7 @@ class _LostColumns(str):
     """A note that names columns which only some of the joined runs have."""
 
 
-class LeftOutRuns(str):
+class LeftOutRuns(Problem):
     """A note that names runs of a log which are not averaged."""
 
 
