@@ -108,7 +108,6 @@ def through_pickle(result):
     return pickle.loads(pickle.dumps(result))
 
 
-@pytest.mark.xfail(raises=(AttributeError, pickle.PicklingError), reason="has local functions")
 def test_a_transition_of_phases_can_be_pickled(results):
     assert pickle.loads(pickle.dumps(results["transition"])).mean == results["transition"].mean
 

@@ -164,6 +164,16 @@ def test_a_transition_that_leaves_the_range_is_kept_with_its_verdict(use, change
         assert [*dict.fromkeys(point.reason_kinds)] == kinds
 
 
+def test_a_transition_that_moves_beyond_the_melting_point_and_the_range_is_gone(use):
+    models = MODELS | {"bcc": Model(lambda T, P, x: -3.5 + 0.4 * K * (1200 - T))}
+    use(models)
+    diagram_of(Path(), FCC + BCC + MELT, "temperatures_K = [1150, 1290]", PRECISE)
+    found = verify_transitions("phases.toml", dft(models, changed(models, bcc=lambda *_: 0.004)))
+    (stable,) = (point for point in found.diagram.transitions if point.is_stable)
+    assert stable.phases == ("fcc", "melt") and abs(score(stable, 1250)) < 2.5
+    assert found.results["fcc → bcc"].mean > 1290
+
+
 def test_a_crystal_without_single_points_is_corrected_like_the_other_crystal(use):
     """The mean correction of both measured phases would make bcc stable."""
     models = MODELS | {"bcc": Model(lambda T, P, x: -3.498 + 0 * T)}

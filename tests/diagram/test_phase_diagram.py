@@ -12,18 +12,17 @@ import pytest
 from ase.build import bulk
 from ase.calculators.emt import EMT
 
-from quorum_md import Diagram, QuorumError, UnfinishedError, combine, phase_diagram
+from quorum_md import Diagram, QuorumError, UnfinishedError, combine, phase_diagram, tune
 from quorum_md._dft import calculate
 from quorum_md._dft.handover import SCRIPT, write_calculator
 from quorum_md.cli import main
 from quorum_md.errors import QuorumWarning
-from quorum_md.lammps.plugin import build
 from quorum_md.learning._diagram import interface
 from quorum_md.phases import run
 
 sys.path.append(str(Path(__file__).parents[1] / "phases"))
 from made_up_dft import MadeUpDft, install
-from made_up_phases import Alone, K, use
+from made_up_phases import MASSES, Alone, K, use
 from test_phases_dft import MODELS, score
 
 COPPER = {"formula": "Cu", "structure": "fcc", "folder": "cu"}
@@ -37,6 +36,8 @@ def in_new_folder(tmp_path, monkeypatch):
 @pytest.fixture
 def made_up_runs(monkeypatch):
     use(monkeypatch, MODELS)
+    monkeypatch.setitem(MASSES, "Nb", 92.906)
+    monkeypatch.setattr(interface, "build_plugin", lambda _: None)
     monkeypatch.setattr(interface, "run_as_child", lambda path, *_: run(str(path), Alone()))
 
 
@@ -81,9 +82,21 @@ def test_a_model_with_atoms_as_phases(made_up_runs):
     assert "not reached" in repr(missed) and pickle.loads(pickle.dumps(missed)).shortfalls
 
 
+def test_a_tuning_finds_the_runs_of_a_saved_diagram(made_up_runs):
+    options = {"formula": "Nb", "structure": "fcc", "temperatures_K": [1150, 1350]}
+    phase_diagram(model="nbmotaw3", folder="work/nb", **options).save("work/nb.json")
+    Path("work").rename("moved")
+    with pytest.raises(QuorumError, match='nb.json has no such transition; did you mean "fcc → m'):
+        tune("nbmotaw3", "moved/nb.json", ["fcc → melts=1300"], "tuned.pt")
+    with pytest.raises(QuorumError, match="was run with nbmotaw3"):
+        tune("nbmotaw2", "moved/nb.json", ["melting_point=1300"], "tuned.pt")
+    Path("moved/nb.json").rename("nb.json")
+    with pytest.raises(QuorumError, match="needs the runs of nb/phases.toml"):
+        tune("nbmotaw3", "nb.json", ["melting_point=1300"], "tuned.pt")
+
+
 @pytest.mark.slow
 def test_a_model_finds_the_crystal_of_a_formula_and_melts_it():
-    build()
     settings = {"search": {"above_hull_meV": 0}}
     diagram = phase_diagram(model="nbmotaw3", formula="Nb", error_K=100, settings=settings)
     (point,) = diagram.transitions

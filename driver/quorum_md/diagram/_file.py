@@ -108,11 +108,15 @@ def read_diagram_file(path: PathLike) -> tuple[DiagramData, Remarks]:
     return data, remarks._replace(source=source)
 
 
+def list_fields(record: Any) -> list[str]:
+    """Return the names of the fields of a dataclass or a named tuple."""
+    return [x.name for x in fields(record)] if is_dataclass(record) else [*record._fields]
+
+
 def _encode(value: Any) -> Any:
     """Return a value in the types of JSON."""
     if type(value) in _TYPE_NAMES:
-        names = [x.name for x in fields(value)] if is_dataclass(value) else value._fields
-        content = {name: getattr(value, name) for name in names}
+        content = {name: getattr(value, name) for name in list_fields(value)}
         if isinstance(value, PlainResult):
             content["reasons"] = full_reasons(value)
         return {"type": _TYPE_NAMES[type(value)], **{k: _encode(x) for k, x in content.items()}}

@@ -10,8 +10,10 @@ import numpy as np
 
 from ..arrays import Array
 from ..averages._result import PlainResult
+from ..averages._rounding import rounded
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
 from ._combination import LinearCombination
+from ._reference import SINGLE_POINTS
 from ._surface import PRESSURE, TEMPERATURE
 
 
@@ -97,7 +99,10 @@ class Transition(PlainResult):
         return super().numbers() | {key: getattr(self, key) for key in keys.split()} | compositions
 
     def _with_errors(self) -> str:
-        text = super()._with_errors()
+        if SINGLE_POINTS not in self.error_budget:
+            return super()._with_errors()
+        value, error, _ = rounded(self.mean, self.sampling_error, np.nan, 0.0)
+        text = f"{value} ± {error} {self.unit}"
         if self.of_model is None:
             return text
         return f"{text} (uncorrected: {self.of_model._with_errors()})"

@@ -39,6 +39,13 @@ _TRAINING_DATA = "training.extxyz"
 _SPREAD_MAX = 3.0  # largest spread of the members in a run, over the largest one in the data
 
 
+def build_plugin(tell: Callable[[str], None]) -> None:
+    """Build the plugin of LAMMPS, unless this machine has it."""
+    if not plugin.is_built():
+        tell("building pair_style quorum for LAMMPS, once per machine")
+        plugin.build()
+
+
 class Loop(ABC):
     """Steps until a goal is reached. Each keeps its results in files, and is not done again."""
 
@@ -105,9 +112,8 @@ class Loop(ABC):
 
     def _prepare(self, needs_lammps: bool) -> None:
         """Build the plugin, and compare earlier results with the settings of DFT."""
-        if needs_lammps and not plugin.is_built():
-            self.tell("building pair_style quorum for LAMMPS, once per machine")
-            plugin.build()
+        if needs_lammps:
+            build_plugin(self.tell)
         if self.labels.n_left > 0:  # new results will stand beside the earlier ones
             try:
                 name = f"results: {self.file.settings.dft.results}"

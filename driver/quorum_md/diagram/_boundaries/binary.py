@@ -87,7 +87,8 @@ class Binary:
             tables.append(0.0)
             for _, source, surface in phase.terms:
                 if source not in normals:
-                    normals[source] = generator.normal(size=(surface.root.shape[1], n))
+                    half = generator.normal(size=(surface.root.shape[1], (n + 1) // 2))
+                    normals[source] = np.hstack([half, -half])  # so that bands are symmetric
                 tables[-1] += surface.basis(states) @ (surface.root @ normals[source])
         return (self.hulls.shift([table[..., k] for table in tables]) for k in range(n))
 

@@ -18,7 +18,13 @@ from .._free_energy import FreeEnergy
 from .._reference import INTERPOLATION, REFIT, SMALL_CELLS, ReferenceCorrection, judge_latent_part
 from .._results import TieLine, Transition, TriplePoint
 from .._surface import PRESSURE, TEMPERATURE, make_states
-from .transitions import make_transition, make_triple_point, solve_linearised, sort_transitions
+from .transitions import (
+    evaluate_where_known,
+    make_transition,
+    make_triple_point,
+    solve_linearised,
+    sort_transitions,
+)
 
 # relative error of the shift of a critical point, as small cells lack its fluctuations
 _CRITICAL_ERROR = 1 / 3
@@ -75,7 +81,6 @@ class CorrectedBoundaries:
         largest_weight = max(np.abs(stencil.weights).max() for _, stencil in response.parts)
         gap = response.move(step).times(1 / largest_weight)
         state = of_model._state + step
-        is_known = all(phase.is_known(stencil.states).all() for phase, stencil in gap.parts)
         point = make_transition(
             gap,
             state,
@@ -86,12 +91,23 @@ class CorrectedBoundaries:
             phases=of_model.phases,
             fractions=of_model.fractions,
             is_t0=of_model.is_t0,
-            is_stable=bool(reasons) or not (is_known and self.domain.contains(state)),
+            is_stable=bool(reasons) or self._may_be_stable(gap, state),
             of_model=of_model,
         )
         if len({*point.fractions}) > 1:  # compositions move too, which is of second order
             point = _add_error(point, INTERPOLATION, step[TEMPERATURE] ** 2 / of_model.mean)
         return doubted(self._judge(point), *reasons)
+
+    def _may_be_stable(self, gap: LinearCombination, state: Array) -> bool:
+        """Return whether a crossing lies where the corrected diagram cannot rule it out."""
+        is_known = all(phase.is_known(stencil.states).all() for phase, stencil in gap.parts)
+        if is_known and self.domain.contains(state):
+            return False
+        if self.domain.elements:
+            return True
+        edge = np.r_[np.clip(state[:2], *self.domain.ranges.T), 0.0]
+        competing = [phase for phase in self.phases if not phase.is_metastable]
+        return competing[evaluate_where_known(competing, edge).argmin()].name in gap.stencils
 
     def follow_triple_point(self, of_model: TriplePoint) -> TriplePoint:
         """Return where the corrected free energies have a triple point of the model."""

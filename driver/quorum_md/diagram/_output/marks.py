@@ -39,7 +39,7 @@ def draw_marks(ax: Axes, diagram: Equilibria, marks: Sequence[Mark]) -> None:
         return
     across, up, errors_across, errors_up, verdicts = zip(*marks, strict=True)
     if diagram.reference:
-        style: dict[str, Any] = {"fmt": "o", "ms": 2, "lw": 0.8, "color": DARK}
+        style: dict[str, Any] = {"fmt": "o", "ms": 2, "lw": 0.8, "color": DARK, "clip_on": False}
         ax.errorbar(across, up, errors_up, errors_across, label="verified", **style)
     mark_verdicts(ax, across, up, verdicts, DARK)
 

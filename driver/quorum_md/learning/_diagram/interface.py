@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -13,7 +14,7 @@ from ase import Atoms
 
 from ... import _limits
 from ..._dft.handover import SCRIPT, write_calculator
-from ...checks import at_least
+from ...checks import at_least, expect
 from ...diagram import Diagram
 from ...errors import QuorumError, UnfinishedError, warn
 from ...files import CONTINUE, STOPPED, lock, sha256_of, writing
@@ -21,10 +22,10 @@ from ...lammps._running import first_error
 from ...models import load_potential
 from ...models.potential import find_model
 from ...phases import analyse
-from ...phases._inner import OUTPUT, PhasesInput, PhaseTable, read_phases, run_as_child
+from ...phases._inner import OUTPUT, PhasesInput, PhaseTable, read_landscape, run_as_child
 from ...tables import PathLike
 from ...toml_input import _check_all_keys, _has_teacher
-from .._loop import LOCK
+from .._loop import LOCK, build_plugin
 from .._reference import make_reference
 from .arguments import Tables, convert_phases, merge_tables, write_run_file
 from .input import DiagramInput, read_diagram
@@ -94,6 +95,8 @@ def phase_diagram(
         at_least("ranks", ranks)
         _limits.at_most("ranks", ranks, _limits.WORKERS)
     if run_file is not None:
+        is_path = isinstance(run_file, str | os.PathLike)
+        expect(is_path, "run_file", type(run_file).__name__, "a path; name the other arguments")
         others = calculator, model, formula, structure, phases, folder, settings
         if not melt or any(x is not None for x in (*others, temperatures_K, pressure_GPa, error_K)):
             raise QuorumError("run_file: takes no arguments but ranks and tell; put them into it")
@@ -192,8 +195,10 @@ def _run_with_reference(path: str, tell: Tell) -> Diagram:
 
 def _run_model(path: str, ranks: int, tell: Tell) -> Diagram:
     """Run the free energies of a potential in processes of their own, as LAMMPS may crash."""
-    analyse(path)  # raises for bad input, and for a folder of other input
-    output = read_phases(path).folder.resolve() / OUTPUT
+    runs = read_landscape(path)  # raises for bad input, and for a folder of other input
+    if runs.potential.has_model:
+        build_plugin(tell)
+    output = runs.system.file.folder.resolve() / OUTPUT
     with writing(output.parent, CONTINUE):
         output.parent.mkdir(parents=True, exist_ok=True)
     tell(f"free energies of {path}")
