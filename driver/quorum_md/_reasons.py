@@ -194,7 +194,7 @@ class Reason(Problem):
         return Reason(self.kind, **own | parts, shortfall=self.shortfall)
 
 
-Sentences = tuple[Problem | Detail, ...]
+Sentences = tuple[str, ...]  # of subclasses of str, such as `Reason` and `Detail`
 _TEXT_FIELDS = ("reasons", "notes", "doubts", "fault", "undefined")
 
 
@@ -223,7 +223,7 @@ class PlainText:
         for name in filter(state.get, _TEXT_FIELDS):
             given = state[name]
             sentences = full_sentences(self, [given] if isinstance(given, str) else given)
-            kept += [x for x in sentences if isinstance(x, Problem | Detail)]
+            kept += [x for x in sentences if type(x) is not str]
             state[name] = str(given) if isinstance(given, str) else type(given)(map(str, given))
         state["_sentences"] = tuple(kept)
 
@@ -250,7 +250,7 @@ class WithReasons(PlainText):
 def full_sentences(owner: PlainText, texts: Iterable[str]) -> list[str]:
     """Texts from a field of an object, each as the `Reason`, `Problem` or `Detail` that it was."""
     known = {sentence: sentence for sentence in getattr(owner, "_sentences", ())}
-    return [x if isinstance(x, Problem | Detail) else known.get(x, x) for x in texts]
+    return [x if type(x) is not str else known.get(x, x) for x in texts]
 
 
 def full_reasons(result: WithReasons) -> list[str]:

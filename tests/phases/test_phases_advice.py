@@ -163,7 +163,9 @@ def test_dissipation_sets_the_length_of_the_switches(tmp_path, monkeypatch):
         diagram = diagram_of(tmp_path / str(seed), line, state, f"[run]\nseed = {seed}")
         found, (phase,) = diagram.free_energy("melt", 1300), diagram._landscape.fits
         at = np.array([1300.0, 0.0, 0.0])
-        momenta = phase.known(at) - next(iter(phase.survey.anchors.values())).value_eV
+        momenta = (
+            phase.free_energy.analytic(at) - next(iter(phase.survey.anchors.values())).value_eV
+        )
         exact = MELT.g(phase.survey.phase, *at) + momenta
         scores.append((found.mean - exact) / found.sampling_error)
         assert found.verdict == "ok"

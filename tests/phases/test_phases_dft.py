@@ -358,7 +358,7 @@ def test_a_cell_that_does_not_hold_costs_only_its_own_transition(use, tmp_path, 
 
 @pytest.mark.parametrize(("above_K", "verdict"), [(1300, "doubtful"), (1900, "ok")])
 def test_a_phase_without_single_points_may_replace_a_crystal(use, tmp_path, above_K, verdict):
-    """At the melting point bcc lies 1.7 or 22 meV above fcc; DFT raises the melt by 3 meV."""
+    """DFT raises the melt by 3 meV. At its melting point, bcc lies 0.7 or 21 meV above fcc."""
     models = MODELS | {"bcc": Model(lambda T, P, x: -3.5 + 0.4 * K * (above_K - T))}
     use(models)
     diagram_of(tmp_path, FCC + BCC + MELT, "temperatures_K = [1150, 1400]", "[goal]\nerror_K = 5")
@@ -367,7 +367,7 @@ def test_a_phase_without_single_points_may_replace_a_crystal(use, tmp_path, abov
     assert result.verdict == verdict
     assert result.reason_kinds == ["few_single_points"] * (verdict != "ok")
     for reason in result.reasons:
-        assert float(re.findall(r"only (\S+) ±", reason)[0]) == pytest.approx(1.7, abs=1.2)
+        assert float(re.findall(r"only (\S+) ±", reason)[0]) == pytest.approx(0.7, abs=0.8)
 
 
 @pytest.mark.slow

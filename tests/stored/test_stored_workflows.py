@@ -201,8 +201,10 @@ def check_saved_diagram():
     loaded = dict(results_in(as_json(collect_numbers(of_model._equilibria))))
     assert loaded.keys() == {name for name in written if "dft" not in name}
     for name, result in loaded.items():
+        assert result.pop("verdict") == written[name]["verdict"], name
         for key, value in result.items():
-            assert value == pytest.approx(written[name][key], rel=1e-5), name
+            now, before = np.array([value, written[name][key]], float)
+            np.testing.assert_allclose(now, before, 1e-5, 1e-9, err_msg=name)
 
 
 @pytest.mark.slow

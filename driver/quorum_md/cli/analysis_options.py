@@ -230,10 +230,14 @@ def add_plot(parser: Parser, add: Add) -> None:
       quorum plot log.300K log.600K log.900K --observable Volume -o volume.pdf
       quorum plot a.json b.json --label EAM MEAM -o both.pdf
       quorum plot x0.json x1.json x2.json --at 0 0.1 0.2 --against 'fraction of Ni' -o x.png
-      quorum plot phases.json -o phase-diagram.pdf
       quorum plot remd/records.h5 -o remd.png
     """
-    add("files", nargs="+", metavar="FILE", help="logs, i-PI inputs, records, or results in JSON")
+    add(
+        "files",
+        nargs="+",
+        metavar="FILE",
+        help="logs, i-PI inputs, records, averages or a diagram in JSON",
+    )
     figure = {"dest": "plot", "metavar": "FIGURE", "help": ".png, .pdf or .svg"}
     add("-o", "--output", required=True, type=FigureFile, **figure)
     drawn = "what to draw [all]; repeatable"

@@ -110,13 +110,17 @@ class Fit(NamedTuple):
         return float((chi2 / degrees_of_freedom) ** 0.5) if is_off else 1.0
 
 
+def _add_caution(*rates: float) -> list[float]:
+    return [CAUTION * rate for rate in rates]
+
+
 def fit_surface(
     basis: Function,
     rows: Array,
     values: Array,
     widths: Callable[..., Array],
     rates: Sequence[Sequence[float]],
-    add_margin: Callable[..., Sequence[float]] = lambda *best: [CAUTION * rate for rate in best],
+    add_margin: Callable[..., Sequence[float]] = _add_caution,
 ) -> Fit:
     """Fit a surface, with the prior that has the largest evidence.
 

@@ -12,7 +12,6 @@ from itertools import groupby, pairwise, takewhile
 import numpy as np
 
 from ..._alarm_terms import EXTRAPOLATED
-from ..._reasons import Problem
 from ...errors import QuorumError, few
 from ...tables import current_branch
 from .._departures import Departure, up_to
@@ -30,7 +29,7 @@ class _LostColumns(str):
     """A note that names columns which only some of the joined runs have."""
 
 
-class LeftOutRuns(Problem):
+class LeftOutRuns(str):
     """A note that names runs of a log which are not averaged."""
 
 
