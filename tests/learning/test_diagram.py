@@ -502,15 +502,21 @@ def test_a_failed_fit_does_not_replace_a_good_result(prepare, verdicts, number):
 
 
 @pytest.mark.parametrize(
-    ("verified", "held_out", "is_useless"),
-    [(0.4, 0.26, True), (0.4, 0.21, False), (0.15, 0.26, False)],
+    ("former", "verified", "held_out", "is_useless"),
+    [
+        (0.26, 0.4, 0.26, True),
+        (0.26, 0.4, 0.21, False),
+        (0.26, 0.15, 0.26, False),
+        (0.18, 0.206, 0.18, True),
+        (0.18, 0.206, 0.17, False),
+    ],
 )
 def test_no_second_diagram_while_the_forces_stay_too_far_off(
-    prepare, verified, held_out, is_useless
+    prepare, former, verified, held_out, is_useless
 ):
     prepare(DFT + COPPER)
     loop = loop_of()
-    loop.state.rounds = [round_of(0.26, force_error=verified, n_points=20)]
+    loop.state.rounds = [round_of(former, force_error=verified, n_points=20)]
     assert bool(loop._lasting_fault(round_of(held_out))) == is_useless
 
 

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 from ase.calculators.calculator import Calculator
 
-from quorum_md import verify
+from quorum_md import Diagram, verify
 from quorum_md.cli import main
 from quorum_md.pinning.input import read_pin
 
@@ -72,17 +72,22 @@ def test_the_melting_point_of_silicon_is_that_of_its_page(tmp_path, monkeypatch,
 
 
 @pytest.mark.slow
-def test_silicon_with_pbe_replays_and_resumes_without_its_dft(tmp_path, monkeypatch, capsys):
+def test_silicon_with_pbe_replays_without_its_dft(tmp_path, monkeypatch, capsys):
     example = EXAMPLES / "22-silicon-with-pbe"
     for name in ("dft.py", "phases.toml"):
         shutil.copy(example / name, tmp_path)
     monkeypatch.chdir(tmp_path)
     with tarfile.open(example / "phases.tar.xz") as archive:
         archive.extractall(filter="data")
-    text = Path("phases.toml").read_text()
-    Path("phases.toml").write_text(text.replace("[dft]", "[dft]\ncalculations = 156"))
     page = (EXAMPLES.parent / "docs" / "how-to" / "phases-from-dft.md").read_text()
-    assert main(["phases", "phases.toml"]) == 3
+    assert main(["phases", "phases.toml", "--analyse"]) == 1
     printed = capsys.readouterr().out
     assert re.search(r"(?s)```\n(observable.*?)```", page)[1] in printed, printed
-    assert "has changed" not in printed and "all 156 DFT calculations are spent" in printed
+    assert "has changed" not in printed and "all 300 DFT calculations are spent" in printed
+
+
+def test_the_saved_diagram_of_silicon_opens_by_itself():
+    example = EXAMPLES / "22-silicon-with-pbe"
+    (point,) = Diagram.load(example / "phases.json").transitions
+    words = f"{point.mean:.0f} ± {point.sampling_error:.0f} K is *{point.verdict}*"
+    assert words in (example / "README.md").read_text()

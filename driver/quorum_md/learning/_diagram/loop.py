@@ -322,13 +322,15 @@ class DiagramLoop(Loop):
             return ""
         name = max(entry.fits, key=lambda x: entry.fits[x].force_part)
         now, former = entry.fits[name].force_part, max(x.force_part for x in before.fits.values())
-        if now <= max(MOST_FORCE_ERROR, _GAIN * former):
+        # the frames of a verification may be harder than the held-out ones
+        expected = now * max(1.0, before.force_error / former)
+        if expected <= MOST_FORCE_ERROR or now <= _GAIN * former:
             return ""
         cutoff_A = read_cutoff_A(self.file, len(self.state.rounds))
         return (
-            f"another fit leaves the forces of {name} off by {now:.0%}, and a verification needs "
-            f"{MOST_FORCE_ERROR:.0%}; try cutoff_A = {1.25 * cutoff_A:.1f} in [committee] in place "
-            f"of {cutoff_A:g}, and converge the k-points of a DFT code"
+            f"another fit leaves the forces of {name} off by {expected:.1%}, and a verification "
+            f"needs {MOST_FORCE_ERROR:.0%}; try cutoff_A = {1.25 * cutoff_A:.1f} in [committee] "
+            f"in place of {cutoff_A:g}, and converge the k-points of a DFT code"
         )
 
     def _make_fitter(self) -> Fitter:
