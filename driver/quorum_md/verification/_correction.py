@@ -60,7 +60,9 @@ _SHARED_VOLUME_PART = 0.03
 # these, or by so much that their change in a transition is off by the part ε/2.
 _OWN_ENTROPY_K = 0.6
 _OWN_VOLUME_PART = 0.03
-_SLOPE_FACTORS = 1.0, 3.0, 10.0, 30.0  # on these, if cells at several states call for it
+# Cells at several states may call for a factor on these. It is one for both, as cells along a line
+# cannot tell entropy from volume.
+_SLOPE_FACTORS = 1.0, 3.0, 10.0, 30.0
 _SLOPE_MARGIN = 2.0  # further factor in that case
 _NODE_KT = 0.1  # of what all phases share at one pressure, beyond any polynomial
 _ELECTRONIC_RIDGE = 0.01
@@ -104,9 +106,8 @@ def measure_deficits(
     return deficits, slopes[axes[0]] * deficits[:, axes[0]]
 
 
-def _add_margin(entropy_factor: float, volume_factor: float, curvature_kT: float) -> list[float]:
-    factors = [x * _SLOPE_MARGIN if x > 1 else x for x in (entropy_factor, volume_factor)]
-    return [*factors, CAUTION * curvature_kT]
+def _add_margin(slope_factor: float, curvature_kT: float) -> list[float]:
+    return [slope_factor * (_SLOPE_MARGIN if slope_factor > 1 else 1), CAUTION * curvature_kT]
 
 
 class _CorrectionFit:
@@ -194,18 +195,13 @@ class _CorrectionFit:
 
     @cached_property
     def fit(self) -> Fit:
-        tried = _SLOPE_FACTORS, _SLOPE_FACTORS, _CURVATURES_KT
-        rates = [
-            x if degree else x[:1] for x, degree in zip(tried, self.basis.degrees, strict=True)
-        ]
+        rates = _SLOPE_FACTORS, _CURVATURES_KT
         scaled = self.values_eV / self.errors_eV
         return fit_surface(
             self.basis, self.rows, scaled, self._compute_widths_eV, rates, _add_margin
         )
 
-    def _compute_widths_eV(
-        self, entropy_factor: float, volume_factor: float, curvature_kT: float
-    ) -> Array:
+    def _compute_widths_eV(self, slope_factor: float, curvature_kT: float) -> Array:
         """Return the prior widths of all coefficients."""
         kT_eV = BOLTZMANN_EV_K * np.mean(self.diagram.domain.temperatures_K)
         half_K, half_GPa = np.ptp(self.diagram.domain.ranges, axis=1) / 2
@@ -228,7 +224,7 @@ class _CorrectionFit:
             changes = [(x.entropy_k, x.volume_A3) for x in stable if name in x.phases]
             shares = np.abs(changes) / np.sqrt(8)  # of one of two phases, in half of the change
             scales = np.nanmax([(_OWN_ENTROPY_K, _OWN_VOLUME_PART * volume_A3), *shares], axis=0)
-            block = compute_block(*(self.force_error * scales * [entropy_factor, volume_factor]))
+            block = compute_block(*(self.force_error * scales * slope_factor))
             if name not in self.names:  # it may differ from the others as they do
                 block[(in_T + in_P == 0) & (in_x <= 1)] = self.values_eV.std()
             blocks.append(block)
