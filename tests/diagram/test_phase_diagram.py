@@ -61,8 +61,11 @@ def test_a_calculator_stops_at_its_budget_resumes_and_agrees_with_the_command(mo
     assert combine("cu", {"cu": "cu.json"}).mean == pytest.approx(point.mean)
     assert dft.attempts.total() == n_calculations
     dft.offsets_eV = {"melt": 0.05, "fcc": 0.04}
-    with pytest.raises(QuorumError, match="has changed since the first results"):
+    with pytest.raises(QuorumError, match="does not reproduce the results in cu"):
         phase_diagram(calculator=EMT(asap_cutoff=True), **COPPER)
+    assert main(["phases", "cu/phases.toml"]) == 0
+    with pytest.raises(QuorumError, match="its mean"):
+        diagram.gibbs("melt", point)
 
 
 def test_calculations_that_keep_failing_raise_their_reason(monkeypatch):
@@ -109,6 +112,7 @@ def test_a_model_finds_the_crystal_of_a_formula_and_melts_it():
     [
         ({"formula": "Cu"}, "one of calculator, model and run_file"),
         ({"formula": "Cu", "calculator": EMT(), "model": "hea25"}, "one of calculator"),
+        ({"calculator": EMT(), "structure": bulk("Cu")}, "give Atoms as phases"),
         ({"calculator": EMT()}, "formula: is missing"),
         ({"formula": "Cu", "calculator": "hea25"}, "as `model`"),
         ({"formula": "Cu", "calculator": EMT(lock=threading.Lock())}, "give a function"),

@@ -234,7 +234,8 @@ def _value(reference: Reference, term: _Section | Result, observable: str | None
                 "--observable"
             )
         if (known := name_among(asked, [*entries])) is None:
-            raise QuorumError(f"{name}: has no {asked}; {nearest(asked, [*entries, *_FACTS])}")
+            stated = [key for key in _FACTS if term["inputs"].get(key) is not None]
+            raise QuorumError(f"{name}: has no {asked}; {nearest(asked, [*entries, *stated])}")
         result = result_in(term, entries[known], label)
     for key in keys:
         result = result.part(key)

@@ -235,6 +235,11 @@ class Equilibria:
 
     def _check_states(self, phase: str, kelvin: Any, pressure_GPa: Any, fraction: Any) -> Array:
         """Return the states that a user has asked for; raises `QuorumError` beyond the ranges."""
+        given = {"temperature_K": kelvin, "pressure_GPa": pressure_GPa, "fraction": fraction}
+        for key, value in given.items():
+            if isinstance(value, str | Result):
+                advice = "give a plain number, and of a result its mean"
+                raise QuorumError(f"{key}: got {type(value).__name__}, expected numbers; {advice}")
         values = []
         for key, value, (low, high) in (
             ("pressure_GPa", pressure_GPa, self.domain.pressures_GPa),

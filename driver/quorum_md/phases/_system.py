@@ -228,6 +228,8 @@ def _axis(
         formulas = " and ".join(dict.fromkeys(x.formula for x in phases))
         text = f"got {formulas}, expected one composition or only two elements"
         advice = "give all phases one formula, or each composition a file of its own"
+        if any("." in x.table.formula + x.table.melt for x in phases):
+            advice += " (wt% must stand in the formula of each phase)"
         raise file.error("phases", f"{text}; {advice}")
     if len(solutions) > 1:
         first, second = ("".join(pair) for pair in sorted(solutions))

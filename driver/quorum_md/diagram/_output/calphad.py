@@ -58,7 +58,8 @@ def format_tdb(diagram: Equilibria) -> str:
         f"Free energies of {'-'.join(domain.elements or elements)} by quorum phases, in J per mole "
         f"of atoms, from {low_K:g} to {high_K:g} K at {domain.pressures_GPa[0]:g} GPa. Their zero "
         "is that of the potential: do not mix them with other databases. Where a phase was not "
-        "(meta)stable, its functions are extrapolated."
+        "(meta)stable, its functions are extrapolated. They are fitted for G, so that heat "
+        "capacities from them may be far off."
     )
     for correction in diagram.corrections:
         head += f" They have been corrected {correction.describe()}."

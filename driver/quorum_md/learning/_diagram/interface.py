@@ -14,10 +14,11 @@ from ase import Atoms
 
 from ... import _limits
 from ..._dft.handover import SCRIPT, write_calculator
+from ..._dft.labeller import NeedsPerson, OtherSettings
 from ...checks import at_least, expect
 from ...diagram import Diagram
 from ...errors import QuorumError, UnfinishedError, warn
-from ...files import CONTINUE, STOPPED, lock, sha256_of, writing
+from ...files import CONTINUE, STOPPED, lock, sha256_of, write_atomically, writing
 from ...lammps._running import first_error
 from ...models import load_potential
 from ...models.potential import find_model
@@ -126,6 +127,10 @@ def _list_phases(
     formula: str | None, structure: str | None, phases: Any, with_melt: bool
 ) -> tuple[dict[str, Any], dict[str, bytes]]:
     """Return the table [phases] and its files; the arguments are those of `phase_diagram`."""
+    for key, value in {"formula": formula, "structure": structure}.items():
+        expect(
+            isinstance(value, str | None), key, type(value).__name__, "a text; give Atoms as phases"
+        )
     if not formula and (structure or phases is None):
         raise QuorumError('formula: is missing; give it, as in formula="Cu", or give only phases')
     if formula and not structure and not with_melt:
@@ -147,8 +152,22 @@ def _run_tables(
         if "search" in tables and "dft" not in tables:
             tables["phases"] = _search_with_model(tables, folder, tell) | tables.get("phases", {})
             del tables["search"]
-        write_run_file(folder / "phases.toml", tables, files)
-        return _run_file(str(folder / "phases.toml"), ranks, tell)
+        paths = [folder / name for name in ("phases.toml", *files)]
+        former = {path: path.read_bytes() for path in paths if path.is_file()}
+        write_run_file(paths[0], tables, files)
+        try:
+            return _run_file(str(paths[0]), ranks, tell)
+        except (UnfinishedError, NeedsPerson):
+            raise
+        except QuorumError as error:  # a refused call leaves the folder with its former input
+            for path, content in former.items():
+                write_atomically(path, content)
+            if SCRIPT in files and isinstance(error.__cause__ or error, OtherSettings):
+                raise QuorumError(
+                    f"calculator: does not reproduce the results in {folder}; give the calculator "
+                    "that made them, or another folder"
+                ) from error
+            raise
 
 
 def _search_with_model(tables: Tables, folder: Path, tell: Tell) -> dict[str, PhaseTable]:
