@@ -1,8 +1,9 @@
 """Metadata is in pyproject.toml; here only what it cannot say.
 
 The sources of the LAMMPS plugin live beside the package (lammps_plugin/src, for users of CMake) and
-go into wheels, because the plugin is compiled on the machine where it runs. Order parameters are
-compiled into the wheel, if there is a compiler: they depend on nothing, and serve machines without.
+go into wheels, because the plugin is compiled on the machine where it runs. Order parameters and
+the kernel for pair potentials are compiled into the wheel, if there is a compiler: they depend on
+nothing, and serve machines without.
 """
 
 import subprocess
@@ -18,7 +19,7 @@ SOURCES = Path(__file__).resolve().parent / "lammps_plugin" / "src"
 
 
 class BuildWithPluginSources(build_py):
-    """The package, with the plugin's sources, inputs/, and the library of order parameters."""
+    """The package, with the plugin's sources, inputs/, and two compiled libraries."""
 
     def run(self) -> None:
         """Build; an editable install finds the sources where they are, and compiles when asked."""
@@ -28,15 +29,16 @@ class BuildWithPluginSources(build_py):
         package = Path(self.build_lib, "quorum_md").resolve()
         copytree(SOURCES, package / "lammps" / "plugin_src", dirs_exist_ok=True)
         copytree(SOURCES.parents[1] / "inputs", package / "inputs", dirs_exist_ok=True)
-        target = package / "libquorum_order.so"
-        target.unlink(missing_ok=True)  # of an earlier build
         sys.path.insert(0, str(SOURCES.parents[1] / "driver"))
         from quorum_md import native
 
         compiler = native.find_compiler()
-        if compiler is not None:
-            given = compiler, native.ORDER_SOURCES, native.ORDER_OPTIONS, target
-            subprocess.run(native.compile_command(*given), cwd=SOURCES, check=False)
+        for name, sources in (("order", native.ORDER_SOURCES), ("tables", native._TABLES_SOURCES)):
+            target = package / f"libquorum_{name}.so"
+            target.unlink(missing_ok=True)  # of an earlier build
+            if compiler is not None:
+                given = compiler, sources, native.ORDER_OPTIONS, target
+                subprocess.run(native.compile_command(*given), cwd=SOURCES, check=False)
 
 
 class WheelOfThisMachine(bdist_wheel):

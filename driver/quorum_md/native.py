@@ -37,7 +37,16 @@ from .files import check_seal, seal, writing
 ORDER_SOURCES, ORDER_OPTIONS = ("order.cpp",), ("-O3",)
 _ORDER_MADE_OF = ("order.cpp", "order/*", "common/*")
 # the compiled kernel of the built-in potential
-_KERNEL_MADE_OF = ("density.cpp", "density/*", "common/cells.*", "model/evaluator.h")
+_KERNEL_MADE_OF = (
+    "density.cpp",
+    "density/*",
+    "common/cells.*",
+    "common/processors.inl",
+    "model/evaluator.h",
+)
+# the kernel for tabulated pair potentials, which wheels include too
+_TABLES_MADE_OF = ("tables.cpp", "tables/*", "common/cells.h", "common/processors.inl")
+_TABLES_SOURCES = _TABLES_MADE_OF[:1]
 _SHARED = Path(__file__).resolve().parents[1] / "quorum_md.libs"
 _NOBODY = 65534  # the user ID that Linux shows for users who are unknown in a container
 
@@ -231,6 +240,12 @@ def _open_kernel_library(compiled: Path | None = None) -> ctypes.CDLL:
     return open_library(
         "kernel of the built-in potential", "kernel", sources, _KERNEL_MADE_OF, ["-O2", "-pthread"]
     )
+
+
+def _open_tables_library() -> ctypes.CDLL:
+    """Open the kernel for tabulated pair potentials."""
+    what = "kernel for pair potentials"
+    return open_library(what, "tables", _TABLES_SOURCES, _TABLES_MADE_OF, ORDER_OPTIONS)
 
 
 def kept_folder(name: str, made_of: Sequence[str], *versions: str) -> Path:

@@ -370,12 +370,12 @@ def build(
 
 
 def _build_for_python(objects: Path | None = None) -> list[Path]:
-    """Build the libraries of i-PI, ASE and `quorum cv`, for jobs on machines without a compiler.
+    """Build the libraries that Python loads, for jobs on machines without a compiler.
 
     They are linked from the plugin's object files, if a folder has these. Returns those that are
     not part of the package.
     """
-    files = []
+    files = [Path(native._open_tables_library()._name)]
     openers = {ORDER_PART: native.open_order_library, "density.o": native._open_kernel_library}
     for name, open_library in openers.items():
         compiled = objects / name if objects and native.is_sound(objects / name) else None

@@ -20,13 +20,17 @@ from ._fit.measurements import MOST_DISSIPATED_KT, Anchor
 from ._fit.survey import Survey
 from ._grid import State, temperatures
 from ._landscape import Landscape
+from ._pairs import cycle as pair_cycle
+from ._pairs.trial import KERNEL_COST, TRIAL_STEPS
 from ._phase import Phase
 from ._runs.anchor_run import CHUNK, SETTLING_STEPS
 from ._runs.state_run import settling_steps
+from ._runs.store import PAIR_TRIAL
 
 _STATE_STEPS, _BLOCK_STEPS = 1000, 3000  # of the first block of a state, and of the longest
 _LEGS = {False: 500, True: 1000}  # steps of the shortest legs, of a crystal and of a melt
 _LONGEST_LEG, _PERIODS = 10_000, 8  # an anchor has about so many periods, until its legs are long
+_PAIR_LEGS = (100, 2000)  # steps of the shortest and the longest leg to a pair potential
 _LEG_MARGIN = 1.8  # on the steps that 1/L asks for, as a large dissipation falls more slowly
 _MELT_COST, _SWAP_COST = 1.4, 3.0  # of a step of a melt's anchor, and of a step with swaps
 _SHORT = 6  # a state with fewer times the steps of its first block
@@ -52,6 +56,7 @@ class Job:
     targets: tuple[float, ...] = ()
     mu_eV: tuple[float, ...] = ()
     is_branch: bool = False  # it settles first, as another job begins with the same frame
+    is_by_pairs: bool = False  # an anchor that goes by way of a pair potential
 
 
 def least_steps(phase: Phase, kind: str) -> int:
@@ -59,8 +64,18 @@ def least_steps(phase: Phase, kind: str) -> int:
     return (_LEGS[phase.is_melt] if kind == "anchor" else _STATE_STEPS) * phase.slowness(kind)
 
 
-def cost_of_step(phase: Phase, kind: str, state: State) -> float:
+def leg_range(survey: Survey, state: State) -> tuple[int, int]:
+    """Steps of the shortest and of the longest leg of an anchor."""
+    if state in survey.step_ratios:
+        return _PAIR_LEGS
+    return least_steps(survey.phase, "anchor"), _LONGEST_LEG * survey.phase.slowness("anchor")
+
+
+def cost_of_step(survey: Survey, kind: str, state: State) -> float:
     """A number that is proportional to the time of one step of a job."""
+    phase = survey.phase
+    if kind == "anchor" and state in survey.step_ratios:
+        return phase.n_atoms * (1 + KERNEL_COST * survey.step_ratios[state])
     if phase.finds_order:
         return phase.n_atoms * _SWAP_COST
     if kind == "anchor":
@@ -73,8 +88,11 @@ def first_jobs(survey: Survey) -> list[Job]:
     phase, store = survey.phase, survey.store
     jobs = [_first_job(survey, *pair) for pair in survey.lacking_states]
     for state in survey.lacking_anchors:
-        legs = (least_steps(phase, "anchor"),) * (2 - len(store.blocks("anchor", state)))
-        jobs.append(anchor_job(phase.name, state, store.next_number("anchor", state), legs))
+        if store.needs_pair_trial(state):
+            jobs.append(Job(phase.name, PAIR_TRIAL, state, 0, (TRIAL_STEPS,), TRIAL_STEPS))
+            continue
+        legs = leg_range(survey, state)[:1] * (2 - len(store.read_cycles(state)))
+        jobs.append(anchor_job(survey, state, store.next_number("anchor", state), legs))
     return jobs
 
 
@@ -83,27 +101,28 @@ def _first_job(survey: Survey, state: State, start: State | None) -> Job:
     return Job(phase.name, "state", state, 0, (steps,), steps + settling_steps(phase), start)
 
 
-def least_leg(phase: Phase, anchor: Anchor) -> int:
+def least_leg(survey: Survey, anchor: Anchor) -> int:
     """Steps of the shortest leg that is not too fast for an anchor."""
     steps = _LEG_MARGIN * anchor.longest_leg * anchor.dissipated_kT / MOST_DISSIPATED_KT
-    most = _LONGEST_LEG * phase.slowness("anchor")
-    return min(max(whole_steps(steps), least_steps(phase, "anchor")), most)
+    return int(np.clip(whole_steps(steps), *leg_range(survey, anchor.planned)))
 
 
 def slower_jobs(survey: Survey) -> list[Job]:
     """Two periods with longer legs for each anchor that dissipates too much."""
-    phase, store = survey.phase, survey.store
     return [
-        anchor_job(phase.name, state, store.next_number("anchor", state) + k, (leg,))
+        anchor_job(survey, state, survey.store.next_number("anchor", state) + k, (leg,))
         for state, x in survey.anchors.items()
-        if x.is_too_fast and not x.has_failed and (leg := least_leg(phase, x)) > x.longest_leg
+        if x.is_too_fast and not x.has_failed and (leg := least_leg(survey, x)) > x.longest_leg
         for k in range(2)
     ]
 
 
-def anchor_job(phase: str, state: State, number: int, legs: tuple[int, ...]) -> Job:
+def anchor_job(survey: Survey, state: State, number: int, legs: tuple[int, ...]) -> Job:
     """Periods with legs of these steps."""
-    return Job(phase, "anchor", state, number, legs, 2 * sum(legs) + SETTLING_STEPS * len(legs))
+    is_by_pairs = state in survey.step_ratios
+    settling = pair_cycle.SETTLING_STEPS if is_by_pairs else SETTLING_STEPS
+    steps = 2 * sum(legs) + settling * len(legs)
+    return Job(survey.phase.name, "anchor", state, number, legs, steps, is_by_pairs=is_by_pairs)
 
 
 class Aim(NamedTuple):
@@ -243,14 +262,15 @@ class _Share:
         """The fall of the weighted variances by one step of each job, over its cost."""
         effects = self.covariance @ self.targets.T
         gains = [((rows @ effects) ** 2).sum(axis=0) @ weights for rows in self.rows]
-        phase = self.phase.survey.phase
-        return np.array(gains) / [cost_of_step(phase, x.kind, x.state) for x in self.sources]
+        survey = self.phase.survey
+        return np.array(gains) / [cost_of_step(survey, x.kind, x.state) for x in self.sources]
 
     def add(self, number: int) -> float:
         """Give a job some more steps; returns how many."""
         source = self.sources[number]
-        n_legs = 2 if source.kind == "anchor" else 1
-        least = n_legs * least_steps(self.phase.survey.phase, source.kind)
+        least = least_steps(self.phase.survey.phase, "state")
+        if source.kind == "anchor":
+            least = 2 * leg_range(self.phase.survey, source.state)[0]
         steps = max(least, 0.1 * (source.steps + self.added[number]))
         rows = self.rows[number] * steps**0.5
         effects = self.covariance @ rows.T
@@ -275,15 +295,15 @@ class _Share:
                 anchor = survey.anchors[source.state]
                 leg = np.clip(
                     (source.steps + in_all) / (2 * _PERIODS),
-                    least_leg(survey.phase, anchor),
-                    _LONGEST_LEG * survey.phase.slowness("anchor"),
+                    least_leg(survey, anchor),
+                    leg_range(survey, source.state)[1],
                 )
                 if survey.phase.is_quenched:  # more periods have more arrangements
                     leg = anchor.longest_leg
                 # longer legs make the short ones drop out, unless they grow by steps
                 n = max(round(steps / (2 * min(leg, 4 * anchor.longest_leg))), 1)
                 legs = (whole_steps(steps / (2 * n)),)
-                jobs += [anchor_job(name, source.state, number + k, legs) for k in range(n)]
+                jobs += [anchor_job(survey, source.state, number + k, legs) for k in range(n)]
         return jobs
 
 

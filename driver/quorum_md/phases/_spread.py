@@ -20,7 +20,7 @@ _STATES_OF_GROUP, _GROUPS_OF_PHASE = 2, 4  # where a run stops gaining; the latt
 
 def cost_of(job: Job, survey: Survey) -> float:
     """A number that is proportional to the time of a job."""
-    return job.steps * cost_of_step(survey.phase, job.kind, job.state)
+    return job.steps * cost_of_step(survey, job.kind, job.state)
 
 
 def spread(jobs: Sequence[Job], surveys: Mapping[str, Survey], n_groups: int) -> list[Job]:
@@ -74,12 +74,10 @@ def _periods(jobs: Sequence[Job], survey: Survey, n_pieces: int) -> list[Job]:
     """The periods of one anchor as a job each, with shorter legs as far as these are reversible."""
     first, legs = jobs[0], [leg for job in jobs for leg in job.lengths]
     if (anchor := survey.anchors.get(first.state)) and not survey.phase.is_quenched:
-        least = max(least_leg(survey.phase, anchor), _LEG_PART * anchor.longest_leg)
+        least = max(least_leg(survey, anchor), _LEG_PART * anchor.longest_leg)
         n_pieces = max(1, min(n_pieces, int(min(legs) / least)))
         legs = [whole_steps(leg / n_pieces) for leg in legs] * n_pieces
-    return [
-        anchor_job(first.phase, first.state, first.number + k, (x,)) for k, x in enumerate(legs)
-    ]
+    return [anchor_job(survey, first.state, first.number + k, (x,)) for k, x in enumerate(legs)]
 
 
 def useful_ranks(system: System) -> int:

@@ -20,7 +20,8 @@ from ._input import PhasesFile, read_phases
 from ._phase import Phase
 
 # Blocks of version 1 lack the kind of their change, and the fraction of steps outside the data.
-FACTS, FORMAT = "phase.json", Format("quorum-md phases", 2)
+# Version 2 keeps no frames of its states, and has no pair potentials.
+FACTS, FORMAT = "phase.json", Format("quorum-md phases", 3)
 _LOOSEST_A = 0.1  # tolerance that finds all symmetry which 0.2.0 found
 _RESTORE = "put it back from a copy, or give another [output] folder"
 _ANY_RANGE_K = (1000.0, 1300.0)  # stands for a range until one is chosen

@@ -29,13 +29,15 @@ from ._landscape import Landscape, surveys_of
 from ._molecular.anchor import molecular_start, run_molecular_anchor
 from ._nuclei.term import Nuclei
 from ._output.report import describe, first_pass, standing
+from ._pairs.cycle import run_pair_cycle
+from ._pairs.trial import add_frames, make_trial_start, run_trial
 from ._plan import Job, aims_of, first_jobs, further_jobs
 from ._runs.anchor_run import anchor_start, run_anchor
 from ._runs.box import Bench, StoppedError
 from ._runs.checks import checked_facts
 from ._runs.potential import read_potential
 from ._runs.state_run import run_state
-from ._runs.store import Store
+from ._runs.store import PAIR_TRIAL, Store
 from ._spread import cost_of, spread
 from ._system import System, system_with
 
@@ -149,10 +151,11 @@ class _Workflow(Groups):
     def _run_job(self, job: Job) -> bool:
         """Run and keep the blocks of a job; False if it was stopped."""
         bench = replace(self.benches[job.phase], comm=self.group, after_steps=self._after_steps)
-        anchor = run_molecular_anchor if bench.store.phase.molecule else run_anchor
-        own: dict[str, Any] = {"state": run_state, "anchor": anchor}
-        store, run = bench.store, own.get(job.kind) or runner(job.kind)
         start = self.group.bcast(self._start(bench, job) if self.root else None)
+        anchor = run_molecular_anchor if bench.store.phase.molecule else run_anchor
+        own: dict[str, Any] = {"state": run_state, PAIR_TRIAL: run_trial}
+        own["anchor"] = run_pair_cycle if job.is_by_pairs else anchor
+        store, run = bench.store, own.get(job.kind) or runner(job.kind)
         for number, length in enumerate(job.lengths, job.number):
             self._since = time.monotonic()
             try:
@@ -162,7 +165,7 @@ class _Workflow(Groups):
             if self.root:
                 store.write(job.kind, job.state, number, block)
             if block["change"]:
-                if self.root:
+                if self.root and not job.is_by_pairs:  # the potential then goes the whole way
                     self._tell_failure(job, block["change"])
                 break
             start = start if job.kind == "anchor" else block
@@ -184,9 +187,14 @@ class _Workflow(Groups):
             before = job.number if job.start == job.state else None
             last = bench.store.blocks("state", job.start)[:before][-1]
             return {**last, "is_shared": job.is_branch}
+        if job.kind == PAIR_TRIAL:
+            return make_trial_start(bench, job.state, bench.store.blocks("state", job.state))
+        if job.is_by_pairs:
+            trial, first = (bench.store.blocks(x, job.state)[0] for x in (PAIR_TRIAL, "state"))
+            return add_frames(bench, trial, first)
         if job.kind != "anchor":
             return start_of(bench, job, self.facts[job.phase]["masses_Da"])
-        periods = bench.store.blocks("anchor", job.state)
+        periods = bench.store.read_cycles(job.state)
         if periods:
             return periods[0]
         begin = molecular_start if bench.store.phase.molecule else anchor_start
@@ -196,7 +204,7 @@ class _Workflow(Groups):
         self._bar.total = max(self._bar.total, self._bar.n + n)  # a slow melt takes more steps
         self._bar.update(n)
         self._unseen += n
-        if self._unseen >= _CLOCK_STEPS:
+        if self._unseen >= _CLOCK_STEPS or not n:  # steps of a pair potential do not count
             if self._must_stop(self._since):
                 raise StoppedError
             self._since, self._unseen = time.monotonic(), 0

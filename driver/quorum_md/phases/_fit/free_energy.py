@@ -22,7 +22,7 @@ from .._grid import State
 from .._nuclei.term import Nuclei
 from .._runs.anchor_run import AGAINST_STICKING, STICKS
 from .measurements import Cumulant, error_of
-from .reference import SIZE_ERROR_KT, TIMESTEP_ERROR_KT
+from .reference import PAIR_TIMESTEP_PART, SIZE_ERROR_KT, TIMESTEP_ERROR_KT
 from .survey import Survey
 
 _FLAT_EV = 1e4  # expected size of what the data alone decide
@@ -270,7 +270,7 @@ def _doubts(survey: Survey) -> list[Reason]:
                 f"lengthen its cell along {axis}, where the pressure is highest, under a new name",
             )
         )
-    periods = (x for state in survey.states for x in survey.store.blocks("anchor", state))
+    periods = (x for state in survey.states for x in survey.store.read_cycles(state))
     # atoms that stick in one period may do so unseen in others
     if phase.is_melt and any(kind_of(x["change"]) == Kind.STICKS for x in periods):
         doubts.append(
@@ -288,9 +288,10 @@ def _make_systematic_errors(survey: Survey) -> dict[str, Surface]:
     """Errors of the box and the time step. A melt of one element has all its terms in 1/N."""
     phase, factor = survey.phase, survey.system.file.settings.run.timestep_factor
     is_derived = phase.is_melt and len(phase.counts) == phase.size == 1 and phase.freedom != "fixed"
+    part = np.mean([PAIR_TIMESTEP_PART if x.step_ratio else 1.0 for x in survey.anchors.values()])
     errors_kT = {
         SIZE: 0.0 if is_derived else SIZE_ERROR_KT / phase.n_atoms,
-        TIMESTEP: TIMESTEP_ERROR_KT * factor**2,
+        TIMESTEP: part * TIMESTEP_ERROR_KT * factor**2,
     }
     return {
         name: Surface(ThermalEnergy(), np.zeros(1), np.array([[error_kT]]))

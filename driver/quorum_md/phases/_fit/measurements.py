@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -18,9 +19,9 @@ from ...runs._departures import Outside
 from ...units import EV_A3_GPA, thermal_energy_eV
 from .._grid import State
 from .._phase import Phase
-from .._runs.store import Block, outside_of
+from .._runs.store import Block, is_by_pairs, outside_of
 from .._runs.swaps import KAPPA_KT
-from .reference import of_fluid_eV, of_springs_eV
+from .reference import GAS, of_fluid_eV, of_springs_eV
 
 _SHORTEST_LEG = 0.2  # of the periods that count, over the longest: their bias is the largest
 _POOLED = 30.0  # weight of a phase's mean inefficiency against a state's own, in independent rows
@@ -29,6 +30,9 @@ _WIDEST_SCATTER = 9.0  # variance of a hot random alloy over that at rest, beyon
 # The mean of two legs that dissipate d is biased by about this part of d²/kT, as in molten MgO.
 _BIAS, MOST_DISSIPATED_KT = 0.1, 0.3
 _HARMLESS_KT = 0.2  # up to this d, the bias is far below the noise
+# Of the switches to a pair potential: degrees of freedom that the trial's friction counts for, and
+# the bias over their dissipation, which may be that of a structure too slow to follow.
+_TRIAL_FREEDOM, _SLOW_BIAS = 3, 0.15
 
 
 class Mean(NamedTuple):
@@ -203,6 +207,8 @@ class Anchor:
     has_jumped: bool  # the periods scatter far more than their dissipation allows
     has_failed: bool  # a further period has left the phase
     n_periods: int  # that count
+    step_ratio: int = 0  # steps of the pair potential for each step of the potential; 0 without
+    is_from_gas: bool = False  # its pair potential is switched to the ideal gas
 
     @property
     def dissipated_kT(self) -> float:
@@ -228,15 +234,19 @@ def anchor_of(
         return None
     legs = np.array([block["leg_steps"] for block in good], dtype=float)
     counts = legs >= _SHORTEST_LEG * np.sort(legs)[-2]
-    falling, rising = np.array([block["works_eV"] for block in good])[counts].T
-    legs, works, losses = legs[counts], (rising + falling) / 2, (rising - falling) / 2
+    counted = [*itertools.compress(good, counts)]
+    legs = legs[counts]
+    both_eV = np.array([block["works_eV"] for block in counted])
+    works = both_eV.mean(axis=1)
     state, n = State(*good[0]["state"].tolist()), phase.n_atoms
-    kT_eV, work_eV = thermal_energy_eV(state.temperature_K), np.average(works, weights=legs)
-    unit, scatter, freedom = kT_eV / n, legs @ (works - work_eV) ** 2, 2 * len(legs) - 1
-    if phase.is_quenched:
-        scatter, freedom = 0.0, len(legs)
-    a, c = (1 / legs).sum() / unit, (legs @ losses**2 + scatter) / unit
-    friction = max(2 * c / (freedom + np.sqrt(freedom**2 + 4 * a * c)), 1e-12)
+    kT_eV = thermal_energy_eV(state.temperature_K)
+    unit = kT_eV / n
+    outer = 0.0
+    if is_by_pairs(good[0]):
+        outer, inner = _fit_stage_frictions(counted, legs, unit, phase.is_quenched)
+        friction = outer + inner
+    else:
+        friction = _fit_friction(both_eV, legs, unit, phase.is_quenched)
     weights = 1 / (unit * friction / legs + scatter_eV**2)
     work_eV = np.average(works, weights=weights)
     chi2 = weights @ (works - work_eV) ** 2
@@ -244,6 +254,7 @@ def anchor_of(
     factor = chi2 / (len(legs) - 1) if chance < _SCATTER_CHANCE else 1.0
     squares = np.maximum((friction / legs / kT_eV) ** 2 - _HARMLESS_KT**2, 0.0)
     bias_eV = _BIAS * kT_eV * np.average(squares, weights=weights)
+    bias_eV += _SLOW_BIAS * np.average(outer / legs, weights=weights)
     volume_A3 = np.linalg.det(good[0]["cell_A"]) / n
     if phase.molecule:
         reference_eV = good[0]["reference_eV"]
@@ -263,4 +274,40 @@ def anchor_of(
         bool(chance < _JUMP_CHANCE and (factor > _WIDEST_SCATTER or not phase.is_quenched)),
         len(good) < len(blocks),
         len(legs),
+        int(good[0].get("step_ratio", 0)),
+        good[0].get("reference") == GAS,
+    )
+
+
+def _fit_friction(
+    works_eV: Array, legs: Array, unit_eV: float, is_quenched: bool, expected_eV: float = 0.0
+) -> float:
+    """Return the most likely D of works (cycles, 2), where `unit_eV` is kT/N.
+
+    The scatter of a random alloy's cycles is not used. `expected_eV` is a prior estimate, if any.
+    """
+    means_eV = works_eV.mean(axis=1)
+    squares = legs @ (works_eV[:, 1] - means_eV) ** 2 / unit_eV
+    freedom = len(legs)
+    if not is_quenched:
+        squares += legs @ (means_eV - np.average(means_eV, weights=legs)) ** 2 / unit_eV
+        freedom += len(legs) - 1
+    if expected_eV:
+        squares += _TRIAL_FREEDOM * expected_eV
+        freedom += _TRIAL_FREEDOM
+    root = np.sqrt(freedom**2 + 4 * squares * (1 / legs).sum() / unit_eV)
+    return float(max(2 * squares / (freedom + root), 1e-12))
+
+
+def _fit_stage_frictions(
+    cycles: Sequence[Block], legs: Array, unit_eV: float, is_quenched: bool
+) -> tuple[float, float]:
+    """Return D of the switches to a pair potential and of those beyond, per step of the former."""
+    inner_eV = [x["inner_works_eV"] for x in cycles]
+    outer_eV = np.array([x["works_eV"] - x["inner_works_eV"].mean(axis=0) for x in cycles])
+    n_inner = [len(x) for x in inner_eV]
+    inner_legs = np.repeat(legs / n_inner, n_inner)
+    return (
+        _fit_friction(outer_eV, legs, unit_eV, is_quenched, cycles[0]["expected_friction_eV"]),
+        _fit_friction(np.vstack(inner_eV), inner_legs, unit_eV, is_quenched),
     )

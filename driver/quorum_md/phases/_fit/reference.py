@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import math
 
+SPRINGS, FLUID, GAS = "springs", "fluid", "gas"  # the reference systems of a pair potential
 # The fluid of Uhlenbeck and Ford, −p kT Σ ln(1 − exp(−r²/σ²)), at x = ρ (π σ²)^(3/2) / 2. Values of
 # Paula Leite et al., J. Chem. Phys. 145, 194101 (2016), doi:10.1063/1.4967775.
 FLUID_STRENGTH, FLUID_REACH = 50.0, 4.0  # p, and the cutoff in σ
 _FLUID_X, _FLUID_EXCESS_KT, _FLUID_STRUCTURE_FACTOR = 0.75, 20.2436, 0.0118
 SIZE_ERROR_KT = 0.5  # of a whole box: what the terms in 1/N leave
 TIMESTEP_ERROR_KT = 0.0013  # of an atom: what the usual time step leaves
+PAIR_TIMESTEP_PART = 0.4  # of that, by way of a pair potential
 
 
 def of_springs_eV(spring_eV_A2: float, kT_eV: float, n_atoms: int) -> float:
@@ -24,6 +26,11 @@ def of_springs_eV(spring_eV_A2: float, kT_eV: float, n_atoms: int) -> float:
 def fluid_sigma_A(volume_A3: float) -> float:
     """σ of the reference fluid for a volume per atom."""
     return float((2 * _FLUID_X * volume_A3) ** (1 / 3) / math.sqrt(math.pi))
+
+
+def compute_fluid_excess_kT(n_atoms: int) -> float:
+    """Return f of the reference fluid minus that of the ideal gas, both in a box of these atoms."""
+    return _FLUID_EXCESS_KT + math.log(_FLUID_STRUCTURE_FACTOR) / (2 * n_atoms)
 
 
 def of_fluid_eV(volume_A3: float, kT_eV: float, n_atoms: int, structure_factor: float) -> float:

@@ -14,14 +14,17 @@ from ..._material.stability import LEAVES_SITES
 from ..._reasons import Kind, Reason, kind_of
 from ...diagram._domain import SampledRange
 from ...diagram._surface import FRACTION, PRESSURE
+from ...units import thermal_energy_eV
 from .._grid import State, first_columns
-from .._runs.store import Store
+from .._runs.store import PAIR_TRIAL, Store, unpack_frames
 from .._system import System
+from .fluctuations import compute_composition_term_kT
 from .measurements import Anchor, StateMeans, anchor_of, state_means
 
 _COMPRESSION = 1.07  # largest ratio of the volumes at two neighbouring pressures
 _MOST_HALVINGS = 3
 _USUAL_RANGE = 0.7  # the lowest state over the upper end, in a range that a run chooses at first
+_NEAR_TEMPERATURE = 0.35  # in ln T: states with about the same structure factors
 TOO_HOT = (Kind.BOILS, Kind.BREAKS_MOLECULE, Kind.RUN_FAILS)
 _NARROWEST = 1 / 8  # gap between two pressures, over their range, that is not halved for a goal
 
@@ -56,6 +59,7 @@ class Survey:
     def __init__(self, system: System, store: Store) -> None:
         self.system, self.store, self.phase = system, store, store.phase
         self._means: dict[tuple[State, int], StateMeans] = {}
+        self._composition_terms_kT: dict[tuple[State, ...], float] = {}
         self.update()
 
     def update(self) -> None:
@@ -72,10 +76,26 @@ class Survey:
         self.columns = dict(sorted(columns.items()))
         self.states = {x: self._means_at(x) for column in columns.values() for x in column.held}
         self.anchors: dict[State, Anchor] = {}
+        # of the states with a pair potential: its steps for each step of the potential
+        self.step_ratios: dict[State, int] = {}
         for state in self.states:
-            periods = self.store.blocks("anchor", state)
+            if start := self.store.read_pair_start(state):
+                self.step_ratios[state] = int(start["step_ratio"])
+            periods = self.store.read_cycles(state)
             if anchor := anchor_of(self.phase, state, periods, self.scatter_eV):
-                self.anchors[state] = anchor
+                value_eV = anchor.value_eV + self._compute_composition_term_eV(state)
+                self.anchors[state] = replace(anchor, value_eV=value_eV)
+
+    def _compute_composition_term_eV(self, state: State) -> float:
+        """Return the finite-size term of a mixed melt, from a state and those near it."""
+        if not self.phase.is_melt or self.phase.molecule or len(self.phase.counts) < 2:
+            return 0.0
+        held = self.columns[state.pressure_GPa, state.fraction].held
+        near = tuple(x for x in held if abs(np.log(x[0] / state[0])) < _NEAR_TEMPERATURE)
+        if near not in self._composition_terms_kT:
+            frames = [y for x in near for y in unpack_frames(self.store.blocks("state", x)[0])]
+            self._composition_terms_kT[near] = compute_composition_term_kT(frames)
+        return thermal_energy_eV(state.temperature_K) * self._composition_terms_kT[near]
 
     def without(self, coldest: Sequence[State]) -> Survey:
         """A copy whose columns lack some states at their cold ends; these are its `left_out`."""
@@ -188,20 +208,20 @@ class Survey:
         return self.phase.is_melt and self.system.finds_range and is_added and is_new
 
     def _may_anchor(self, state: State) -> bool:
-        has_failed = any(block["change"] for block in self.store.blocks("anchor", state))
+        has_failed = any(block["change"] for block in self.store.read_cycles(state))
         return state in self.anchors or not (has_failed or self.states[state].has_strays)
 
     @property
     def steps(self) -> int:
         """Steps of all blocks within the range."""
         states = [state for column in self.columns.values() for state in column.states]
-        jobs = itertools.product(("state", "anchor"), states)
+        jobs = itertools.product(("state", PAIR_TRIAL, "anchor"), states)
         return sum(int(block["steps"]) for job in jobs for block in self.store.blocks(*job))
 
     @property
     def change_of_anchors(self) -> Reason:
         """How the first of its anchors has failed, in a phase that has none."""
-        periods = (x for state in self.states for x in self.store.blocks("anchor", state))
+        periods = (x for state in self.states for x in self.store.read_cycles(state))
         return next((x["change"] for x in periods if x["change"]), LEAVES_SITES)
 
     @property

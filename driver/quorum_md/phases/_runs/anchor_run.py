@@ -31,6 +31,7 @@ from .swaps import NO_SWAPS, Exchanges
 ANGLE = 0.3  # ω Δt
 SETTLING_STEPS = 200
 CHUNK = 100  # steps between two looks; a leg has a whole number of them
+_SUBSTEPS = (1, 2, 4)
 _STUCK = 0.8  # least distance of two atoms after a period, over that before it
 _LEAST = 1e-7  # λ, by which the energy is divided
 STICKS = Reason(
@@ -96,19 +97,42 @@ def anchor_start(bench: Bench, state: State, blocks: Sequence[Block]) -> dict[st
 OF_START = (*Frame._fields, "state", "stiffness_eV_A2", "structure_factor", "spring_eV_A2")
 
 
+def draw_start_frame(bench: Bench, start: Block, generator: np.random.Generator) -> Frame:
+    """Return the frame of a period. Those of a random alloy average over its arrangements."""
+    phase = bench.store.phase
+    frame = Frame.last_of(start)
+    if not (phase.alloy and phase.is_quenched):
+        return frame
+    atoms = next(arrangements(phase.atoms, phase.alloy, seed_of(generator)))
+    return frame._replace(types=bench.types_of([*atoms.symbols]))
+
+
 def run_anchor(bench: Bench, state: State, number: int, leg_steps: int, start: Block) -> Block:
-    """Run a period. Its "works_eV" are ∫ (U − U_ref) dλ per atom, with λ falling and rising."""
+    """Run a period. Its "works_eV" are ∫ (U − U_ref) dλ per atom, with λ falling and rising.
+
+    The reference lets atoms come closer than the phase does, where a potential may be much steeper.
+    So a period whose run fails is repeated with each step divided into more "substeps".
+    """
+    spent = 0
+    for substeps in (x for x in _SUBSTEPS if x >= start.get("substeps", 1)):
+        block = _attempt(bench, state, number, substeps * leg_steps, start, ANGLE / substeps)
+        spent += block["steps"]
+        if kind_of(block["change"]) != Kind.RUN_FAILS:
+            break
+    return {**block, "leg_steps": leg_steps, "substeps": substeps, "steps": spent}
+
+
+def _attempt(
+    bench: Bench, state: State, number: int, leg_steps: int, start: Block, angle: float
+) -> Block:
     phase, generator = bench.store.phase, bench.generator("anchor", state, number)
-    frame, kelvin = Frame.last_of(start), state.temperature_K
-    if phase.alloy and phase.is_quenched:  # the mean over the periods is one over arrangements
-        atoms = next(arrangements(phase.atoms, phase.alloy, seed_of(generator)))
-        frame = frame._replace(types=bench.types_of([*atoms.symbols]))
+    frame, kelvin = draw_start_frame(bench, start, generator), state.temperature_K
     log = bench.store.folder("anchor", state) / f"log-{number}.lammps"
     label = f"the thermodynamic integration of {phase.name} at {state.words(phase, bench.system)}"
     block: dict[str, Any] = {key: start[key] for key in OF_START if key in start}
-    block |= {"leg_steps": leg_steps}
     with scaled_box(bench, label, log, frame, kelvin) as box:
         exchanges = Exchanges(box) if phase.finds_order else None
+        box.set_timestep(float(start["stiffness_eV_A2"]), angle)
         offset_eV = _begin(box, start, leg_steps, generator)
         if exchanges:  # they end in the ideal solution, as all elements have the same springs
             exchanges.start(kelvin, generator, is_scaled=True)
@@ -141,7 +165,6 @@ def _begin(box: Box, start: Block, leg_steps: int, generator: np.random.Generato
     fluid = f"v_{REST}*{reference}" if box.bench.store.phase.is_melt else "0"
     energy = f"(c_thermo_pe-({constant!r})-{fluid})/v_{COUPLING}+({constant!r})"
     box.draw_velocities(kelvin, generator)
-    box.set_timestep(float(start["stiffness_eV_A2"]), ANGLE)
     box.do(
         f"variable {COUPLING} equal {_LEAST}+{1 - _LEAST}*(1+cos({angle}))/2",
         f"variable quorum_work equal ({energy}-({whole_eV / unit_eV!r})-{reference})*sin({angle})",

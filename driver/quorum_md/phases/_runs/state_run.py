@@ -19,13 +19,14 @@ from .._molecular.watch import watch_of
 from .._phase import Phase
 from .box import Bench, Box
 from .start import ANGLE, ideal_frame, relax_volume, square_forces, stiffness_of, warm_up
-from .store import Block
+from .store import Block, pack_frames
 from .swaps import EVERY, NO_SWAPS, Exchanges, Swaps, changes_eV
 
 ROW_STEPS = EVERY  # steps between two rows
 _LOOK_ROWS = 10  # rows between two looks at the density waves
 _TUNING_STEPS, _MOST_TUNINGS = 150, 12  # steps with one μ, and how many μ are tried
 _KEPT_FRAMES = 8  # of a block of a molecular phase, for its anchor
+_PACKED_FRAMES = 20  # of the first block of a state, for a pair potential
 _PATIENCE = 6  # a block of a slow melt goes on until it has flowed, up to this many lengths
 _LOOSER = 1.11  # factor on the lengths of a melt whose first start has frozen or failed
 _LEAST_CHANGES = 5  # of the composition, in a block
@@ -47,9 +48,9 @@ def run_state(bench: Bench, state: State, number: int, n_steps: int, start: Bloc
     """
     phase, block = bench.store.phase, _attempt(bench, state, number, n_steps, start)
     can_loosen = start is None and phase.is_melt and phase.freedom != "fixed" and not phase.molecule
-    if can_loosen and kind_of(block["change"]) in (Kind.FREEZES, Kind.RUN_FAILS):
+    if can_loosen and kind_of(block["change"]) in (Kind.FREEZES, Kind.RUN_FAILS, Kind.BOILS):
         # A salt expands by a third on melting. At the volume of its crystal it freezes again, or is
-        # heated to pressures that its model has not seen.
+        # heated to pressures that its model has not seen, or overshoots when it is released.
         again = _attempt(bench, state, number, n_steps, None, _LOOSER)
         block = {**again, "steps": block["steps"] + again["steps"]}
     if block["change"] and start is None and phase.is_melt:
@@ -100,6 +101,8 @@ def _attempt(
             elif start and start.get("is_shared"):
                 run.settle(False)
             block = run.record(n_steps)
+            if is_first and not phase.molecule and (phase.is_melt or not run.has_swaps):
+                block |= pack_frames(run.frames[:: -(-len(run.frames) // _PACKED_FRAMES)])
             block |= box.outside(box.step - block["recorded_steps"])
             if kind == "state" and number < _N_CHANGING and phase.transmutations:
                 block["transmutations_eV"] = _transmutations_eV(box)
@@ -138,6 +141,8 @@ class _Run:
             targets = dict(zip(sorted(self.phase.counts), start["targets"], strict=True))
         self.swaps = Swaps(box, state.temperature_K, targets, generator) if targets else None
         self.exchanges = Exchanges(box) if self.phase.finds_order and not targets else None
+        self.has_swaps = bool(self.swaps or self.exchanges)
+        self.frames: list[Frame] = []  # of the rows; those of a crystal lie around its sites
 
     def begin(self, start: Block | None) -> None:
         """Start thermostat, barostat and swaps."""
@@ -199,6 +204,7 @@ class _Run:
             self.exchanges.remember(last.types)
         # of a melt's atoms from their start; of a crystal's from their sites, summed over the rows
         moved = np.zeros((phase.n_atoms, 3))
+        sites = phase.atoms.get_scaled_positions(wrap=False)
         for number in range(_PATIENCE * n_steps // ROW_STEPS):
             frame, forces = self._row(number)
             volume_A3 = np.linalg.det(frame.cell_A)
@@ -217,9 +223,11 @@ class _Run:
             if phase.is_melt:
                 steps = frame.scaled - last.scaled
                 moved += steps - steps.round()
+                self.frames.append(frame)
             else:
                 steps = watch.displacements(frame.scaled, frame.cell_A)
                 moved += steps
+                self.frames.append(frame._replace(scaled=sites + steps))
                 steps_A = steps @ frame.cell_A
                 rows["square_A2"].append((steps_A**2).sum(axis=1).mean())
                 rows["virial_eV"].append((forces * steps_A).sum())

@@ -15,6 +15,7 @@ from typing import Any
 import numpy as np
 
 from ... import files
+from ..._material.box import Frame
 from ..._reasons import kind_of
 from ..._stored_reasons import restored
 from ...errors import QuorumError
@@ -25,6 +26,8 @@ from .._system import FACTS, FORMAT, System
 
 Block = Mapping[str, Any]  # arrays and numbers by name; "change" says how the phase was left, or ""
 _BLOCKS = "[0-9][0-9][0-9][0-9][0-9].npz"
+PAIR_TRIAL = "pairs"  # the kind of the block with the pair potential of a state
+_PACKED_EDGE = 2**16  # an edge of the box, in the integers of kept frames
 
 
 class Store:
@@ -42,6 +45,24 @@ class Store:
     def blocks(self, kind: str, state: State) -> list[Block]:
         """The blocks of a job in their order; raises `QuorumError` if one is damaged."""
         return [self._block(path) for path in self._paths(kind, state)]
+
+    def read_pair_start(self, state: State) -> Block | None:
+        """Return the trial of a state if it has chosen a pair potential, and none has failed."""
+        trials = self.blocks(PAIR_TRIAL, state)
+        is_good = all(is_by_pairs(x) and not x["change"] for x in self.blocks("anchor", state))
+        return trials[0] if trials and is_by_pairs(trials[0]) and is_good else None
+
+    def read_cycles(self, state: State) -> list[Block]:
+        """Return the switching cycles of a state. A failure of its pair potential voids its own."""
+        cycles = self.blocks("anchor", state)
+        if cycles and self.read_pair_start(state):
+            return cycles
+        return [x for x in cycles if not is_by_pairs(x)]
+
+    def needs_pair_trial(self, state: State) -> bool:
+        """Return whether a pair potential can be fitted to a state, and has not been tried."""
+        has_run = self.blocks(PAIR_TRIAL, state) or self.read_cycles(state)
+        return not has_run and "packed_scaled" in self.blocks("state", state)[0]
 
     def all_blocks(self, kind: str) -> list[Block]:
         """The blocks of one kind at all states."""
@@ -116,6 +137,26 @@ def _restored(block: dict[str, Any]) -> Block:
     block.setdefault("outside_share", np.nan if block.get("outside") else 0.0)
     text, kind = str(block["change"]), str(block.pop("change_kind", ""))
     return block | {"change": text and restored(text, "invalid", kind)}
+
+
+def is_by_pairs(block: Block) -> bool:
+    """Return whether a switching cycle, or its start, goes by way of a pair potential."""
+    return "step_ratio" in block
+
+
+def pack_frames(frames: Sequence[Frame]) -> dict[str, Any]:
+    """Return the keys of a block that keep frames, with 16 bits for each coordinate."""
+    places = np.rint([_PACKED_EDGE * x.scaled for x in frames]) % _PACKED_EDGE
+    types = np.array([x.types for x in frames], dtype=np.uint8)
+    return {"packed_scaled": places.astype(np.uint16), "packed_types": types}
+
+
+def unpack_frames(block: Block) -> list[Frame]:
+    """Return the frames that a block of a state has kept, in its mean box; or else its last one."""
+    if "packed_scaled" not in block:
+        return [Frame.last_of(block)]
+    pairs = zip(block["packed_scaled"], block["packed_types"], strict=True)
+    return [Frame(block["mean_cell_A"], x / _PACKED_EDGE, types.astype(int)) for x, types in pairs]
 
 
 def outside_of(blocks: Sequence[Block]) -> Outside:

@@ -1,0 +1,1 @@
+"""Thermodynamic integration by way of a pair potential that is fitted to a state."""
