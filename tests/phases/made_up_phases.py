@@ -89,6 +89,8 @@ def state_block(model, bench, state, number, n_steps):
     block["gaps_eV"] = n * offsets + model.spread_eV * n**0.5 * noise
     block["mean_cell_A"] = phase.atoms.cell.array * [1, 1, 0.98]
     block["square_forces"] = np.ones((rows, len(bench.system.file.settings.potential.elements)))
+    if phase.is_melt:  # a last frame without a finite-size term of its composition
+        block |= {"cell_A": phase.atoms.cell.array, "scaled": np.zeros((n, 3)), "types": np.ones(n)}
     block["has_strays"] = model.strays(*state)
     return block | {"virial_eV": np.zeros(rows), "pressures_GPa": np.full(3, P)}
 

@@ -20,6 +20,7 @@ from ..files import CONTINUE, writing
 from ..units import BOLTZMANN_EV_K
 from ._choices import BoxChoice, Choices, read_choices, write_choices
 from ._fit.survey import TOO_HOT, Survey
+from ._grid import nearest_rung_K
 from ._landscape import Landscape
 from ._system import System, is_open
 
@@ -64,7 +65,10 @@ def _around(choices: Choices, *kelvins: float) -> Choices:
     """The choices with a range that has room around these temperatures."""
     low_K, high_K = np.clip([min(kelvins), max(kelvins)], _LOWEST_K, _limits.PHASE_K / 2)
     middle_K = float(np.sqrt(low_K * high_K))
-    ends_K = min(middle_K / _WIDTH, low_K / _ROOM), max(middle_K * _WIDTH, high_K * _ROOM)
+    ends_K = (
+        min(nearest_rung_K(middle_K / _WIDTH), low_K / _ROOM),
+        max(nearest_rung_K(middle_K * _WIDTH), high_K * _ROOM),
+    )
     rounded_K = tuple(float(f"{kelvin:.3g}") for kelvin in ends_K)
     return replace(choices, middles_K=(*choices.middles_K, middle_K), temperatures_K=rounded_K)
 
@@ -112,8 +116,15 @@ def _colder(crystal: Survey) -> Change:
     return _going_on(new, f"the thermodynamic integration of {crystal.phase.name} fails")
 
 
+def estimated_range(system: System, kelvin: float | None) -> Change | None:
+    """A range around a first estimate of the melting point, unless this one has it."""
+    if kelvin is None:
+        return None
+    return _moved(system, [kelvin], f"the melting point should lie near {kelvin:.0f} K")
+
+
 def early_range(system: System, surveys: list[Survey]) -> Change | None:
-    """The same from the states alone, before the first anchors of a range are run in vain."""
+    """Another range by the states alone, before the first anchors of this one are run in vain."""
     if not _may_move(system) or any(x.lacking_states or x.anchors for x in surveys):
         return None
     melts, crystals = ([x for x in surveys if x.phase.is_melt == own] for own in (True, False))

@@ -85,15 +85,17 @@ def cost_of_step(survey: Survey, kind: str, state: State) -> float:
 
 def first_jobs(survey: Survey) -> list[Job]:
     """The states and anchors that a phase lacks, as far as they can run now."""
-    phase, store = survey.phase, survey.store
     jobs = [_first_job(survey, *pair) for pair in survey.lacking_states]
-    for state in survey.lacking_anchors:
-        if store.needs_pair_trial(state):
-            jobs.append(Job(phase.name, PAIR_TRIAL, state, 0, (TRIAL_STEPS,), TRIAL_STEPS))
-            continue
-        legs = leg_range(survey, state)[:1] * (2 - len(store.read_cycles(state)))
-        jobs.append(anchor_job(survey, state, store.next_number("anchor", state), legs))
-    return jobs
+    return [*jobs, *(first_anchor_job(survey, state) for state in survey.lacking_anchors)]
+
+
+def first_anchor_job(survey: Survey, state: State) -> Job:
+    """The trial of a pair potential for an anchor, or after that its first two periods."""
+    store = survey.store
+    if store.needs_pair_trial(state):
+        return Job(survey.phase.name, PAIR_TRIAL, state, 0, (TRIAL_STEPS,), TRIAL_STEPS)
+    legs = leg_range(survey, state)[:1] * (2 - len(store.read_cycles(state)))
+    return anchor_job(survey, state, store.next_number("anchor", state), legs)
 
 
 def _first_job(survey: Survey, state: State, start: State | None) -> Job:

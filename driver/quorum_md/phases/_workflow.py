@@ -21,8 +21,9 @@ from ..errors import QuorumError, progress
 from ..files import STOPPED, sha256_of
 from ..toml_input import _check_all_keys
 from ._additions import failure, first_additions, further_additions, has_spent, runner, start_of
-from ._advice import early_range, first_range, next_change
+from ._advice import early_range, estimated_range, first_range, next_change
 from ._choices import Choices, read_choices, write_choices
+from ._first_estimate import estimate_melting_K, needs_estimate, plan_estimate
 from ._fit.survey import Survey
 from ._input import PhasesFile, PhasesInput, read_phases
 from ._landscape import Landscape, surveys_of
@@ -113,6 +114,12 @@ class _Workflow(Groups):
     def _plan(self, surveys: list[Survey], only: str | None) -> list[Job]:
         for survey in surveys:
             survey.update()
+        # more groups would wait idly for so few jobs
+        if self.n_groups <= 2 * len(surveys) and needs_estimate(self.system, surveys):
+            if jobs := plan_estimate(surveys):
+                return jobs
+            if change := estimated_range(self.system, estimate_melting_K(surveys)):
+                return self._end_for(*change)
         if not only and (change := early_range(self.system, surveys)):
             return self._end_for(*change)
         jobs = [job for survey in surveys for job in first_jobs(survey)]

@@ -106,9 +106,9 @@ static void list_neighbours(TabulatedPairs &pairs)
   }
 }
 
-// Adds the weighted slopes of n pairs, and returns their energies summed by lane.
+// Sets or adds the weighted slopes of n pairs, and returns their energies summed by lane.
 QUORUM_INLINE vec interpolate(const Quad *table, const int *bins, const float *fractions, int n,
-                              float weight, float *slopes)
+                              float weight, float *slopes, bool adds)
 {
   Quads polynomials;
   for (long q = 0; q < n / 4; q++)
@@ -120,7 +120,8 @@ QUORUM_INLINE vec interpolate(const Quad *table, const int *bins, const float *f
     read_columns(polynomials, p, c);
     const vec t = *(const vec *) &fractions[p];
     energies += c[0] + t * (c[1] + t * (c[2] + t * c[3]));
-    *(vec *) &slopes[p] += weight * (c[1] + t * (2.0f * c[2] + 3.0f * t * c[3]));
+    const vec slope = weight * (c[1] + t * (2.0f * c[2] + 3.0f * t * c[3]));
+    *(vec *) &slopes[p] = adds ? *(const vec *) &slopes[p] + slope : slope;
   }
   return energies;
 }
@@ -151,11 +152,10 @@ QUORUM_INLINE void add_batch(TabulatedPairs &pairs, int atom, int first, int n, 
     *(ivec *) &bins[p] = bin;
     *(ivec *) &entries[p] = bin + *(const ivec *) &tables[p];
     *(vec *) &fractions[p] = square - __builtin_convertvector(bin, vec);
-    *(vec *) &slopes[p] = vec{};
   }
-  energies[0] += interpolate(pairs.tables.data(), entries, fractions, n, weights[0], slopes);
+  energies[0] += interpolate(pairs.tables.data(), entries, fractions, n, weights[0], slopes, false);
   if (!pairs.fluid.empty())
-    energies[1] += interpolate(pairs.fluid.data(), bins, fractions, n, weights[1], slopes);
+    energies[1] += interpolate(pairs.fluid.data(), bins, fractions, n, weights[1], slopes, true);
   Quad *gradients = pairs.gradients.data();
   Quad sums[4] = {};
   for (long q = 0; q < n / 4; q++)

@@ -194,7 +194,7 @@ class Survey:
             states = column.held[::-1] if end else column.held
             if column.neighbour(end) in column.changes:  # the last one may change at any time
                 states = [*states[1:], states[0]]
-            states = [state for state in states if self._may_anchor(state)]
+            states = [state for state in states if self.may_anchor(state)]
             every.append([x for x in states if not self._is_too_cold(x)] or states)
         return every
 
@@ -207,7 +207,7 @@ class Survey:
         is_new = state not in self.anchors
         return self.phase.is_melt and self.system.finds_range and is_added and is_new
 
-    def _may_anchor(self, state: State) -> bool:
+    def may_anchor(self, state: State) -> bool:
         has_failed = any(block["change"] for block in self.store.read_cycles(state))
         return state in self.anchors or not (has_failed or self.states[state].has_strays)
 

@@ -20,6 +20,8 @@ _N_SPLINES = 15  # of each table
 _MOST_TABLES = 28
 _LEAST_PAIRS = 0.7  # of two elements, over the atoms; this makes about eight nearest neighbours
 _WALL_KT = 300.0  # least r² d²u/dr² below the shortest distance in the data
+_WALL_OVER_ENERGY = 15.0  # the same over |u| there; unlike ions would pass a lower wall
+_OVERLAP = 0.7  # of that distance
 _RIDGE = 1e-4
 
 
@@ -29,6 +31,13 @@ class PairTables(NamedTuple):
     cutoff_A: float
     polynomials: Array  # (tables, N_BINS + 1, 4), see `tabulate`
     table_of_pair: Integers  # (types, types), counted from 0
+    shortest_A: Array  # (tables,) distances below which the data end
+
+    def has_overlap(self, frame: Frame) -> bool:
+        """Return whether two atoms are far closer than any in the data."""
+        pairs, distances_A = find_pairs(frame, _OVERLAP * self.shortest_A.max(), "Pd")
+        tables = self.table_of_pair[tuple(frame.types[pairs.astype(int).T] - 1)]
+        return bool((distances_A < _OVERLAP * self.shortest_A[tables]).any())
 
 
 def compute_spacing_A(frame: Frame) -> float:
@@ -98,7 +107,7 @@ def fit_pair_tables(frames: Sequence[Frame], forces: Array) -> PairTables:
         _tabulate_with_wall(BSpline(knots, np.r_[own, 0.0], 2))
         for knots, own in zip(knots_A, weights.reshape(-1, _N_SPLINES), strict=True)
     ]
-    return PairTables(cutoff_A, np.array(polynomials), table_of_pair)
+    return PairTables(cutoff_A, np.array(polynomials), table_of_pair, np.array(shortest_A))
 
 
 def _assign_tables(types: Integers) -> tuple[Integers, bool]:
@@ -139,7 +148,8 @@ def _tabulate_with_wall(slope: BSpline) -> Array:
     shortest_A = slope.t[0]
     distances_A = make_fine_grid_A(slope.t[-1])
     depths = 1 - distances_A / shortest_A
-    steepness = max(_WALL_KT / shortest_A, shortest_A * slope(shortest_A, 1))
+    least_kT = max(_WALL_KT, _WALL_OVER_ENERGY * abs(slope.integrate(shortest_A, slope.t[-1])))
+    steepness = max(least_kT / shortest_A, shortest_A * slope(shortest_A, 1))
     wall = (slope(shortest_A) - steepness * depths) * (1 - depths**2) * (1 - depths)
     slopes = np.where(depths > 0, wall, slope(distances_A))
     energies = cumulative_trapezoid(slopes, distances_A, initial=0)

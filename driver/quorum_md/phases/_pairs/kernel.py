@@ -16,7 +16,7 @@ from ...errors import QuorumError
 from ...native import _open_tables_library
 from .fit import PairTables, compute_spacing_A, compute_width_A
 
-_SKIN = 0.3  # in ρ^(−1/3)
+_SKIN = 0.2  # in ρ^(−1/3)
 _N_QUANTILES = 4096
 _ARRAYS = {
     **dict.fromkeys(("types", "table_of_pair"), np.int32),

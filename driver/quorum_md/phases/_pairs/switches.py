@@ -13,7 +13,7 @@ import numpy as np
 from scipy.integrate import trapezoid
 
 from ..._material.box import Frame
-from ..._material.stability import LEAVES_SITES, PhaseChanged, Watch
+from ..._material.stability import COLLAPSES, LEAVES_SITES, PhaseChanged, Watch
 from ...arrays import Array
 from ...units import thermal_energy_eV
 from .._fit.reference import (
@@ -33,8 +33,8 @@ from .kernel import PairDynamics
 
 PAIR_ANGLE = 0.15  # ω Δt without the potential
 _FRICTION = 1 / 3  # over ω
-_LOOK_STEPS = 1000  # of the kernel, between two tests of the phase
-_LOOK_EVALUATIONS = 100  # the same with the potential
+_LOOK_STEPS = 100  # between two looks at the sites of a crystal
+_WAVE_LOOKS = 10  # of these, for each look at the density waves in the second stage
 _REST_STEPS = 150  # before a switch of the second stage
 _GAS_COUPLING = 0.02  # λ + this falls geometrically, which is heating at a steady rate
 
@@ -58,6 +58,7 @@ class Switches:
     ) -> None:
         self._box = box
         self._frame = frame
+        self._tables = tables
         self._phase = box.bench.store.phase
         self.reference = reference
         self._kT_eV = thermal_energy_eV(float(start["state"][0]))
@@ -88,6 +89,8 @@ class Switches:
     def equilibrate(self, n_steps: int) -> None:
         """Run on the pair potential."""
         self._run_kernel(np.ones(n_steps))
+        if self._tables.has_overlap(self._frame._replace(scaled=self.scaled)):
+            raise PhaseChanged(COLLAPSES)
 
     def run_mixture(self, couplings: Array) -> Array:
         """Run on λ U + (1 − λ) U_pairs, and return U − U_pairs in kT per atom before each step."""
@@ -99,8 +102,8 @@ class Switches:
             of_pairs = self._advance(weights, ANGLE, coupling / self._kT_eV * forces)[0, 0]
             gaps_kT[step] = energy_eV / (box.n_atoms * self._kT_eV) - of_pairs
             box.bench.after_steps(1)
-            if (step + 1) % _LOOK_EVALUATIONS == 0:
-                self._check_phase()
+            if (step + 1) % _LOOK_STEPS == 0:
+                self._check_phase(with_waves=True)
         return gaps_kT
 
     def switch_potential(self, n_steps: int, is_rising: bool) -> float:
@@ -144,10 +147,11 @@ class Switches:
 
     def _run_kernel(self, couplings: Array) -> Array:
         energies_kT = []
-        for part in np.array_split(couplings, math.ceil(len(couplings) / _LOOK_STEPS)):
-            energies_kT.append(self._advance(np.column_stack([part, 1 - part]), PAIR_ANGLE))
+        weights = np.column_stack([couplings, 1 - couplings])
+        for number, first in enumerate(range(0, len(weights), _LOOK_STEPS), 1):
+            energies_kT.append(self._advance(weights[first : first + _LOOK_STEPS], PAIR_ANGLE))
             self._box.bench.after_steps(0)
-            self._check_phase()
+            self._check_phase(with_waves=number % _WAVE_LOOKS == 0)
         return np.vstack(energies_kT)
 
     def _advance(self, weights: Array, angle: float, external: Array | None = None) -> Array:
@@ -158,10 +162,10 @@ class Switches:
             self._box.comm.Bcast(self._dynamics.positions_A)
         return energies / self._box.n_atoms
 
-    def _check_phase(self) -> None:
+    def _check_phase(self, with_waves: bool) -> None:
         if not self._phase.is_melt:
             self._watch.displacements(self.scaled, self._frame.cell_A)
-        change = self._watch.of_frame(self.scaled, self._frame.cell_A)
+        change = self._watch.of_frame(self.scaled, self._frame.cell_A) if with_waves else ""
         if change or self._watch.has_strays:
             raise PhaseChanged(change or LEAVES_SITES)
 

@@ -37,7 +37,8 @@ _LOW_FRICTION_KT = 150.0  # towards the fluid; that towards the gas is higher
 _N_PAIR_FRAMES = 8
 _MEMORY_STEPS = 15  # friction over the dissipation of an instant switch, without slow relaxation
 # dissipation of an instant switch that needs no further test, and that rules the pairs out
-_CLOSE_KT, _FAR_KT = 0.01, 0.12
+_CLOSE_KT, _FAR_KT = 0.035, 0.12
+_SMALL_LOSS_KT = 0.01
 _LEGS = (50, 200)
 _LEAST_GAIN = 2.0  # in variance times steps, over switches of the potential to the reference
 _STEP_RATIOS = (20, 80)  # steps of the second stage over those of the first
@@ -120,7 +121,7 @@ class _Trial:
         # by Gibbs and Bogoliubov, the free energy of the first stage lies between the mean gaps
         bracket_kT = self._sample_gaps_of_pairs_kT(switches).mean() - of_state_kT.mean()
         self.measured |= {"by_means_kT": bracket_kT / 2, "inner_frictions_kT": frictions_kT}
-        instant_kT = max(bracket_kT / 2, instant_kT, 1e-9)
+        instant_kT = max(abs(bracket_kT) / 2, instant_kT, 1e-9)
         if not instant_kT < _FAR_KT:
             return {"rejection": "the structures differ too much"}
         outer_kT = _MEMORY_STEPS * instant_kT
@@ -187,5 +188,5 @@ class _Trial:
 
 def is_converging(losses_kT: Array, n_atoms: int) -> bool:
     """Return whether the longer of two switches dissipates little, or half as much as the other."""
-    allowed_kT = max(_CLOSE_KT, losses_kT[0] / 2)
-    return bool(losses_kT[1] < allowed_kT + 2 * math.sqrt(allowed_kT / n_atoms))
+    allowed_kT = max(_SMALL_LOSS_KT, losses_kT[0] / 2)
+    return bool(abs(losses_kT[1]) < allowed_kT + 2 * math.sqrt(allowed_kT / n_atoms))

@@ -62,7 +62,7 @@ class Store:
     def needs_pair_trial(self, state: State) -> bool:
         """Return whether a pair potential can be fitted to a state, and has not been tried."""
         has_run = self.blocks(PAIR_TRIAL, state) or self.read_cycles(state)
-        return not has_run and "packed_scaled" in self.blocks("state", state)[0]
+        return not has_run and has_frames(self.blocks("state", state)[0])
 
     def all_blocks(self, kind: str) -> list[Block]:
         """The blocks of one kind at all states."""
@@ -147,16 +147,24 @@ def is_by_pairs(block: Block) -> bool:
 def pack_frames(frames: Sequence[Frame]) -> dict[str, Any]:
     """Return the keys of a block that keep frames, with 16 bits for each coordinate."""
     places = np.rint([_PACKED_EDGE * x.scaled for x in frames]) % _PACKED_EDGE
-    types = np.array([x.types for x in frames], dtype=np.uint8)
-    return {"packed_scaled": places.astype(np.uint16), "packed_types": types}
+    return {
+        "packed_cells_A": np.array([x.cell_A for x in frames]),
+        "packed_scaled": places.astype(np.uint16),
+        "packed_types": np.array([x.types for x in frames], dtype=np.uint8),
+    }
+
+
+def has_frames(block: Block) -> bool:
+    """Return whether a block of a state has kept more frames than its last."""
+    return "packed_scaled" in block
 
 
 def unpack_frames(block: Block) -> list[Frame]:
-    """Return the frames that a block of a state has kept, in its mean box; or else its last one."""
-    if "packed_scaled" not in block:
+    """Return the frames that a block of a state has kept, or else its last one."""
+    if not has_frames(block):
         return [Frame.last_of(block)]
-    pairs = zip(block["packed_scaled"], block["packed_types"], strict=True)
-    return [Frame(block["mean_cell_A"], x / _PACKED_EDGE, types.astype(int)) for x, types in pairs]
+    scaled = block["packed_scaled"] / _PACKED_EDGE
+    return [*map(Frame, block["packed_cells_A"], scaled, block["packed_types"].astype(int))]
 
 
 def outside_of(blocks: Sequence[Block]) -> Outside:
