@@ -1,12 +1,17 @@
 """Processor times of this checkout over those of a release, in one run.
 
-    python tests/benchmarks/against_release.py steps copper binary [--commit e860eeca]
+    python tests/benchmarks/against_release.py steps copper binary [--commit dffe8a8f]
 
 steps      a step of LAMMPS with each kind of processor: a crystal, and melts as in a free energy
 structure  g(r), coordination and bond order, with their memory; beside freud if it is installed
 copper     the melting point of Mishin's copper to 5 K
+hea25      the same with that committee
+mgo        the melting point of MgO with rigid ions to 1 %, without a given range
+silicon    that of Stillinger and Weber's silicon to 0.5 %, likewise
+cuag       the diagram of Cu-Ag, of examples/15-phase-diagrams/binary
+pd, nacl   verified melting points, with the classical potentials of the validation as DFT
 binary     the eutectic diagram of two kinds of spheres, of examples/15-phase-diagrams/binary
-cdte       the melting point of CdTe to 1 %, with CdTe.sw as DFT; the release takes `quorum learn`
+cdte       the melting point of CdTe to 1 %, with CdTe.sw as DFT; 0.2.0 takes `quorum learn`
 
 The release is exported to build/, and compiles its own plugin once.
 """
@@ -21,6 +26,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import tomllib
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -38,7 +44,9 @@ BOXES = (
     ("Si melt, 216 atoms", EXAMPLES / "11-from-dft/melting/si.pt", "Si", "diamond 5.3", 3, 2500),
     ("GaAs melt, 216 atoms", EXAMPLES / "06-gaas/gaas.pt", "Ga As", "diamond 5.6", 3, 2500),
 )
-CDTE = '[dft]\ncalculator = "teacher.py:calculator"\natoms = 64\n'
+BY_SCRIPT = '[potential]\nscript = "in.potential"\n'
+BY_TEACHER = '[dft]\ncalculator = "teacher.py:calculator"\n'
+CDTE = BY_TEACHER + "atoms = 64\n"
 BY_PHASES = """[phases]
 zincblende = { structure = "zincblende", formula = "CdTe" }
 melt = { melt = "CdTe" }
@@ -176,11 +184,60 @@ def minutes_of(*words: str) -> float:
     return (sum(os.times()[2:4]) - before) / 60
 
 
+def melting_costs(name: str, text: str) -> dict[str, float]:
+    """Run `quorum phases` with this run file; return its seconds, and the error of its result."""
+    Path("run.toml").write_text(text)
+    seconds = 60 * minutes_of("phases", "run.toml", "--json", "run.json")
+    found = json.loads(Path("run.json").read_text())["transitions"]
+    error_K = max(x.get("dft", x)["sampling_error"] for x in found if x["kind"] != "critical")
+    return {f"{name} / s": seconds, "  its error / K": error_K}
+
+
+def copper_input() -> str:
+    text = (EXAMPLES / "12-validation/phases/copper.toml").read_text()
+    return text.replace("../melting/", "").replace("../run/", "")
+
+
 def copper() -> dict[str, float]:
     shutil.copy(EXAMPLES / "12-validation/melting/in.cu", ".")
-    text = (EXAMPLES / "12-validation/phases/copper.toml").read_text()
-    Path("run.toml").write_text(text.replace("../melting/", "").replace("../run/", ""))
-    return {"copper to 5 K / min": minutes_of("phases", "run.toml")}
+    return melting_costs("copper to 5 K", copper_input())
+
+
+def hea25() -> dict[str, float]:
+    text = copper_input().replace('script = "in.cu"', 'model = "hea25"')
+    return melting_costs("copper to 5 K, hea25", text.replace("1200, 1450", "1100, 1350"))
+
+
+def validation_job(table: str, name: str) -> dict[str, Any]:
+    return tomllib.loads((EXAMPLES / "12-validation" / table / "jobs.toml").read_text())[name]
+
+
+def mgo() -> dict[str, float]:
+    job = validation_job("first_tries", "mgo")
+    Path("in.potential").write_text(job["script"])
+    return melting_costs("MgO to 1 %", BY_SCRIPT + job["input"].replace("= 60", "= 31"))
+
+
+def silicon() -> dict[str, float]:
+    Path("in.potential").write_text("pair_style sw\npair_coeff * * Si.sw Si\n")
+    phases = BY_PHASES.replace("zincblende", "diamond").replace("CdTe", "Si")
+    return melting_costs("silicon to 0.5 %", BY_SCRIPT + phases)
+
+
+def cuag() -> dict[str, float]:
+    folder = EXAMPLES / "15-phase-diagrams/binary"
+    shutil.copy(folder / "in.cuag", ".")
+    subprocess.run([sys.executable, folder / "join_eam.py"], check=True, stdout=sys.stderr)
+    return melting_costs("diagram of Cu-Ag", (folder / "cuag.toml").read_text())
+
+
+def verified(name: str) -> dict[str, float]:
+    job = validation_job("from_dft", name)
+    script = job.get("script") or validation_job("first_tries", job["like"])["script"]
+    shutil.copy(EXAMPLES / "12-validation/from_dft/teacher.py", ".")
+    Path("in.potential").write_text(script + "\n")
+    Path("elements.txt").write_text(job["elements"])
+    return melting_costs(f"{job['elements'].replace(' ', '')}, verified", BY_TEACHER + job["input"])
 
 
 def binary() -> dict[str, float]:
@@ -201,7 +258,10 @@ def cdte() -> dict[str, float]:
     return {"CdTe, verified / min": minutes_of("phases" if has_route else "learn", "run.toml")}
 
 
-MEASURES = {x.__name__: x for x in (steps, structure, copper, binary, cdte)}
+MEASURES = {
+    x.__name__: x for x in (steps, structure, copper, hea25, mgo, silicon, cuag, binary, cdte)
+}
+MEASURES |= {name: partial(verified, name) for name in ("pd", "nacl")}
 
 
 def exported(commit: str) -> Path:
@@ -226,7 +286,7 @@ def measured(name: str, sources: Path) -> dict[str, float]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("names", nargs="+", choices=MEASURES)
-    parser.add_argument("--commit", default="e860eeca")
+    parser.add_argument("--commit", default="dffe8a8f")
     parser.add_argument("--here", action="store_true", help="only print this process's numbers")
     args = parser.parse_args()
     if args.here:

@@ -6,6 +6,7 @@ from pathlib import Path
 import numpy as np
 
 from ..phases._inner import (
+    ANGLE_OF_PAIRS,
     ANGLE_OF_STATES,
     ANGLE_OF_SWITCHES,
     Landscape,
@@ -93,7 +94,11 @@ def members_of(diagram: Landscape) -> int:
 
 
 def _references(surveys: list[Survey]) -> Iterator[Sentence]:
-    kinds = {(x.phase.is_melt, bool(x.phase.molecule)) for x in surveys}
+    kinds = {
+        (x.phase.is_melt, bool(x.phase.molecule))
+        for x in surveys
+        if not all(anchor.is_from_gas for anchor in x.anchors.values())
+    }
     references = {
         (False, False): ("an Einstein crystal", [papers.EINSTEIN_CRYSTAL]),
         (False, True): ("an Einstein crystal of molecules", [papers.EINSTEIN_CRYSTAL]),
@@ -102,6 +107,8 @@ def _references(surveys: list[Survey]) -> Iterator[Sentence]:
     }
     used = [references[kind] for kind in sorted(kinds)]
     anchors = [x for survey in surveys for x in survey.anchors.values()]
+    if any(x.is_from_gas for x in anchors):
+        used.append(("an ideal gas", [papers.FLUIDS]))
     yield Sentence(
         f"Absolute values at {count(len(anchors), 'reference state')} were obtained by "
         f"nonequilibrium thermodynamic integration to {listed([name for name, _ in used])}, in "
@@ -109,6 +116,18 @@ def _references(surveys: list[Survey]) -> Iterator[Sentence]:
         f"{count(max(x.longest_leg for x in anchors), 'step')} in each direction",
         [*dict.fromkeys(paper for _, cited in used for paper in cited)],
     )
+    if ratios := [x.step_ratio for x in anchors if x.step_ratio]:
+        angle = ANGLE_OF_PAIRS * surveys[0].system.file.settings.run.timestep_factor
+        yield Sentence(
+            f"At {len(ratios)} of these states, the cycles led to a pair potential that was fitted "
+            f"to the forces of that state, and from there to the reference in {span(ratios)} times "
+            f"as many steps of ω Δt = {angle:.3g}"
+        )
+    if n_carried := sum(len(x.carried) for x in surveys):
+        yield Sentence(
+            f"The fit also used {count(n_carried, 'absolute value')} of an earlier committee, "
+            "corrected by free-energy perturbation in both directions"
+        )
     if n_failed := sum(len(_failed_cycles(x)) for x in surveys):
         yield Sentence(
             f"This leaves out {count(n_failed, 'cycle')} in which a phase changed or the run failed"
@@ -126,7 +145,7 @@ def _references(surveys: list[Survey]) -> Iterator[Sentence]:
 
 def _failed_cycles(survey: Survey) -> list[tuple[State, str]]:
     """The state of each switching cycle that has no result, and what has happened in it."""
-    cycles = ((state, x) for state in survey.states for x in survey.store.blocks("anchor", state))
+    cycles = ((state, x) for state in survey.states for x in survey.store.read_cycles(state))
     return [(state, x["change"]) for state, x in cycles if x["change"]]
 
 

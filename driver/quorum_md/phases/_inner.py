@@ -2,6 +2,7 @@
 
 from ._advice import begin_search_at, guess_of_melting_K
 from ._boxes import tight_box
+from ._carry import carry_free_energies
 from ._child import OUTPUT, entries_of, run_as_child, text_of
 from ._fit.survey import Survey
 from ._grid import State, nearest_rung_K
@@ -17,6 +18,7 @@ from ._input import (
 from ._landscape import Landscape, read_landscape
 from ._output.alloys import describe_compositions
 from ._output.report import lines, missing_phases, numbers, status, why_none
+from ._pairs.switches import PAIR_ANGLE as ANGLE_OF_PAIRS
 from ._phase import Phase
 from ._runs.anchor_run import ANGLE as ANGLE_OF_SWITCHES
 from ._runs.box import common_mass_Da, timestep_fs
@@ -26,6 +28,7 @@ from ._system import System, system_of
 from ._workflow import describe_input
 
 __all__ = [
+    "ANGLE_OF_PAIRS",
     "ANGLE_OF_STATES",
     "ANGLE_OF_SWITCHES",
     "Block",
@@ -42,6 +45,7 @@ __all__ = [
     "Survey",
     "System",
     "begin_search_at",
+    "carry_free_energies",
     "common_mass_Da",
     "describe_compositions",
     "describe_input",

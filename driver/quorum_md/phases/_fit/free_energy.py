@@ -21,6 +21,7 @@ from .._alloy.terms import rounding_terms
 from .._grid import State
 from .._nuclei.term import Nuclei
 from .._runs.anchor_run import AGAINST_STICKING, STICKS
+from .._runs.store import CARRIED
 from .measurements import Cumulant, error_of
 from .reference import PAIR_TIMESTEP_PART, SIZE_ERROR_KT, TIMESTEP_ERROR_KT
 from .survey import Survey
@@ -89,6 +90,7 @@ def fit_phase(survey: Survey, masses_Da: Mapping[str, float]) -> PhaseFit | None
     fit = fit_surface(functions, np.vstack(rows), np.ravel(values), widths, rates)
     widening, doubts = _judged(survey, fit)
     sources = [Source(*job[:3], x / widening) for job, x in zip(data, rows, strict=True)]
+    sources = [source for source in sources if source.kind != CARRIED]
     surface = replace(fit.surface, root=widening * fit.surface.root)
     free_energy = _make_free_energy(survey, analytic, surface, doubts + _doubts(survey))
     return PhaseFit(free_energy, survey, sources, Nuclei(survey, masses_Da))
@@ -172,6 +174,9 @@ def _data(survey: Survey, analytic: AnalyticPart) -> list[_Job]:
         value_eV = anchor.value_eV + float(analytic.compute_mixing_eV(np.array(anchor.state)))
         datum = Stencil.at(anchor.state), value_eV, anchor.variance_eV2**0.5
         data.append(("anchor", state, anchor.steps, [datum]))
+    for state, (value_eV, variance_eV2) in survey.carried.items():
+        value_eV += float(analytic.compute_mixing_eV(np.array(state)))
+        data.append((CARRIED, state, 0, [(Stencil.at(state), value_eV, variance_eV2**0.5)]))
     every = [mean for means in survey.states.values() for mean in means.means]
     has_range = len(set(survey.system.temperatures_K)) > 1
     for state, means in survey.states.items():

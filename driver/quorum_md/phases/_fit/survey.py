@@ -16,7 +16,7 @@ from ...diagram._domain import SampledRange
 from ...diagram._surface import FRACTION, PRESSURE
 from ...units import thermal_energy_eV
 from .._grid import State, first_columns
-from .._runs.store import PAIR_TRIAL, Store, unpack_frames
+from .._runs.store import CARRIED, PAIR_TRIAL, Store, unpack_frames
 from .._system import System
 from .fluctuations import compute_composition_term_kT
 from .measurements import Anchor, StateMeans, anchor_of, state_means
@@ -76,6 +76,12 @@ class Survey:
         self.columns = dict(sorted(columns.items()))
         self.states = {x: self._means_at(x) for column in columns.values() for x in column.held}
         self.anchors: dict[State, Anchor] = {}
+        # free energies of the positions from the runs of an earlier model, with their variances
+        self.carried = {
+            state: (float(block["value_eV"]), float(block["variance_eV2"]))
+            for state in self.states
+            for block in self.store.blocks(CARRIED, state)
+        }
         # of the states with a pair potential: its steps for each step of the potential
         self.step_ratios: dict[State, int] = {}
         for state in self.states:
@@ -107,6 +113,7 @@ class Survey:
         }
         other.states = {x: means for x, means in self.states.items() if x not in coldest}
         other.anchors = {x: anchor for x, anchor in self.anchors.items() if x not in coldest}
+        other.carried = {x: value for x, value in self.carried.items() if x not in coldest}
         return other
 
     def _column(self, pressure_GPa: float, fraction: float, kelvins: list[float]) -> Column:

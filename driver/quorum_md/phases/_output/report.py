@@ -336,6 +336,7 @@ def _phase_numbers(diagram: Landscape, survey: Survey) -> dict[str, Any]:
                 "dissipated_eV": size * x.dissipated_eV,
                 "spring_eV_A2": x.spring_eV_A2,
                 "steps": x.steps,
+                "pair_steps": x.step_ratio * x.steps,
             }
             for x in survey.anchors.values()
         ],

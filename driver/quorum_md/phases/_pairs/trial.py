@@ -121,11 +121,12 @@ class _Trial:
         # by Gibbs and Bogoliubov, the free energy of the first stage lies between the mean gaps
         bracket_kT = self._sample_gaps_of_pairs_kT(switches).mean() - of_state_kT.mean()
         self.measured |= {"by_means_kT": bracket_kT / 2, "inner_frictions_kT": frictions_kT}
+        is_skewed = bracket_kT / 2 > 2 * instant_kT + _SMALL_LOSS_KT  # as by another chemical order
         instant_kT = max(abs(bracket_kT) / 2, instant_kT, 1e-9)
         if not instant_kT < _FAR_KT:
             return {"rejection": "the structures differ too much"}
         outer_kT = _MEMORY_STEPS * instant_kT
-        if instant_kT > _CLOSE_KT:
+        if instant_kT > _CLOSE_KT or is_skewed:
             losses_kT = self._measure_losses_kT(switches)
             self.measured["losses_kT"] = losses_kT
             if not is_converging(losses_kT, self._n_atoms):

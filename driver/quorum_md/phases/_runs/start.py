@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import numpy as np
+from ase import Atoms
+from scipy.sparse import csr_array
 
 from ..._material.box import Frame, no_volume
 from ..._material.stability import PhaseChanged
 from ..._reasons import Kind, Reason
 from ...arrays import Array, Integers
+from ...neighbours import NeighborList
 from ...units import thermal_energy_eV
 from .._grid import State
 from .._molecular.watch import watch_of
@@ -17,6 +20,8 @@ ANGLE = 0.2  # ω Δt of the runs at constant pressure
 _RATTLE_A = 0.03
 _HOTTER, _MOST_HEATINGS = 1.5, 8
 _HOTTER_MOLECULES = 1.3  # in every heating, as more would break them
+_ANIONS = ("N", "O", "F", "S", "Cl", "Se", "Br", "I")
+_N_CANDIDATES = 100  # ions of each sign in the worst places, among which one exchange is chosen
 _SOFTEST_EV_A2 = 1e-3
 
 
@@ -30,7 +35,39 @@ def ideal_frame(bench: Bench, state: State, generator: np.random.Generator) -> F
     cell_A = phase.atoms.cell.array
     if volume_A3 := bench.system.file.settings.state.volume_A3:
         cell_A = cell_A * (volume_A3 * phase.n_atoms / phase.atoms.get_volume()) ** (1 / 3)
-    return Frame(cell_A, phase.atoms.get_scaled_positions(wrap=False), types)
+    scaled = phase.atoms.get_scaled_positions(wrap=False)
+    if phase.is_melt and not (phase.molecule or phase.is_solution):
+        scaled = scaled[np.argsort(_separate_like_ions(phase.atoms))]
+    return Frame(cell_A, scaled, types)
+
+
+def _separate_like_ions(atoms: Atoms) -> Integers:
+    """Return the atom for each site, after all exchanges that lower a screened Coulomb energy.
+
+    A melt without a crystal has a random arrangement, which a model of a salt has never seen.
+    """
+    order = np.arange(len(atoms))
+    is_anion = np.isin(atoms.get_chemical_symbols(), _ANIONS)
+    if is_anion.all() or not is_anion.any():
+        return order
+    spacing_A = (atoms.get_volume() / len(atoms)) ** (1 / 3)
+    finder = NeighborList(cutoff=2 * spacing_A, full_list=True, n_threads=1)
+    first, second, distances_A = finder.compute(atoms.positions, atoms.cell.array, True, "ijd")
+    weights = np.exp(-4 * distances_A / spacing_A) * (first != second)
+    couplings = csr_array((weights, (first, second)), shape=(len(atoms), len(atoms)))
+    while True:
+        potentials = couplings @ (is_anion[order] - is_anion.mean())
+        ranked = np.argsort(potentials.round(9), kind="stable")
+        anions = ranked[is_anion[order][ranked]][-_N_CANDIDATES:]
+        cations = ranked[~is_anion[order][ranked]][:_N_CANDIDATES]
+        gains = (
+            potentials[anions, None] - potentials[cations] + couplings[anions][:, cations].toarray()
+        )
+        if gains.max() < 1e-9:
+            return order
+        row, column = np.unravel_index(gains.round(9).argmax(), gains.shape)
+        pair = [anions[row], cations[column]]
+        order[pair] = order[pair[::-1]]
 
 
 def relax_volume(box: Box, state: State) -> None:

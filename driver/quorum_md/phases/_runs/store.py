@@ -27,6 +27,7 @@ from .._system import FACTS, FORMAT, System
 Block = Mapping[str, Any]  # arrays and numbers by name; "change" says how the phase was left, or ""
 _BLOCKS = "[0-9][0-9][0-9][0-9][0-9].npz"
 PAIR_TRIAL = "pairs"  # the kind of the block with the pair potential of a state
+CARRIED = "carried"  # that of a free energy from the runs of an earlier model
 _PACKED_EDGE = 2**16  # an edge of the box, in the integers of kept frames
 
 
