@@ -23,11 +23,16 @@ def notes_in(path: Path) -> dict[str, str]:
     return {}
 
 
-def fitted_cutoff_A(path: Path) -> float:
-    """The cutoff of a file of `quorum fit`; raises `QuorumError` for any other path."""
+def read_fit_options(path: Path) -> dict[str, Any]:
+    """Return the options of a file of `quorum fit`; raises `QuorumError` for any other path."""
     if FIT_KEY not in (notes := notes_in(path)):
         raise QuorumError(f"{path}: is missing or no fitted model; put it back from a copy")
-    return float(json.loads(notes[FIT_KEY])["options"]["cutoff_A"])
+    return dict(json.loads(notes[FIT_KEY])["options"])
+
+
+def fitted_cutoff_A(path: Path) -> float:
+    """The cutoff of a file of `quorum fit`; raises `QuorumError` for any other path."""
+    return float(read_fit_options(path)["cutoff_A"])
 
 
 def targets_in(notes: Mapping[str, str]) -> list[dict[str, Any]]:

@@ -7,6 +7,7 @@ import tomllib
 from dataclasses import dataclass, replace
 from itertools import product
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -17,6 +18,7 @@ from dft_tools import change
 
 from described_keys import undescribed
 from quorum_md._dft.reference import Reference
+from quorum_md._model_notes import FIT_KEY, read_fit_options
 from quorum_md._report import phases_from_dft, training
 from quorum_md._report.training import calculator_of
 from quorum_md.cli import main
@@ -549,6 +551,48 @@ def test_a_longer_cutoff_is_tried_for_an_open_crystal(
     monkeypatch.setattr(f"{module}.measure_worst_force_error", lambda x, *_: errors[x > 5])
     kept_A = fitter._with_best_cutoff(fit, model, 2, [])
     assert [*tried_A, kept_A] == expected_A and read_cutoff_A(fitter.file, 2) == kept_A
+
+
+@pytest.mark.parametrize(
+    ("table", "before", "errors", "n_trials", "kept"),
+    [
+        ("", round_of(0.2), (0.184, 0.174), 1, (12, 6.2)),
+        ("", round_of(0.2), (0.184, 0.182), 2, (8, 5)),  # the gain is not worth the time
+        ("", round_of(0.3), (0.184, 0.1), 0, (8, 5)),  # more data still help
+        ("", round_of(0), (0.184, 0.1), 0, (8, 5)),  # they may
+        ("", round_of(0.16), (0.16, 0.1), 0, (8, 5)),  # a verification should pass
+        ("", round_of(0.16, force_error=0.21), (0.16, 0.1), 1, (12, 6.2)),  # but it has not
+        ("[committee]\ncutoff_A = 4\n", round_of(0.2), (0.184, 0.174), 1, (12, 4)),
+    ],
+)
+def test_a_larger_model_is_tried_if_the_forces_stay_too_poor(
+    prepare, monkeypatch, table, before, errors, n_trials, kept
+):
+    """A made-up model is its options; `errors` are those of the usual and the larger one."""
+    folder = prepare(DFT + table + COPPER) / "phases"
+    package = "quorum_md.learning._diagram"
+
+    def fit(training, held_out, path, *_, **options):
+        if not path.exists():
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(json.dumps({"options": {"n_radial": 8} | options}))
+
+    def measure(options, *_):
+        return round_of(errors[options["n_radial"] > 8]).fits
+
+    monkeypatch.setattr("quorum_md._model_notes.notes_in", lambda x: {FIT_KEY: x.read_text()})
+    monkeypatch.setattr(f"{package}.fitter.load_potential", read_fit_options)
+    monkeypatch.setattr(f"{package}.fitter._needs_kspace", lambda _: False)
+    for module in ("fits", "fitter"):
+        monkeypatch.setattr(f"{package}.{module}.fits_of", measure)
+    loop = loop_of()
+    loop.state.rounds = [before]
+    loop.statics = [SimpleNamespace(volumes_A3=[20.0], distances_A={(29, 29): 2.5})]
+    loop._fit_to = fit
+    for number in (4, 4, 5):  # a round, the same one resumed, and the next one
+        options = loop._make_fitter().fit_round(number, [])
+        assert (options["n_radial"], options["cutoff_A"]) == kept
+    assert len([*folder.glob("*/larger.pt")]) == n_trials
 
 
 def test_a_damaged_committee_is_named_when_its_cutoff_is_read(prepare):

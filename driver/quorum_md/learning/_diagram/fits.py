@@ -12,13 +12,14 @@ from ase import Atoms
 from ...units import thermal_energy_eV
 from ..labels import is_held_out
 from .cells import COLLIDING, HALTED, MIXED
-from .state import Fit
+from .state import Fit, Round
 
 if TYPE_CHECKING:
     from ...models import Potential
 
 _FORCE_PART, _ENERGY_KT = 0.15, 0.04  # errors of forces, and of energies per atom, that are good
 _NEIGHBOURS, _LONGER = 40, 1.2  # within a longer cutoff; its least factor on the former one
+GAIN = 0.85  # factor on the errors that makes a further round worth its while
 _OVERFITTED = 1.4  # held-out over fitted force error
 _WEIGHTS = {MIXED: 0.02, HALTED: 0.3, COLLIDING: 0.5}
 
@@ -81,9 +82,31 @@ def is_overfitted(
     )
 
 
+def predict_lasting_force_error(
+    fits: Mapping[str, Fit], before: Round, least_ratio: float = 1.0
+) -> float:
+    """Return the force error that a verification should find; 0 if more data may still lower it.
+
+    Its frames may be harder than the held-out ones: by the ratio that the round `before` has
+    measured, and at least by `least_ratio`.
+    """
+    name = max(fits, key=lambda x: fits[x].force_part, default="")
+    if name not in before.fits:
+        return 0.0
+    former = max(x.force_part for x in before.fits.values())
+    if fits[name].force_part <= GAIN * former:
+        return 0.0
+    return fits[name].force_part * max(least_ratio, before.force_error / former)
+
+
+def find_radius_A(n_neighbours: int, volume_per_atom_A3: float) -> float:
+    """Return the radius of a sphere that contains so many atoms."""
+    return float(round((3 * n_neighbours * volume_per_atom_A3 / (4 * math.pi)) ** (1 / 3), 1))
+
+
 def longer_cutoff_A(cutoff_A: float, volume_per_atom_A3: float) -> float:
     """A cutoff that holds some 40 neighbours, if `cutoff_A` holds far fewer; else 0."""
-    longer_A = round((3 * _NEIGHBOURS * volume_per_atom_A3 / (4 * math.pi)) ** (1 / 3), 1)
+    longer_A = find_radius_A(_NEIGHBOURS, volume_per_atom_A3)
     return longer_A if longer_A > _LONGER * cutoff_A else 0.0
 
 

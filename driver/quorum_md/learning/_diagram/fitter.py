@@ -1,4 +1,4 @@
-"""The fit of a round's committee, with its choice of charges, weight decay and cutoff."""
+"""The fit of a round's committee, with its choice of charges, weight decay, cutoff and size."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from ase import Atoms
 
-from ..._model_notes import fitted_cutoff_A
+from ..._model_notes import fitted_cutoff_A, read_fit_options
 from ...files import write_atomically
 from ...models import load_potential
 from ...models.compiled import _needs_kspace
@@ -20,15 +20,18 @@ from .._goals.goal import MELT_ENERGY_WEIGHT, MELT_SIZES
 from .._state.rounds import model_of
 from ..input import CommitteeTable
 from .fits import (
+    find_radius_A,
+    fits_of,
     force_part,
     is_overfitted,
     judges,
     longer_cutoff_A,
     measure_worst_force_error,
+    predict_lasting_force_error,
     weighted,
 )
 from .input import DiagramFile
-from .state import find_start
+from .state import Round, find_start
 
 if TYPE_CHECKING:
     from ...models import Potential
@@ -37,6 +40,12 @@ _EPOCHS = 0.4, 0.6  # parts of `epochs` for the first fit, and for all before th
 _BY_CHARGES = 0.6  # factor on the error of the forces for which charges are worth their time
 _BY_CUTOFF, _LAST_TRIAL = 0.75, 3  # the same for a longer cutoff; the last round that tries one
 _STRONG_DECAY = 0.3  # weight decay of a committee that overfits with the usual one
+# The larger model, for forces that more data do not improve. More hidden units or epochs add
+# next to nothing in molten silicon.
+_LARGER = {"n_radial": 12, "weight_decay": 0.15}
+_LARGER_NEIGHBOURS = 50  # within its cutoff, at least
+_BY_SIZE = 0.97  # factor on the error of the forces for which it is kept
+_HARDER = 1.15  # force error of a verification over the held-out one, for which to allow
 
 
 def read_cutoff_A(file: DiagramFile, number: int) -> float:
@@ -44,6 +53,11 @@ def read_cutoff_A(file: DiagramFile, number: int) -> float:
     if (model := model_of(file.folder, number)).exists():
         return fitted_cutoff_A(model)
     return file.settings.committee.cutoff_A or CommitteeTable.cutoff_A
+
+
+def _is_larger(model: Path) -> bool:
+    """Return whether a committee exists and is the larger model."""
+    return model.exists() and read_fit_options(model)["n_radial"] == _LARGER["n_radial"]
 
 
 @dataclass
@@ -57,12 +71,13 @@ class Fitter:
     may_have_charges: bool = False
     has_diagram: bool = False  # an earlier round has free energies, so all epochs are spent
     is_regularised: bool = False  # the stronger weight decay has proved better
+    last_round: Round | None = None
 
     def fit_round(self, number: int, results: Sequence[Atoms]) -> Potential:
         """Fit the committee of a round to these results, unless it is there.
 
         The first round tries a compound with charges too, and the next ones a stronger weight
-        decay and a longer cutoff.
+        decay, a longer cutoff and a larger model.
         """
         model = model_of(self.file.folder, number)
         frames = [*map(weighted, results)]
@@ -83,8 +98,11 @@ class Fitter:
             has_charges = number > 1 and _needs_kspace(model_of(self.file.folder, 1))
             options: dict[str, Any] = {"charges": has_charges, **MELT_SIZES}
             of_melt = partial(fit, weight=MELT_ENERGY_WEIGHT, **options)
+            if _is_larger(model) or _is_larger(model_of(self.file.folder, number - 1)):
+                return of_melt(model, **_LARGER)
             self._try_strong_decay(of_melt, model, training, held_out)
-            return self._with_best_cutoff(of_melt, model, number, held_out)
+            usual = self._with_best_cutoff(of_melt, model, number, held_out)
+            return self._try_larger_model(of_melt, model, usual, held_out)
         paths = [model.with_name(name) for name in ("neutral.pt", "charged.pt")]
         neutral, charged = (
             force_part(training, fit(path, MELT_ENERGY_WEIGHT, charges=bool(k), **MELT_SIZES))
@@ -144,5 +162,29 @@ class Fitter:
             f"  held-out forces are off by {after:.0%} with a cutoff of {longer_A:g} Å, and by "
             f"{before:.0%} with {cutoff_A:g} Å: the committee gets "
             f"{longer_A if is_better else cutoff_A:g} Å"
+        )
+        return load_potential(model)
+
+    def _try_larger_model(
+        self, fit: Callable[..., Potential], model: Path, usual: Potential, held_out: list[Atoms]
+    ) -> Potential:
+        """Replace a committee by a larger one if its forces stay too poor for a verification."""
+        if self.last_round is None:
+            return usual
+        names = [*self.file.settings.phases]
+        fits = fits_of(usual, held_out, names)
+        if predict_lasting_force_error(fits, self.last_round, _HARDER) <= MOST_FORCE_ERROR:
+            return usual
+        cutoff_A = self.file.settings.committee.cutoff_A or max(
+            fitted_cutoff_A(model), find_radius_A(_LARGER_NEIGHBOURS, self.volume_A3)
+        )
+        path = model.with_name("larger.pt")
+        before = max(x.force_part for x in fits.values())
+        after = measure_worst_force_error(fit(path, cutoff_A=cutoff_A, **_LARGER), held_out, names)
+        if is_better := after < _BY_SIZE * before:
+            write_atomically(model, path.read_bytes())
+        self.tell(
+            f"  held-out forces stay off by {before:.1%}; a larger model with a cutoff of "
+            f"{cutoff_A:g} Å reaches {after:.1%}, and is {'kept' if is_better else 'not used'}"
         )
         return load_potential(model)

@@ -52,9 +52,11 @@ from .cells import (
     stiffness_eV_A2,
 )
 from .fits import (
+    GAIN,
     excess_of,
     fits_of,
     judges,
+    predict_lasting_force_error,
 )
 from .fitter import Fitter, read_cutoff_A
 from .free_energies import FreeEnergies, NoDiagram, goals_of, stable_transitions
@@ -81,7 +83,6 @@ if TYPE_CHECKING:
 Tell = Callable[[str], None]
 WANTED = "wanted.extxyz"
 _HALTED_PART = 0.2  # of the short runs, beyond which a committee gets no diagram
-_GAIN = 0.85  # factor on the errors that makes a further round worth its while
 _MOST_POOR, _MOST_DIAGRAMS = 5, 4  # rounds in a row without a diagram; diagrams with one goal
 _AROUND = 0.87, 1.13  # range of the short runs, over a melting point that is guessed or found
 _OF_BINARY = 0.72, 1.15  # range of a T–x diagram, over its lowest and highest guess
@@ -318,15 +319,11 @@ class DiagramLoop(Loop):
     def _lasting_fault(self, entry: Round) -> str:
         """Why a new round would fail its verification as the last one has; "" if it may pass."""
         before = self.state.rounds[-1] if self.state.rounds else entry
-        if before.force_error <= MOST_FORCE_ERROR or not (entry.fits and before.fits):
+        expected = predict_lasting_force_error(entry.fits, before)
+        if min(before.force_error, expected) <= MOST_FORCE_ERROR:
             return ""
         name = max(entry.fits, key=lambda x: entry.fits[x].force_part)
-        now, former = entry.fits[name].force_part, max(x.force_part for x in before.fits.values())
-        # the frames of a verification may be harder than the held-out ones
-        expected = now * max(1.0, before.force_error / former)
-        if expected <= MOST_FORCE_ERROR or now <= _GAIN * former:
-            return ""
-        cutoff_A = read_cutoff_A(self.file, len(self.state.rounds))
+        cutoff_A = read_cutoff_A(self.file, len(self.state.rounds) + 1)
         return (
             f"another fit leaves the forces of {name} off by {expected:.1%}, and a verification "
             f"needs {MOST_FORCE_ERROR:.0%}; try cutoff_A = {1.25 * cutoff_A:.1f} in [committee] "
@@ -344,6 +341,7 @@ class DiagramLoop(Loop):
             may_have_charges=self._may_have_charges,
             has_diagram=any(x.has_diagram for x in rounds),
             is_regularised=bool(rounds) and rounds[-1].is_regularised,
+            last_round=rounds[-1] if rounds else None,
         )
 
     @property
@@ -396,7 +394,7 @@ class DiagramLoop(Loop):
         if not has_data or entry.halted_part > _HALTED_PART:
             return False
         now, before = excess_of(entry.fits), excess_of(rounds[-1].fits)
-        return now <= 1 or (entry.fits.keys() == rounds[-1].fits.keys() and now > _GAIN * before)
+        return now <= 1 or (entry.fits.keys() == rounds[-1].fits.keys() and now > GAIN * before)
 
     # --- The diagram of a round -------------------------------------------------------------------
 
@@ -459,7 +457,7 @@ class DiagramLoop(Loop):
         """Let another fit follow if it should mend a fault, unless the last ones have not."""
         before = [x for x in self.state.rounds[:-1] if x.asked == entry.asked]
         best = min((x.standing for x in before), default=math.inf)
-        is_flat = entry.n_points and math.isfinite(best) and entry.standing > _GAIN * best
+        is_flat = entry.n_points and math.isfinite(best) and entry.standing > GAIN * best
         goes_on = fault_of_fit and not is_flat and len(before) + 1 < _MOST_DIAGRAMS
         entry.stage, entry.problem = (NEEDS_DATA, fault_of_fit) if goes_on else (ENDED, shortfall)
 
