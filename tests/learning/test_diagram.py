@@ -450,6 +450,7 @@ def round_of(force_part, kelvin=1300, **more):
         (round_of(0.31), round_of(0.3), True),
         (round_of(0), round_of(0.05, halted_part=0.5), False),
         (round_of(0), round_of(0.05, 2000), False),  # the data are of other temperatures
+        (round_of(0.05, found_K=[2000]), round_of(0.05, 2000, found_K=[2000]), True),
     ],
 )
 def test_free_energies_wait_for_good_held_out_errors(prepare, before, entry, is_ready):
@@ -457,6 +458,14 @@ def test_free_energies_wait_for_good_held_out_errors(prepare, before, entry, is_
     loop = loop_of()
     loop.state.rounds = [before] if before else []
     assert loop._is_ready(entry) == is_ready
+
+
+@pytest.mark.parametrize(("halted_part", "is_ready"), [(0.0, True), (0.5, False)])
+def test_earlier_runs_cover_a_guess_unless_they_were_halted(prepare, halted_part, is_ready):
+    prepare(DFT + COPPER)
+    loop = loop_of()
+    loop.state.rounds = [round_of(0), round_of(0.05, 2000, halted_part=halted_part)]
+    assert loop._is_ready(round_of(0.05)) == is_ready
 
 
 def test_single_points_that_cannot_be_fitted_wait_for_forces_that_allow_a_verification(prepare):

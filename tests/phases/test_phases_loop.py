@@ -14,6 +14,7 @@ from test_phases_binary import molten, potentials, regular
 from test_phases_dft import FCC, MELT, MODELS, gap
 
 from described_keys import undescribed
+from quorum_md.learning._diagram.runs import ShortRuns
 
 pytestmark = pytest.mark.filterwarnings("default::quorum_md.errors.QuorumWarning")
 METAL = {"fcc": 0.3, "melt": 0.8}  # states per eV and atom
@@ -62,6 +63,23 @@ def test_the_melting_point_has_the_free_energy_and_the_entropy_of_the_electrons(
     assert fcc_eV == pytest.approx(melt_eV, abs=1e-4)
     assert "electronic free energy was included" in Path("report.html").read_text()
     assert not undescribed(numbers, "json.md", "quorum-phases-with-dft")
+
+
+@pytest.mark.parametrize(
+    ("guesses_K", "n_rounds"),
+    [((1100, 1300, 1100, 1130), 2), ((1200, 1600, 1200, 1230), 3), ((600, 850, 1200, 1230), 4)],
+    ids=["noise", "back to earlier data", "drift"],
+)
+def test_a_new_guess_costs_a_round_only_if_it_has_no_data(
+    prepare, monkeypatch, guesses_K, n_rounds
+):
+    dft = MadeUpDft()
+    prepare(dft)
+    monkeypatch.setattr(ShortRuns, "melting_guesses_K", lambda *_: [guesses_K[len(dft.fits) - 1]])
+    code, numbers = run_phases()
+    result = numbers["transitions"][0]["dft"]
+    assert (code, numbers["n_rounds"]) == (0, n_rounds)
+    assert abs(result["mean"] - find_melting_point_K(dft)) < 3 * result["sampling_error"]
 
 
 def test_a_fit_after_a_verification_has_one_electronic_temperature(prepare):

@@ -17,6 +17,7 @@ import math
 from collections.abc import Callable
 from dataclasses import replace
 from functools import cached_property
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -86,7 +87,8 @@ _HALTED_PART = 0.2  # of the short runs, beyond which a committee gets no diagra
 _MOST_POOR, _MOST_DIAGRAMS = 5, 4  # rounds in a row without a diagram; diagrams with one goal
 _AROUND = 0.87, 1.13  # range of the short runs, over a melting point that is guessed or found
 _OF_BINARY = 0.72, 1.15  # range of a T–x diagram, over its lowest and highest guess
-_MOST_MOVED = 1.15  # factor by which a guess may differ from that for which the data were made
+# Factor by which a guess may differ from one for which data were made. Both are uncertain by 15 %.
+_MOST_MOVED = 1.21
 _OF_STATIC, _OF_UNITS = 7, 4  # calculations for the volume of a crystal, and for the units
 _OF_SHAPES = 2  # calculations for the test of the k-points by two cells of a crystal
 _SPARE_PART = (
@@ -265,9 +267,7 @@ class DiagramLoop(Loop):
             return [*near, *self.cells().first_structures(rng), *self.cells().mixed_structures(rng)]
         if state.last.n_points and not state.is_quick and self._fits_single_points:
             return []
-        range_K = state.last.range_K
-        if state.last.found_K and not (self.system.axis or np.ptp(self.system.pressures_GPa)):
-            range_K = [_AROUND[0] * min(state.last.found_K), _AROUND[1] * max(state.last.found_K)]
+        range_K = self._choose_range_of_runs_K(state.last)
         self.tell("  short runs of small cells from {:.0f} to {:.0f} K".format(*range_K))
         runs = self._short_runs(number - 1, load_potential(model_of(self.file.folder, number - 1)))
         structures = runs.structures(range_K, self._frames(), state.is_quick, rng)
@@ -275,6 +275,12 @@ class DiagramLoop(Loop):
             atoms.info["round"] = number
         has_failed = state.last.has_diagram and not state.last.n_points
         return structures + (self.cells().mixed_structures(rng, COLLIDING) if has_failed else [])
+
+    def _choose_range_of_runs_K(self, entry: Round) -> list[float]:
+        """Return the range of the short runs that follow a round."""
+        if entry.found_K and not (self.system.axis or np.ptp(self.system.pressures_GPa)):
+            return [_AROUND[0] * min(entry.found_K), _AROUND[1] * max(entry.found_K)]
+        return entry.range_K
 
     @property
     def _fits_single_points(self) -> bool:
@@ -388,13 +394,25 @@ class DiagramLoop(Loop):
             return False
         if rounds[-1].n_points:
             return True
-        moved = np.divide(entry.range_K, rounds[-1].range_K)
-        melts = {x.name for x in phases if x.is_melt}
-        has_data = np.abs(np.log(moved)).max() < np.log(_MOST_MOVED) and melts <= {*entry.fits}
-        if not has_data or entry.halted_part > _HALTED_PART:
+        if not (self._has_sound_runs(entry) and self._has_data_in_range(entry)):
             return False
         now, before = excess_of(entry.fits), excess_of(rounds[-1].fits)
         return now <= 1 or (entry.fits.keys() == rounds[-1].fits.keys() and now > GAIN * before)
+
+    def _has_sound_runs(self, entry: Round) -> bool:
+        """Return whether few short runs of a round were halted, and each melt has frames."""
+        melts = {x.name for x in self.system.phases if x.is_melt}
+        return entry.halted_part <= _HALTED_PART and melts <= {*entry.fits}
+
+    def _has_data_in_range(self, entry: Round) -> bool:
+        """Return whether any round has had short runs at about the temperatures of a new one."""
+        range_K = self._choose_range_of_runs_K(entry)
+        ratios = (
+            np.divide(range_K, self._choose_range_of_runs_K(before))
+            for before, after in pairwise([*self.state.rounds, entry])
+            if self._has_sound_runs(after)
+        )
+        return any(np.abs(np.log(x)).max() < np.log(_MOST_MOVED) for x in ratios)
 
     # --- The diagram of a round -------------------------------------------------------------------
 
