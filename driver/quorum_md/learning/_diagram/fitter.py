@@ -44,7 +44,7 @@ _STRONG_DECAY = 0.3  # weight decay of a committee that overfits with the usual 
 # next to nothing in molten silicon.
 _LARGER = {"n_radial": 12, "weight_decay": 0.15}
 _LARGER_NEIGHBOURS = 50  # within its cutoff, at least
-_BY_SIZE = 0.97  # factor on the error of the forces for which it is kept
+_BY_SIZE = 0.98  # factor on the error of the forces for which it is kept
 _HARDER = 1.15  # force error of a verification over the held-out one, for which to allow
 
 
