@@ -5,21 +5,26 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
 from pathlib import Path
 
 import numpy as np
+from ase import Atoms
 
 from ..._reasons import Kind
+from ...arrays import Array
 from ...diagram import Transition
 from ...diagram._boundaries.missed import extrapolate_crossing
 from ...errors import QuorumError
 from ...files import STOPPED, write_atomically
 from ...lammps._running import first_error, is_from_outside
+from ...models import load_potential
 from ...phases._inner import (
     OUTPUT,
     Landscape,
     PhaseTable,
     begin_search_at,
+    carry_free_energies,
     missing_phases,
     nearest_rung_K,
     read_landscape,
@@ -88,6 +93,24 @@ class FreeEnergies:
             diagram = self._run(wider_K, {"K": max(range_K), "GPa": 1e4})
         _check_transitions(diagram)
         return diagram
+
+    def inherit(self, rough: Landscape, earlier_model: Path) -> None:
+        """Take over the reference free energies of an earlier round, so that fewer steps follow."""
+        try:
+            earlier = read_landscape(str(earlier_model.with_name(FILE)))
+        except QuorumError:  # its runs have failed, or were removed
+            return
+        load = cache(load_potential)
+
+        def compute_gaps_eV(structures: Sequence[Atoms]) -> Array:
+            new, old = (
+                load(path).evaluate(structures, forces=False, member_energies=False)
+                for path in (self.folder / earlier_model.name, earlier_model)
+            )
+            return np.array([x.energy_eV - y.energy_eV for x, y in zip(new, old, strict=True)])
+
+        if n_carried := carry_free_energies(earlier, rough, compute_gaps_eV):
+            self.tell(f"  reference free energies carried over from the last diagram: {n_carried}")
 
     def refined(self, rough: Landscape) -> Landscape:
         """Go on until the sampling errors leave room for those of the verification."""

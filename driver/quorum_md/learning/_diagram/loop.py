@@ -427,6 +427,8 @@ class DiagramLoop(Loop):
                 entry.range_K = [*rough.system.temperatures_K]
             entry.n_points = 0  # further steps may ask for other cells
             state.save()
+            if earlier := [k for k, x in enumerate(state.rounds[:-1], 1) if x.has_diagram]:
+                runs.inherit(rough, model_of(self.file.folder, earlier[-1]))
             diagram = runs.refined(rough)
             known = [x for x in stable_transitions(diagram) if x.unit == "K"]
             entry.found_K = [float(x.mean) for x in known if x.model_error < KNOWN * x.mean]

@@ -65,7 +65,7 @@ def tabulate(distances_A: Array, energies: Array, slopes: Array) -> Array:
     edges = np.arange(N_BINS + 1)
     edges_A = np.sqrt(np.maximum(edges, 0.25) * bin_A2)  # a derivative by r² may diverge at 0
     by_bin = np.interp(edges_A, distances_A, slopes) * bin_A2 / (2 * edges_A)
-    values = CubicHermiteSpline(distances_A, energies, slopes)(edges_A)
+    values = CubicHermiteSpline(distances_A, energies, slopes)(np.r_[0.0, edges_A[1:]])
     polynomials = CubicHermiteSpline(edges, values, by_bin).c[::-1].T
     return np.vstack([polynomials, np.zeros(4)]).astype(np.float32)
 
