@@ -76,17 +76,23 @@ def compute_tail_shift_K(diagram, kelvin: float) -> float:
 
 
 def print_scores(folder: Path, name: str, n_seeds: int, factor: float) -> None:
-    kelvins, errors_K, tails_K = np.zeros((3, n_seeds))
-    for seed in range(n_seeds):
+    rows = []
+    for seed in range(2 * n_seeds):
         diagram = run_seed(folder / f"{name}-{factor:g}-{seed}", name, seed, factor)
+        if not diagram.transitions:
+            print(f"  no result: {diagram.shortfalls}")
+            continue
         found = numbers(diagram._landscape)["transitions"][0]
         shared_K = np.hypot(found["size_error"], found["timestep_error"])
-        kelvins[seed] = found["mean"]
-        errors_K[seed] = np.sqrt(found["sampling_error"] ** 2 - shared_K**2)
-        tails_K[seed] = compute_tail_shift_K(diagram, found["mean"]) if name == "nacl" else 0.0
-        print(f"  {kelvins[seed]:.1f} ± {errors_K[seed]:.1f} K, {found['verdict']}", flush=True)
+        error_K = np.sqrt(found["sampling_error"] ** 2 - shared_K**2)
+        tail_K = compute_tail_shift_K(diagram, found["mean"]) if name == "nacl" else 0.0
+        print(f"  {found['mean']:.1f} ± {error_K:.1f} K, {found['verdict']}", flush=True)
+        rows.append((found["mean"], error_K, tail_K))
+        if len(rows) == n_seeds:
+            break
+    kelvins, errors_K, tails_K = np.transpose(rows)
     mean_K = np.average(kelvins, weights=errors_K**-2)
-    width = np.sqrt((((kelvins - mean_K) / errors_K) ** 2).sum() / (n_seeds - 1))
+    width = np.sqrt((((kelvins - mean_K) / errors_K) ** 2).sum() / (len(rows) - 1))
     error_K = (errors_K**-2).sum() ** -0.5
     print(f"{name}: {mean_K:.1f} ± {error_K:.1f} K (shared {shared_K:.1f}); rms z {width:.2f}")
     if tails_K.any():

@@ -5,7 +5,7 @@
 The real planner runs for each number of ranks, and its processor time counts as that of the first
 rank. Its jobs are answered from the recorded blocks: rows are taken in a circle, and the works of a
 period are scaled to its legs. A job takes its steps times the time of a step, which is measured
-here for each phase and kind of job. "In turns" deals the jobs of one rank as version 0.2.0 did.
+here for each phase and kind of job.
 
 With --real, the run is repeated in a scratch folder on that many ranks, which need idle cores.
 """
@@ -29,8 +29,11 @@ import numpy as np
 from quorum_md.mpi import run_on_all
 from quorum_md.phases import _workflow
 from quorum_md.phases._inner import read_landscape
+from quorum_md.phases._pairs import cycle
+from quorum_md.phases._pairs.trial import run_trial
 from quorum_md.phases._runs.anchor_run import SETTLING_STEPS, run_anchor
 from quorum_md.phases._runs.state_run import ROW_STEPS, run_state, settling_steps
+from quorum_md.phases._runs.store import is_by_pairs
 
 ROWS = "enthalpy_eV volume_A3 gaps_eV square_forces fraction square_A2 virial_eV".split()
 TIMED_STEPS = 300
@@ -42,6 +45,7 @@ class Replay:
     def __init__(self, path: Path) -> None:
         self.surveys = {x.phase.name: x for x in read_landscape(str(path)).surveys}
         self.step_s: dict[tuple[str, str, bool], float] = {}
+        self.trials: dict[Any, tuple[Any, float]] = {}
         self.seconds = 0.0  # of the blocks since it was last set to 0
 
     def _time(self, bench: Any, kind: str, state: Any, start: Any, steps: int) -> None:
@@ -53,7 +57,8 @@ class Replay:
                 held = self.surveys[phase.name].states
                 state = max(x for x in held if (0 < x.fraction < 1) == key[2] or not phase.axis)
                 start = self.surveys[phase.name].store.blocks("state", state)[-1]
-            run, began = run_state if kind == "state" else run_anchor, time.process_time()
+            run = {"state": run_state, "anchor": run_anchor, "pairs": cycle.run_pair_cycle}[kind]
+            began = time.process_time()
             steps_run = run(bench, state, 99, TIMED_STEPS, start)["steps"]
             self.step_s[key] = (time.process_time() - began) / steps_run
         self.seconds += steps * self.step_s[key]
@@ -76,23 +81,49 @@ class Replay:
         self._time(bench, "state", state, None, int(block["steps"]))
         return block
 
+    def trial(self, bench: Any, state: Any, *others: Any) -> Any:
+        """A real trial, which is run once for each state."""
+        if (key := (bench.store.phase.name, state)) not in self.trials:
+            began = time.process_time()
+            self.trials[key] = run_trial(bench, state, *others), time.process_time() - began
+        block, seconds = self.trials[key]
+        self.seconds += seconds
+        has_pairs = self.surveys[key[0]].store.read_pair_start(state)
+        return has_pairs or {"change": "", "steps": block["steps"]}
+
     def anchor(self, bench: Any, state: Any, number: int, leg_steps: int, start: Any) -> Any:
         survey = self.surveys[bench.store.phase.name]
-        periods = survey.store.blocks("anchor", state)
+        periods = survey.store.read_cycles(state)
         block = dict(periods[number % len(periods)])
         if state in survey.anchors and not block["change"]:
             good = [x for x in periods if not x["change"]]
-            legs = [x["leg_steps"] for x in good]
-            mean_eV = np.average([x["works_eV"].mean() for x in good], weights=legs)
-            friction = survey.anchors[state].dissipated_eV * survey.anchors[state].longest_leg
-            usual, wanted = (
-                mean_eV + np.array([-1, 1]) * friction / x for x in (block["leg_steps"], leg_steps)
-            )
-            noise_eV = (block["works_eV"] - usual) * (block["leg_steps"] / leg_steps) ** 0.5
-            block |= {"works_eV": wanted + noise_eV, "leg_steps": leg_steps}
-            block["steps"] = 2 * leg_steps + SETTLING_STEPS
-        self._time(bench, "anchor", state, periods[0], int(block["steps"]))
+            if is_by_pairs(block):
+                inner_eV = rescaled(good, block, leg_steps, lambda x: x["inner_works_eV"])
+                outer_eV = rescaled(good, block, leg_steps, outer_works_eV)
+                block |= {"inner_works_eV": inner_eV, "works_eV": outer_eV + inner_eV.mean(axis=0)}
+            else:
+                block["works_eV"] = rescaled(good, block, leg_steps, lambda x: x["works_eV"])
+            settling = cycle.SETTLING_STEPS if is_by_pairs(block) else SETTLING_STEPS
+            block |= {"leg_steps": leg_steps, "steps": 2 * leg_steps + settling}
+        kind = "pairs" if is_by_pairs(block) else "anchor"
+        self._time(bench, kind, state, start, int(block["steps"]))
         return block
+
+
+def outer_works_eV(period: Any) -> Any:
+    return period["works_eV"] - period["inner_works_eV"].mean(axis=0)
+
+
+def rescaled(periods: list[Any], period: Any, leg_steps: int, get_works_eV: Any) -> Any:
+    """The works of one of some periods, with the dissipation and the noise of other legs."""
+    rows_eV = [np.atleast_2d(get_works_eV(x)) for x in periods]
+    legs = np.array([x["leg_steps"] for x in periods])
+    mean_eV = np.average([x.mean() for x in rows_eV], weights=legs)
+    friction = np.mean(legs * [np.diff(x).mean() / (2 * len(x)) for x in rows_eV])
+    works_eV = get_works_eV(period)
+    losses_eV = np.array([-1, 1]) * friction * works_eV.size / 2
+    noise_eV = works_eV - mean_eV - losses_eV / period["leg_steps"]
+    return mean_eV + losses_eV / leg_steps + noise_eV * (period["leg_steps"] / leg_steps) ** 0.5
 
 
 @contextlib.contextmanager
@@ -132,6 +163,7 @@ def rounds_of(path: Path, replay: Replay, n_ranks: int, world: Any) -> list[tupl
     with (
         fresh_copy(path) as copy,
         patch.multiple(_workflow, run_state=replay.state, run_anchor=replay.anchor),
+        patch.multiple(_workflow, run_trial=replay.trial, run_pair_cycle=replay.anchor),
         patch.multiple(_workflow._Workflow, **own),
         patch("os.fsync"),
     ):
@@ -146,12 +178,6 @@ def wall_s(rounds: list[tuple[float, Any]]) -> float:
     )
 
 
-def in_turns(rounds: list[tuple[float, Any]], n_ranks: int) -> list[tuple[float, Any]]:
-    """The rounds of one rank, with their jobs dealt in turns by their steps."""
-    ordered = [(x, sorted((job for y in hands for job in y), reverse=True)) for x, hands in rounds]
-    return [(x, [jobs[k::n_ranks] for k in range(n_ranks)]) for x, jobs in ordered]
-
-
 def main(world: Any) -> int:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("file", type=lambda name: Path(name).resolve())
@@ -162,13 +188,13 @@ def main(world: Any) -> int:
     alone = rounds_of(args.file, replay, 1, world)
     one_s = wall_s(alone)
     print(f"one rank: {one_s:.0f} s in {len(alone) - 1} rounds")
-    print("ranks   rounds   seconds   planning   speed-up   efficiency   speed-up in turns")
+    print("ranks   rounds   seconds   planning   speed-up   efficiency")
     for n in args.ranks:
         rounds = rounds_of(args.file, replay, n, world)
         seconds, plan_s = wall_s(rounds), sum(x for x, _ in rounds)
         print(
             f"{n:5}{len(rounds) - 1:9}{seconds:10.0f}{plan_s:11.1f}{one_s / seconds:11.1f}"
-            f"{one_s / seconds / n:13.0%}{one_s / wall_s(in_turns(alone, n)):20.1f}",
+            f"{one_s / seconds / n:13.0%}",
             flush=True,
         )
     if args.real:

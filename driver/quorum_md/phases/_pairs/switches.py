@@ -163,10 +163,13 @@ class Switches:
         return energies / self._box.n_atoms
 
     def _check_phase(self, with_waves: bool) -> None:
+        """An atom of a hot crystal may swing far out, so two looks in a row must see a stray."""
+        had_strays = self._watch.has_strays
         if not self._phase.is_melt:
+            self._watch.has_strays = False
             self._watch.displacements(self.scaled, self._frame.cell_A)
         change = self._watch.of_frame(self.scaled, self._frame.cell_A) if with_waves else ""
-        if change or self._watch.has_strays:
+        if change or (had_strays and self._watch.has_strays):
             raise PhaseChanged(change or LEAVES_SITES)
 
 
