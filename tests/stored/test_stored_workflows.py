@@ -21,6 +21,8 @@ from quorum_md.lammps.plugin import build
 from quorum_md.learning._inner import diagram_report
 from quorum_md.models import load_potential
 from quorum_md.models.load import output_named
+from quorum_md.phases._inner import Survey
+from quorum_md.units import thermal_energy_eV
 
 ARCHIVES = sorted(Path(__file__).parent.glob("*/workflows/*.tar.xz"))
 LEARN = "learn learn.toml --status", "learn learn.toml"
@@ -177,7 +179,19 @@ def stored(request, tmp_path, monkeypatch):
     return kind, json.loads(request.param.with_name(f"{kind}.json").read_text())
 
 
-def test_a_folder_gives_the_results_of_its_release(stored):
+def test_a_mixed_melt_gets_the_term_of_its_composition(tmp_path, monkeypatch):
+    """The last frames of its states are enough. That of Co-Ni is nearly ideal, with 64 atoms."""
+    archive = Path(__file__).parent / "0.3.0/workflows/phases_melting_range.tar.xz"
+    monkeypatch.chdir(unpacked(archive, tmp_path))
+    stored = json.loads(archive.with_name("phases_melting_range.json").read_text())["opened"]
+    name = f"{PHASES[0]}: 0: /phases/melt/free_energy"
+    shift_eV = results_of(PHASES[0])[name]["mean"][0] - stored[name]["mean"][0]
+    assert 0.01 < abs(64 * shift_eV / thermal_energy_eV(1390)) < 0.5
+
+
+def test_a_folder_gives_the_results_of_its_release(stored, monkeypatch):
+    """Releases up to 0.3.0 lacked the finite-size term of a mixed melt."""
+    monkeypatch.setattr(Survey, "_compute_composition_term_eV", lambda *_: 0.0)
     kind, expected = stored
     found = opened(kind)
     assert found.keys() == expected["opened"].keys()
