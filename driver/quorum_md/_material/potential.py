@@ -176,7 +176,7 @@ def with_elements(
     elements = table.elements or tuple(of_phases)
     if unknown := [element for element in of_phases if element not in elements]:
         text = f"got {' '.join(elements)}, but the phases have {' '.join(unknown)}"
-        raise file.error("potential", f"elements: {text}; add it")
+        raise file.error("potential", f"elements: {text}; add it, or correct their formulas")
     if table.masses_Da and not len(table.masses_Da) == len(elements) == (len(table.elements) or 1):
         text = f"masses_Da: got {len(table.masses_Da)}, expected one for each of elements"
         raise file.error("potential", f"{text}; give elements = {json.dumps(elements)} and theirs")

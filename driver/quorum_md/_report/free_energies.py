@@ -113,15 +113,14 @@ def _references(surveys: list[Survey]) -> Iterator[Sentence]:
         f"Absolute values at {count(len(anchors), 'reference state')} were obtained by "
         f"nonequilibrium thermodynamic integration to {listed([name for name, _ in used])}, in "
         f"{count(sum(x.n_periods for x in anchors), 'switching cycle')} with up to "
-        f"{count(max(x.longest_leg for x in anchors), 'step')} in each direction",
+        f"{count(max(x.longest_leg for x in anchors), 'step')} of the potential each way",
         [*dict.fromkeys(paper for _, cited in used for paper in cited)],
     )
     if ratios := [x.step_ratio for x in anchors if x.step_ratio]:
-        angle = ANGLE_OF_PAIRS * surveys[0].system.file.settings.run.timestep_factor
         yield Sentence(
-            f"At {len(ratios)} of these states, the cycles led to a pair potential that was fitted "
-            f"to the forces of that state, and from there to the reference in {span(ratios)} times "
-            f"as many steps of ω Δt = {angle:.3g}"
+            f"At {len(ratios) if len(ratios) < len(anchors) else 'all'} of these states, the "
+            "potential was switched only to a pair potential fitted to its forces, which was then "
+            f"switched to the reference in {span(ratios)} times as many steps"
         )
     if n_carried := sum(len(x.carried) for x in surveys):
         yield Sentence(
@@ -180,8 +179,12 @@ def _dynamics(diagram: Landscape) -> Iterator[Sentence]:
     yield Sentence(
         f"With the vibrational frequency ω of an atom, the time step was ω Δt = {of_states:.3g} "
         f"(about {span(steps_fs, '.2g')} fs) in the equilibrium runs and {of_switches:.3g} in the "
-        f"switching cycles, for {count(sum(x.steps for x in diagram.surveys), 'step')} in all"
+        f"switching cycles, for {count(sum(x.steps for x in diagram.surveys), 'step')} of the "
+        "potential in all"
     )
+    if any(x.step_ratios for x in diagram.surveys):
+        of_pairs = run.timestep_factor * ANGLE_OF_PAIRS
+        yield Sentence(f"The fitted pair potentials were integrated with ω Δt = {of_pairs:.3g}")
 
 
 def _alloys(diagram: Landscape) -> Iterator[Sentence]:
@@ -239,6 +242,7 @@ def evidence_of_diagram(diagram: Landscape) -> list[Table]:
             cells = (
                 str(x.n_periods),
                 str(x.longest_leg),
+                str(x.step_ratio * x.longest_leg or "–"),
                 f"{x.dissipated_kT:.2g}",
                 f"{error_meV:.2g}",
             )
@@ -264,6 +268,7 @@ def evidence_of_diagram(diagram: Landscape) -> list[Table]:
                 "reference state",
                 "switching cycles",
                 "steps of the longest switch",
+                "further steps of a fitted pair potential",
                 "dissipation per atom / kT",
                 f"error per {system.per} / meV",
             ],

@@ -513,7 +513,7 @@ def add_remd(parser: Parser, add: Add) -> None:
 
 def _add_phases(parser: Parser, add: Add) -> None:
     """Melting points and other phase boundaries lie where the free energies cross. The reference
-    systems are the Einstein crystal (Frenkel–Ladd method) and, for atoms, the Uhlenbeck–Ford fluid.
+    systems are the Einstein crystal (Frenkel–Ladd method) and a simple fluid or the ideal gas.
     `quorum new phases` writes phases.toml. Start an interrupted run again to continue it, also
     with a smaller error, another range or a further phase. SIGTERM, SIGUSR1 and [output] time_limit
     end it with code 3. The code is 1 if a phase has no free energy, or a goal was not reached.

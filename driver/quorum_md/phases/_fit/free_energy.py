@@ -125,7 +125,7 @@ def _make_free_energy(
         alloy_lattice=phase.lattice_and_formula if phase.alloy and not phase.is_melt else (),
         reasons=tuple(reasons),
         local_reasons=tuple(local_reasons),
-        how_to_keep=phase.how_to_keep,
+        how_to_keep="resume the run" if survey.lacking_states else phase.how_to_keep,
     )
 
 

@@ -82,6 +82,7 @@ def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str
         f"{committee}{axis}{molecules}",
         *box_notes(system),
         *chosen_notes(system),
+        *(["the run moves that range until it has the transition"] if system.finds_range else []),
         f"up to {useful_ranks(system)} MPI ranks shorten the run; a quarter of them waits far less",
     ]
 
