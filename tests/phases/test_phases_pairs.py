@@ -18,6 +18,7 @@ from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.phases import analyse, run
 from quorum_md.phases._carry import carry_free_energies
 from quorum_md.phases._fit.fluctuations import compute_composition_term_kT
+from quorum_md.phases._fit.measurements import anchor_of
 from quorum_md.phases._fit.survey import Survey
 from quorum_md.phases._pairs import cycle, trial
 from quorum_md.phases._pairs.fit import (
@@ -132,11 +133,16 @@ def test_two_solutes_that_never_met_get_no_wall_between_them():
 
 
 @pytest.mark.parametrize(
-    ("losses_kT", "is_good"),
-    [((0.016, 0.012), True), ((0.1, 0.04), True), ((0.09, 0.085), False), ((0.0, -0.15), False)],
+    ("losses_kT", "direct_kT", "is_good"),
+    [
+        ((0.014, 0.019), 900, True),  # molten MgO
+        ((0.032, 0.003), 20, True),  # a hot random alloy
+        ((0.065, 0.046), 70, False),  # its melt, whose pair potential has another chemical order
+        ((-0.32, -0.15), 900, False),  # overlapping ions
+    ],
 )
-def test_a_switch_must_gain_from_more_steps(losses_kT, is_good):
-    assert trial.is_converging(np.array(losses_kT), 216) == is_good
+def test_a_switch_must_gain_from_more_steps(losses_kT, direct_kT, is_good):
+    assert trial.is_converging(np.array(losses_kT), direct_kT) == is_good
 
 
 # --- The finite-size term of the composition ------------------------------------------------------
@@ -229,6 +235,14 @@ def assert_same_by_direct_route(diagram, argon):
         direct.variance_eV2 + by_pairs.variance_eV2
     )
     assert diagram.free_energy("fcc", 40).verdict == "ok"
+
+
+def test_more_cycles_do_not_average_a_slow_structure_away(argon):
+    survey = argon._landscape.surveys[0]
+    (state,) = survey.states
+    loss_eV = np.array([-0.06, 0.06]) * K * 40
+    cycles = [{**x, "works_eV": x["works_eV"] + loss_eV} for x in survey.store.read_cycles(state)]
+    assert anchor_of(survey.phase, state, 50 * cycles).variance_eV2 ** 0.5 > loss_eV[1] / 3
 
 
 def test_cycles_go_the_whole_way_if_the_pair_potential_fails(tmp_path, monkeypatch, argon):

@@ -33,6 +33,8 @@ _HARMLESS_KT = 0.2  # up to this d, the bias is far below the noise
 # Of the switches to a pair potential: degrees of freedom that the trial's friction counts for, and
 # the bias over their dissipation, which may be that of a structure too slow to follow.
 _TRIAL_FREEDOM, _SLOW_BIAS = 3, 0.15
+# Beyond this dissipation the structures differ, as the order of a molten alloy; a further bias.
+QUICK_LOSS_KT, _SKEW_BIAS = 0.015, 0.5
 
 
 class Mean(NamedTuple):
@@ -254,7 +256,8 @@ def anchor_of(
     factor = chi2 / (len(legs) - 1) if chance < _SCATTER_CHANCE else 1.0
     squares = np.maximum((friction / legs / kT_eV) ** 2 - _HARMLESS_KT**2, 0.0)
     bias_eV = _BIAS * kT_eV * np.average(squares, weights=weights)
-    bias_eV += _SLOW_BIAS * np.average(outer / legs, weights=weights)
+    outer_eV = np.average(outer / legs, weights=weights)
+    bias_eV += _SLOW_BIAS * outer_eV + _SKEW_BIAS * max(outer_eV - QUICK_LOSS_KT * kT_eV, 0.0)
     volume_A3 = np.linalg.det(good[0]["cell_A"]) / n
     if phase.molecule:
         reference_eV = good[0]["reference_eV"]

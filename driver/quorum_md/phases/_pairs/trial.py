@@ -17,6 +17,7 @@ from ..._material.stability import PhaseChanged
 from ...arrays import Array
 from ...errors import QuorumError, warn
 from ...units import thermal_energy_eV
+from .._fit.measurements import QUICK_LOSS_KT
 from .._fit.reference import FLUID, GAS, SPRINGS
 from .._grid import State
 from .._runs.anchor_run import ANGLE, anchor_start
@@ -40,6 +41,7 @@ _MEMORY_STEPS = 15  # friction over the dissipation of an instant switch, withou
 _CLOSE_KT, _FAR_KT = 0.035, 0.12
 _SMALL_LOSS_KT = 0.01
 _LEGS = (50, 200)
+_LONG_DIRECT_STEPS = 10_000
 _LEAST_GAIN = 2.0  # in variance times steps, over switches of the potential to the reference
 _STEP_RATIOS = (20, 80)  # steps of the second stage over those of the first
 
@@ -125,14 +127,14 @@ class _Trial:
         instant_kT = max(abs(bracket_kT) / 2, instant_kT, 1e-9)
         if not instant_kT < _FAR_KT:
             return {"rejection": "the structures differ too much"}
+        direct_kT = frictions_kT[0] * PAIR_ANGLE / ANGLE
         outer_kT = _MEMORY_STEPS * instant_kT
         if instant_kT > _CLOSE_KT or is_skewed:
             losses_kT = self._measure_losses_kT(switches)
             self.measured["losses_kT"] = losses_kT
-            if not is_converging(losses_kT, self._n_atoms):
+            if not is_converging(losses_kT, direct_kT):
                 return {"rejection": "a longer switch dissipates no less"}
             outer_kT = max(outer_kT, float(np.mean(losses_kT * _LEGS)))
-        direct_kT = frictions_kT[0] * PAIR_ANGLE / ANGLE
         if direct_kT < _LEAST_GAIN * (outer_kT**0.5 + (self._kernel_cost * inner_kT) ** 0.5) ** 2:
             return {"rejection": "it saves too little"}
         ratio = np.clip(math.sqrt(inner_kT / (self._kernel_cost * outer_kT)), *_STEP_RATIOS)
@@ -187,7 +189,11 @@ class _Trial:
         return np.array(losses_kT)
 
 
-def is_converging(losses_kT: Array, n_atoms: int) -> bool:
-    """Return whether the longer of two switches dissipates little, or half as much as the other."""
-    allowed_kT = max(_SMALL_LOSS_KT, losses_kT[0] / 2)
-    return bool(abs(losses_kT[1]) < allowed_kT + 2 * math.sqrt(allowed_kT / n_atoms))
+def is_converging(losses_kT: Array, direct_friction_kT: float) -> bool:
+    """Return whether little dissipation is left if two lengths are extrapolated in 1/steps.
+
+    What is left belongs to a slow structure. It may be that of a long switch on the direct route.
+    """
+    lasting_kT = np.diff(losses_kT * _LEGS)[0] / np.diff(_LEGS)[0]
+    allowed_kT = max(QUICK_LOSS_KT, direct_friction_kT / _LONG_DIRECT_STEPS)
+    return bool(-_CLOSE_KT < lasting_kT < allowed_kT)
