@@ -534,6 +534,12 @@ class SwapMonteCarlo:
         }
 
     @property
+    def changes_by_element(self) -> dict[str, int]:
+        """Accepted trials in which each of the species took part."""
+        counts = self.pair_statistics.items()
+        return {x: sum(n.accepted for pair, n in counts if x in pair) for x in self._symbols}
+
+    @property
     def energy_drift_eV(self) -> float:
         """Largest difference of a running total from a full evaluation, which is made now."""
         self.energies.check()

@@ -74,6 +74,8 @@ def test_members_and_swaps(model, tmp_path, monkeypatch):
     assert (found["columns"][:, :, 0] == 40 * found["attempt"][:, None]).all()
     assert (np.diff(found["columns"][:, :, 1], axis=0) >= 0).all()
     assert (found["columns"][-1, :, 1] > 0).all()
+    for column in (4, 5):  # each swap changes one of the 18 atoms of either element
+        np.testing.assert_allclose(18 * found["columns"][..., column], found["columns"][..., 1])
 
     # members are those of the model, for the configuration that the trajectory has, and springs
     np.testing.assert_allclose(found["members_eV"].mean(axis=2), found["energy_eV"], rtol=1e-10)
@@ -90,5 +92,6 @@ def test_members_and_swaps(model, tmp_path, monkeypatch):
     assert [run.reference for run in runs] == ["mean"] * 3
     assert [bias.column for bias in runs[0].biases] == ["f_tether"]
     assert runs[1].table.column("f_mc[3]").values[0] == 560
+    assert runs[1].table.column("swaps_per_atom_Kr").values[-1] == found["columns"][-1, 1, 5]
     with h5py.File(whole / "remd" / "records.h5") as file:
         assert file["runs/0/member_energies"].shape == (20, 3)

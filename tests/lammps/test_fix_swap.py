@@ -56,8 +56,11 @@ def check(run, atoms, species, chain, n_trials, n_blocks, tables=0, tag="", unit
     assert table["f_mc[1]"][-1] == n_trials * n_blocks
     assert sum(table[f"f_mc[{8 + k}]"][0] for k in range(len(chain.species))) == len(chain.sites)
     rows = len([name for name in table if name.endswith("][3]")])
-    for k, symbol in enumerate(chain.species):  # the vector ends with the numbers of atoms per type
+    for k, symbol in enumerate(chain.species):  # atoms of each type, and their changes
         assert table[f"f_mc[{8 + k}]"][-1] == sum(chain.atoms.symbols[chain.sites] == symbol)
+        changes = sum(count[1] for pair, count in chain.counts.items() if k in pair)
+        has_partner = chain.weights is None or any(k in pair for pair in chain.weights)
+        assert table[f"f_mc[{8 + len(chain.species) + k}]"][-1] == (changes if has_partner else -1)
     got = {}
     for k in range(1, rows + 1):
         a, b, tried, accepted = (int(table[f"f_mc[{k}][{c}]"][-1]) for c in range(1, 5))

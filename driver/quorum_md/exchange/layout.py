@@ -141,6 +141,7 @@ class LammpsStates:
                 before=tuple(potential.early if potential else ()),
                 _potential=potential.text if potential else "",
                 _masses_Da=self.settings.potential.masses_Da,
+                _swap_fixes=tuple({x[1]: x for x in commands if x[3:4] == ["quorum/swap"]}),
             )
 
     def begin(self, folder: Path) -> None:

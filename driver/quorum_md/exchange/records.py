@@ -43,6 +43,7 @@ FORMAT = "quorum-md journal"
 VERSION = 2
 TRAJECTORY = "trajectories/state-{:03d}.extxyz"  # in the folder of the record
 _LOG = "logs/state-{:03d}.lammps"
+_SWAPS_PER_ATOM = "swaps_per_atom_"  # with an element: the column of its accepted swaps so far
 _CHECKSUM = 8  # bytes of the checksum behind a row
 
 
@@ -326,6 +327,7 @@ def state_run(path: PathLike, header: JournalHeader, rows: JournalRows, state: i
     rounded &= np.abs(difference).max() <= 1e-6 * np.abs(driving).max()
     mean = header.n_members and not header.parameters and rounded
     biases = filter(None, header.driven_by.partition(" ")[2].split(", "))
+    counters = tuple(name for name in header.columns if name.startswith(_SWAPS_PER_ATOM))
     return Run(
         Table(
             (str(path),),
@@ -335,7 +337,7 @@ def state_run(path: PathLike, header: JournalHeader, rows: JournalRows, state: i
         np.array(rows["step"]),
         members,
         header.temperatures_K[state],
-        _ROLES,
+        replace(_ROLES, no_observable=_ROLES.no_observable + counters),
         reference="mean" if mean else driving,
         reference_name="mean" if mean else name,
         checked=True,

@@ -210,6 +210,7 @@ class _Run:
         # trajectories of the states for which this is the first rank
         self.frames: dict[int, files.GrowingFile] = {}
         self._masses: dict[int, Sequence[float]] = {}  # of the types, for those that need them
+        self._swapping: dict[str, dict[int, int]] = {}  # see `_find_swapping`; only on rank 0
         self.attempt = self._recorded = 0  # attempts that are done, and attempts in records.h5
 
     def go(self, resume: bool, stop: files.Stop) -> int:
@@ -301,8 +302,9 @@ class _Run:
             rows = np.zeros(1, self.journal.header.dtype())
             row, before = rows[0], self.exchange.permutation
             row["attempt"], row["step"] = self.attempt, samples[0].step
-            for name in ("energy_eV", "volume_A3", "kinetic_K", "members_eV", "columns"):
+            for name in ("energy_eV", "volume_A3", "kinetic_K", "members_eV"):
                 row[name] = [getattr(sample, name) for sample in samples]
+            row["columns"] = [[*x.columns, *self._swaps_per_atom(x)] for x in samples]
             if self.settings.states.variables:
                 row["crossed_eV"] = energies_eV
             volumes, constant = row["volume_A3"], self.settings.states.pressure_GPa is None
@@ -320,6 +322,28 @@ class _Run:
             self.journal.add(rows)
         self.world.Bcast(sources)
         return sources
+
+    def _find_swapping(self, facts: SystemFacts) -> dict[str, dict[int, int]]:
+        """For the column of each element that may swap: the numbers of atoms of its types.
+
+        A continued run keeps the columns of its journal.
+        """
+        replica = self.states.replicas[0]
+        names = [records._SWAPS_PER_ATOM + element for element in self.settings.lammps.elements]
+        wanted = {names[kind - 1] for kind in replica._count_swaps(only_present=True)}
+        if self.attempt:
+            wanted = set(records.read_header(self.folder)[0].columns)
+        columns: dict[str, dict[int, int]] = {}
+        for kind in sorted(replica._count_swaps()):
+            if names[kind - 1] in wanted:
+                columns.setdefault(names[kind - 1], {})[kind] = facts.atoms_of_type[kind - 1]
+        return columns
+
+    def _swaps_per_atom(self, sample: Sample) -> list[float]:
+        return [
+            sum(sample._swaps.get(kind, 0.0) for kind in n_atoms) / sum(n_atoms.values())
+            for n_atoms in self._swapping.values()
+        ]
 
     def _open_folder(self, resume: bool) -> None:
         """Make and lock the output folder."""
@@ -345,11 +369,12 @@ class _Run:
                     self.folder / name, self.settings.lammps.elements, facts
                 )
         if self.root:
+            self._swapping = self._find_swapping(facts)
             header = records.JournalHeader(
                 states.temperatures_K,
                 states.pressures_GPa,
                 facts.n_members,
-                self.settings.output.columns,
+                (*self.settings.output.columns, *self._swapping),
                 exchange.steps,
                 facts.timestep_fs,
                 exchange.seed,

@@ -44,6 +44,7 @@ class Sample:
     step: int  # of LAMMPS
     members_eV: Array  # (K,) each with the other terms of `energy_eV`; empty without a committee
     columns: Array  # (C,) values of `Replica.columns`
+    _swaps: Mapping[int, float] = field(default_factory=dict)  # see `Replica._count_swaps`
 
 
 @dataclass
@@ -126,6 +127,7 @@ class Replica:
     before: tuple[str, ...] = ()  # commands that come before the box of a restart file
     _potential: str = ""  # commands that come between that box and the script of the dynamics
     _masses_Da: tuple[float, ...] = ()  # of each type, if they replace those of the structure
+    _swap_fixes: tuple[str, ...] = ()  # IDs of the fixes quorum/swap
     _vector: str = field(default="", init=False)  # compute with the member energies
     _lmp: Any = field(default=None, init=False)
     _failed: bool = field(default=False, init=False)
@@ -225,7 +227,25 @@ class Replica:
             self.step,
             self._member_energies_eV(),
             np.array(columns),
+            self._count_swaps(),
         )
+
+    def _count_swaps(self, only_present: bool = False) -> dict[int, float]:
+        """Accepted swaps so far of each atom type that may swap.
+
+        With `only_present`, a type counts only if the group of the fix has atoms of it.
+        """
+        counts: dict[int, float] = {}
+        for name in filter(partial(self._lmp.has_id, "fix"), self._swap_fixes):
+            entry = partial(self._lmp.extract_fix, name, 0)
+            n_pairs = entry(4)  # the rows of the array; the first ones name all types
+            n_types = round(0.5 + math.sqrt(0.25 + 2 * n_pairs))
+            types = [entry(2, 0, 0), *(entry(2, row, 1) for row in range(n_types - 1))]
+            for k, kind in enumerate(map(int, types)):
+                n_swaps = entry(1, 7 + n_types + k)
+                if n_swaps >= 0 and (not only_present or entry(1, 7 + k)):
+                    counts[kind] = counts.get(kind, 0.0) + n_swaps
+        return counts
 
     def facts(self) -> SystemFacts:
         """Describe the system of the instance that `build` started."""

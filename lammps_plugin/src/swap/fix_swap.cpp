@@ -242,6 +242,8 @@ double FixSwap::compute_vector(int n)
                            double(evaluated_.changes), double(chain_.n_known)};
   const int n_values = int(std::size(values));
   if (n < n_values) return values[n];
+  const int n_types = int(types_.size());
+  if (n >= n_values + n_types) return double(chain_.count_changes(n - n_values - n_types));
   const auto &species = chain_.sites.species;
   return double(std::count(species.begin(), species.end(), n - n_values));
 }

@@ -37,7 +37,7 @@ FixSwap::FixSwap(LAMMPS *lmp, int narg, char **arg) : Fix(lmp, narg, arg)
   vector_flag = array_flag = 1;
   global_freq = 1;
   extvector = extarray = 0;
-  size_vector = 7 + int(types_.size());
+  size_vector = 7 + 2 * int(types_.size());
   size_array_rows = int(chain_.pairs.size());
   size_array_cols = 4;
 }

@@ -69,6 +69,18 @@ int SwapChain::pair_index(int one, int other) const
   return first * (2 * int(mu.size()) - first - 1) / 2 + second - first - 1;
 }
 
+int64_t SwapChain::count_changes(int species) const
+{
+  int64_t n_changes = 0;
+  bool has_partner = false;
+  for (size_t p = 0; p < pairs.size(); p++) {
+    if (pairs[p].first != species && pairs[p].second != species) continue;
+    n_changes += pairs[p].accepted;
+    has_partner |= pair_weights.empty() || pair_weights[p] > 0.0;
+  }
+  return has_partner ? n_changes : -1;
+}
+
 void SwapChain::start()
 {
   slots_.assign(mu.size(), {});

@@ -33,6 +33,8 @@ class SwapChain {
  public:
   void set_species(int n);
   int pair_index(int one, int other) const;
+  // Accepted trials in which a species took part; -1 if the weights give it no partner.
+  int64_t count_changes(int species) const;
   // Runs trials, which change `sites`. `kT` is in the unit of mu. All ranks call it.
   void run(int n_trials, double kT, LocalEnergies &energies);
 
