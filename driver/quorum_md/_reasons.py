@@ -18,6 +18,7 @@ class Kind(StrEnum):
     SHORT_RUN = auto()
     SLOW_DIFFUSION = auto()
     FEW_SWAPS = auto()
+    UNCOUNTED_SWAPS = auto()
     DRIFT = auto()
     BAD_START = auto()
     ONE_FRAME = auto()

@@ -1,19 +1,22 @@
 """The motion of atoms in a trajectory: their diffusion, swaps and fastest vibrations."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from functools import cache, cached_property, partial
 
 import numpy as np
 
 from .._reasons import Kind, Reason
 from ..arrays import Array
+from ..averages.timeseries import block_length
 from ..neighbours import complete_cells
 from ..observables import Trajectory
 from ..observables._crystal import flips
 from ..observables.frames import pairs_within
 from ..runs._conditions import Trait, vapour
-from ..runs._relaxation import FEWEST_ROWS, Motion, motion_of
-from ..runs.run import Run
+from ..runs._relaxation import FEWEST_ROWS, LARGEST_SPACING_A, Motion, motion_of, typical_motions
+from ..runs._swaps import UNCOUNTED, Turnover, find_rarest, of_median_row, rank_turnover
+from ..runs.run import REPLICA, Run
 from ..structures._density_waves import has_bragg_peaks
 from ..structures.frames import Frames, join
 from ..tables import in_order
@@ -22,9 +25,131 @@ from ._same_run import Watched
 
 _MOST_FOR_PEAKS = 5000  # atoms; the cost of all density waves grows with their square
 _SAMPLE_ATOMS, _SAMPLE_FRAMES = 400_000, 2000  # most atoms in all frames of the sample, and frames
+_ATOMS_OF_STATES = 2_000_000  # most atoms in the samples of all states of an exchange
 _TAIL = 32  # consecutive frames in which bonds are measured
 _LONGEST_BOND_A = 4.0
 _VACUUM_A = 6.0  # layered crystals have thinner gaps
+
+
+class _Path:
+    """The displacements and changes of the atoms of one replica, from its frames in order."""
+
+    def __init__(self, has_swaps: bool) -> None:
+        self._has_swaps = has_swaps
+        self.tail: Frames | None = None
+        self.steps, self._squares_A2 = list[int](), list[Array]()
+
+    def follow(self, frames: Frames) -> None:
+        """Add the next frames."""
+        if self.tail is None:
+            self.tail = self._start = frames.part(np.array([0]))
+            self._moved = np.zeros((frames.n_atoms, 3))
+            # by element: atoms that left their sites, and atoms in all frames
+            self.changes, self._n_seen = np.zeros((2, len(frames.elements)))
+        path = join([self.tail.part(slice(-1, None)), frames])
+        self.tail = join([self.tail, frames.part(slice(-_TAIL, None))]).part(slice(-_TAIL, None))
+        if not (frames.tracked and (self._has_swaps or frames.pbc.all())):
+            return
+        cell_A = complete_cells(self._start.cells)[0]
+        cells_A = complete_cells(path.cells)
+        if frames.pbc.all():
+            cells_A = np.linalg.solve(flips(cells_A, cell_A), cells_A)
+        jumps = np.diff(path.positions @ np.linalg.inv(cells_A), axis=0)
+        jumps -= np.rint(jumps) * frames.pbc
+        jumps -= jumps.mean(axis=1, keepdims=True)
+        moved = self._moved + np.cumsum(jumps, axis=0)
+        self._moved = moved[-1]
+        squares_A2, species = ((moved @ cell_A) ** 2).sum(axis=2), self._start.species[0]
+        means_A2 = [squares_A2[:, species == kind].mean(axis=1) for kind in np.unique(species)]
+        self._squares_A2 += [*np.transpose(means_A2)]
+        self.steps += frames.steps.tolist()
+        if self._has_swaps:  # LAMMPS exchanges elements, and i-PI positions
+            spacing_A = np.cbrt(self._start.volumes_A3[0] / frames.n_atoms)
+            if not frames.pbc.all():
+                spacing_A = LARGEST_SPACING_A
+            has_jumped = np.linalg.norm(jumps @ cell_A, axis=2) > 0.7 * spacing_A
+            has_changed = has_jumped | (path.species[1:] != path.species[:-1])
+            count = partial(np.bincount, minlength=len(self.changes))
+            self.changes += count(path.species[:-1][has_changed])
+            self._n_seen += count(frames.species.ravel())
+
+    def spans(self, n_steps: int) -> bool:
+        """False for frames of a small part of a run, which say little of it."""
+        return len(self.steps) > 1 and bool(np.ptp(self.steps) >= n_steps / 2)
+
+    def turnover(self, swapping: Sequence[str]) -> Turnover:
+        """The changes per atom of the element with the fewest, among those that may swap."""
+        n_atoms = self._n_seen / len(self.steps)
+        counts = zip(self._start.elements, self.changes, n_atoms, strict=True)
+        return find_rarest({name: float(n / atoms) for name, n, atoms in counts if atoms}, swapping)
+
+    @cached_property
+    def motions(self) -> tuple[Motion, ...]:
+        """The motion of each element. Defects may hop in a crystal, which need not flow."""
+        if self.tail is None or not self.tail.pbc.all():
+            return ()
+        start, atoms = self._start, self.tail.atoms(len(self.tail) - 1)
+        names = [start.elements[kind] for kind in np.unique(start.species[0])]
+        squares_A2 = np.array(self._squares_A2)[in_order(np.array(self.steps))]
+        volume_A3 = atoms.get_volume() / len(atoms)
+        motions = [motion_of(*x, volume_A3) for x in zip(names, squares_A2.T, strict=True)]
+        if any(motion.state in ("creeps", "unknown") for motion in motions):
+            parts = atoms, *(atoms[atoms.numbers == z] for z in np.unique(atoms.numbers))
+            if any(has_bragg_peaks(part) for part in parts if len(part) <= _MOST_FOR_PEAKS):
+                motions = [
+                    x if x.state == "flows" else x._replace(state="vibrates") for x in motions
+                ]
+        return (*motions,)
+
+
+def along_replicas(runs: Sequence[Run], samples: Sequence[Frames | None]) -> list[Run]:
+    """Add to the states of replica exchanges what their frames show, sorted by replica."""
+    pieces: dict[tuple[str, int], list[Frames]] = {}
+    for run, frames in zip(runs, samples, strict=True):
+        if frames:
+            replicas = run._replicas[np.searchsorted(run.steps, frames.steps)]
+            for k in np.unique(replicas):
+                pieces.setdefault((run.exchange, k), []).append(frames.part(replicas == k))
+
+    @cache
+    def path_of(exchange: str, replica: int) -> _Path:
+        path = _Path(any(Trait.SWAPS in run._traits for run in runs))
+        if own := pieces.pop((exchange, replica), None):
+            frames = join([_with_elements(piece, own) for piece in own])
+            path.follow(frames.part(np.unique(frames.steps, return_index=True)[1]))
+        return path
+
+    return [
+        _with_paths(run, partial(path_of, run.exchange)) if frames else run
+        for run, frames in zip(runs, samples, strict=True)
+    ]
+
+
+def _with_elements(frames: Frames, pieces: Sequence[Frames]) -> Frames:
+    """Frames whose species are numbered alike for pieces of several files."""
+    elements = sorted({name for piece in pieces for name in piece.elements})
+    numbers = np.searchsorted(elements, frames.elements)
+    return replace(frames, elements=tuple(elements), species=numbers[frames.species])
+
+
+def _with_paths(run: Run, path_of: Callable[[int], _Path]) -> Run:
+    """A run with the motions of its replicas, and with their changes unless it counts swaps."""
+    if not (relaxation := run._relaxation):
+        return run
+    paths = {k: path_of(k) for k in np.unique(run._replicas)}
+    if relaxation.lacks_counts and any(len(path.steps) > 1 for path in paths.values()):
+        # changes in a part of the run are a lower bound
+        rarest = of_median_row(
+            run._replicas,
+            lambda k: paths[k].turnover(run._swapping) if paths[k].steps else UNCOUNTED,
+            rank_turnover,
+        )
+        relaxation = replace(relaxation, rarest=rarest)
+    whole = {k: path for k, path in paths.items() if path.spans(relaxation.n_steps)}
+    motions = typical_motions(run._replicas, lambda k: whole[k].motions if k in whole else ())
+    if any(motion.state != "unknown" for motion in motions):
+        relaxation = replace(relaxation, motions=motions)
+    return replace(run, _relaxation=relaxation)
 
 
 class Survey(Watched):
@@ -36,41 +161,15 @@ class Survey(Watched):
 
     def chunks(self, size: int | None = None) -> Iterator[Frames]:
         """Read the frames as `Trajectory.chunks` does."""
-        self._tail: Frames | None = None
-        self._steps, self._squares_A2 = list[int](), list[Array]()
+        self._path = _Path(Trait.SWAPS in self._run._traits)
         self._sample: list[Frames] = []
-        self._n_on_rows, self._thinning, self._changes = 0, 1, 0.0
+        self._n_on_rows, self._thinning = 0, 1
         first, last = self._run.steps.min(), self._run.steps.max()
         for frames in super().chunks(size):
             if len(own := frames.part((first <= frames.steps) & (frames.steps <= last))):
-                self._follow(own)
+                self._path.follow(own)
                 self._keep(own)
             yield frames
-
-    def _follow(self, frames: Frames) -> None:
-        if self._tail is None:
-            self._tail = self._start = frames.part(np.array([0]))
-            self._moved = np.zeros((frames.n_atoms, 3))
-        path = join([self._tail.part(slice(-1, None)), frames])
-        self._tail = join([self._tail, frames.part(slice(-_TAIL, None))]).part(slice(-_TAIL, None))
-        if not (frames.tracked and frames.pbc.all()):
-            return
-        cell_A = self._start.cells[0]
-        cells_A = np.linalg.solve(flips(path.cells, cell_A), path.cells)
-        jumps = np.diff(path.positions @ np.linalg.inv(cells_A), axis=0)
-        jumps -= np.rint(jumps)
-        jumps -= jumps.mean(axis=1, keepdims=True)
-        moved = self._moved + np.cumsum(jumps, axis=0)
-        self._moved = moved[-1]
-        squares_A2, species = ((moved @ cell_A) ** 2).sum(axis=2), self._start.species[0]
-        means_A2 = [squares_A2[:, species == kind].mean(axis=1) for kind in np.unique(species)]
-        self._squares_A2 += [*np.transpose(means_A2)]
-        self._steps += frames.steps.tolist()
-        if Trait.SWAPS in self._run._traits:  # LAMMPS exchanges elements, and i-PI positions
-            spacing_A = np.cbrt(self._start.volumes_A3[0] / frames.n_atoms)
-            has_jumped = np.linalg.norm(jumps @ cell_A, axis=2) > 0.7 * spacing_A
-            has_changed = has_jumped | (path.species[1:] != path.species[:-1])
-            self._changes += has_changed.sum() / frames.n_atoms
 
     def _keep(self, frames: Frames) -> None:
         """Keep evenly spaced frames among those that have a row of the run."""
@@ -87,15 +186,24 @@ class Survey(Watched):
         frames = join(self._sample) if self._sample else None
         return frames and frames.part(in_order(frames.steps))
 
+    def sample_of_state(self, n_states: int) -> Frames | None:
+        """The frames for `along_replicas`; None unless the rows of the run name their replicas."""
+        first = self.first()
+        is_whole = not first.group and first.n_atoms >= (self._run.n_atoms or 0)
+        frames = self.sample() if is_whole and self._run.table.has(REPLICA) else None
+        most = max(2 * FEWEST_ROWS, _ATOMS_OF_STATES // (n_states * first.n_atoms))
+        return frames and frames.part(np.arange(0, len(frames), block_length(len(frames), most)))
+
     def informed(self, n_files: int) -> Run:
         """The run with what this trajectory adds to it; `n_files` is the number of beads given."""
         run, first = self._run, self.first()
         is_part = first.group or first.n_atoms < (run.n_atoms or 0)
+        path = self._path
         found = {
             Trait.CENTROIDS: run.n_beads > 1 and first.centroid,
             Trait.ONE_BEAD: n_files < run.n_beads and not first.centroid,
             Trait.SOME_ATOMS: is_part,
-            Trait.OPEN_BOUNDARY: not first.pbc.all() or (not is_part and _has_vacuum(self._tail)),
+            Trait.OPEN_BOUNDARY: not first.pbc.all() or (not is_part and _has_vacuum(path.tail)),
         }
         run = replace(run, _traits=run._traits | {trait for trait in found if found[trait]})
         if is_part:
@@ -103,39 +211,19 @@ class Survey(Watched):
         volume_A3 = first.volumes_A3[0] / first.n_atoms if first.pbc.all() else np.inf
         if reason := vapour(run.table.models, volume_A3):
             run = replace(run, doubts=(*run.doubts, reason))
-        relaxation = run._relaxation
-        # frames of a small part of the run say little of it
-        if not relaxation or len(self._steps) < 2 or np.ptp(self._steps) < relaxation.n_steps / 2:
+        if run.exchange or not (relaxation := run._relaxation):  # see `along_replicas`
             return run
-        if np.isnan(relaxation.swaps) and len(self._steps) >= FEWEST_ROWS:
-            relaxation = replace(relaxation, swaps=self._changes)
-        motions = self._motions()
-        if any(motion.state != "unknown" for motion in motions):
-            relaxation = replace(relaxation, motions=motions)
-        return replace(run, _relaxation=relaxation)
-
-    def _motions(self) -> tuple[Motion, ...]:
-        """The motion of each element. Defects may hop in a crystal, which need not flow."""
-        assert self._tail is not None
-        start, atoms = self._start, self._tail.atoms(len(self._tail) - 1)
-        names = [start.elements[kind] for kind in np.unique(start.species[0])]
-        squares_A2 = np.array(self._squares_A2)[in_order(np.array(self._steps))]
-        volume_A3 = atoms.get_volume() / len(atoms)
-        motions = [motion_of(*x, volume_A3) for x in zip(names, squares_A2.T, strict=True)]
-        if any(motion.state in ("creeps", "unknown") for motion in motions):
-            parts = atoms, *(atoms[atoms.numbers == z] for z in np.unique(atoms.numbers))
-            if any(has_bragg_peaks(part) for part in parts if len(part) <= _MOST_FOR_PEAKS):
-                motions = [
-                    x if x.state == "flows" else x._replace(state="vibrates") for x in motions
-                ]
-        return (*motions,)
+        is_long = len(path.steps) >= FEWEST_ROWS and path.spans(relaxation.n_steps)
+        if np.isnan(relaxation.swaps) and is_long and relaxation.lacks_counts:
+            relaxation = replace(relaxation, swaps=path.changes.sum() / first.n_atoms)
+        return _with_paths(replace(run, _relaxation=relaxation), lambda _: path)
 
     def aliasing(self, timestep_fs: float | None) -> Reason | None:
         """The reason against a spectrum whose frames are too rare for the stiffest bonds.
 
         Their frequency follows from equipartition, ω² = kT/(μ var r), at any interval of frames.
         """
-        tail = self._tail
+        tail = self._path.tail
         if not timestep_fs or tail is None or len(tail) < _TAIL or not tail.tracked:
             return None
         interval_fs, found = timestep_fs * float(np.median(np.diff(tail.steps))), []

@@ -320,11 +320,6 @@ def notes_on(frames: Run) -> list[str]:
     """Notes on a run, and on the biases that its averages include."""
     folder = Path(frames.table.files[0]).parent if frames.table.files else Path()
     notes = [*frames.notes, *notes_on_tuning(frames.table.models, folder)]
-    if frames._relaxation and np.isnan(frames._relaxation.swaps):
-        notes.append(
-            "not checked: whether enough swaps were accepted; print their number, or give the "
-            "trajectory"
-        )
     return notes + [
         f"{bias.name} acted: averages are those with it"
         + f"; --bias {bias.column} takes it off" * bool(bias.column)

@@ -8,11 +8,9 @@ from typing import NamedTuple
 
 from .._lammps_words import _covers
 from ..runs.lammps.log import ThermoTable
-from ..runs.lammps.script import Words, number_of
+from ..runs.lammps.script import Words, _elements, number_of
 from ..text import plain_file
 
-# names of types at the end of a pair_coeff: Ni, Fe2, Si(B)
-_ELEMENT = re.compile(r"[A-Z][a-z]?\d*(\(\w\))?|NULL")
 _ALL_ATOMS = (("group", "all"), ("atom", "*"), ("type", "*"))  # selections of `set`
 _CHANGING = ("atom/swap", "quorum/swap", "sgcmc", "gcmc", "deposit", "evaporate")  # fixes
 
@@ -112,14 +110,6 @@ def _masses_in_data(path: Path, n_atoms: int | None) -> dict[int, float]:
     if not (n_atoms and len(atoms)) or n_atoms % len(atoms):  # it may be replicated
         return {}
     return dict(zip(atoms.arrays["type"].tolist(), atoms.get_masses().tolist(), strict=True))
-
-
-def _elements(words: Words) -> Words:
-    """Names of the types at the end of the arguments of a pair_coeff."""
-    first = len(words)
-    while first > 2 and _ELEMENT.fullmatch(words[first - 1]):
-        first -= 1
-    return words[first:] if words[:2] == ("*", "*") else ()
 
 
 def _forces(kind: int, coefficients: Sequence[Words]) -> tuple[Words, ...]:

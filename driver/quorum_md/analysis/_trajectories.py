@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
 from functools import cache
-from typing import Any
+from typing import Any, TypeVar
 
 import numpy as np
 
@@ -36,13 +36,14 @@ from ..runs.pool import _choose_group, _pool_group, pooled_order
 from ..runs.run import Observable, Run
 from ..tables import Column, PathLike
 from ._control_variates import ControlVariates
-from ._motion import Survey
+from ._motion import Survey, along_replicas
 from ._same_run import check_same_run
 from ._thermostats import slowed
 
 TrajectoryFiles = Sequence[Sequence[PathLike | Trajectory]]  # for each run, a file per bead
 OF_RUN = ("timestep_fs", "temperature_K")  # options of observables that a run supplies
 _SPECTRA = ("vibrations", "spectrum", "infrared", "raman")
+_T = TypeVar("_T")
 _Adapter = Callable[[Run, Observable], tuple[Run, Observable]]
 
 
@@ -72,6 +73,7 @@ class TrajectoryObservables:
         plain = [name for name in names if not fluctuation_named(name)]
         self._series: dict[str, list[tuple[Run, Series]]] = {name: [] for name in plain}
         function = cache(_function)  # observables of one model share it
+        samples = []
         for run, files in zip(runs, trajectories, strict=True):
             if len(files) not in (1, run.n_beads):
                 raise QuorumError(
@@ -98,6 +100,7 @@ class TrajectoryObservables:
             computed = compute_many(requests, [watched, *files[1:]], dynamics=dynamics)
             run = watched.informed(len(files))
             self.runs.append(run)
+            samples.append(watched.sample_of_state(len(runs)))
             if len(runs) == 1:
                 self.controls = ControlVariates.of(run, watched.sample())
             of_source = dict(zip(sources, computed[len(plain) :], strict=False))
@@ -125,10 +128,18 @@ class TrajectoryObservables:
                 rows, values = series.match(run.steps[inside])
                 self._series[name].append((run.part(rows), replace(series, values=values)))
             check_same_run(run, watched, computed[-1] if has_volume else None)
+        self.runs = along_replicas(self.runs, samples)
+        self._series = {name: self._informed(x) for name, x in self._series.items()}
+        self._with_sources = {name: self._informed(x) for name, x in self._with_sources.items()}
         for name, parts in self._series.items():
             _check_alike(name, parts, [files[0].path for files in trajectories])
         self._pooled: dict[tuple[float | None, float | None, bytes], Run] = {}
         self._change: _Adapter = lambda run, observable: (run, observable)
+
+    def _informed(self, parts: Sequence[tuple[Run, _T]]) -> list[tuple[Run, _T]]:
+        """Parts of the runs, with what the trajectories of all runs show of their relaxation."""
+        pairs = zip(self.runs, parts, strict=True)
+        return [(replace(part, _relaxation=run._relaxation), x) for run, (part, x) in pairs]
 
     def changed(self, change: _Adapter) -> TrajectoryObservables:
         """A copy whose `pooled` passes the frames and the observable through `change`."""

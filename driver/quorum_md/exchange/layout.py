@@ -19,9 +19,9 @@ from ..arrays import Array
 from ..errors import QuorumError
 from ..lammps._forces import read_forces, write_forces
 from ..lammps.replica import Configuration, F, Replica, Sample, SystemFacts, check_masses
+from ..runs._exchange_swaps import LOG
 from ..units import thermal_energy_eV
 from .input import RemdFile, _potential_of, members_of, script_lines
-from .records import _LOG
 
 
 class Layout:
@@ -124,7 +124,7 @@ class LammpsStates:
                 self.layout.group,
                 f"state {s} ({kelvin:g} K)",
                 arguments=lammps.arguments,
-                log=file.folder / _LOG.format(s),
+                log=file.folder / LOG.format(s),
                 variables={
                     "temperature": kelvin,
                     "replica": s,

@@ -28,6 +28,7 @@ from .._ladders import reduced_energies
 from ..errors import QuorumError
 from ..files import GrowingFile, read_json, replacing, write_atomically, write_json, writing
 from ..runs._departures import Departure, of_looks, up_to
+from ..runs._exchange_swaps import LOG, SWAPS_PER_ATOM, add_swaps
 from ..runs.records import open_record, write_dataset, write_records
 from ..runs.run import REPLICA, Bias, ColumnRoles, Run
 from ..tables import Column, PathLike, Table
@@ -42,8 +43,6 @@ JournalRows = npt.NDArray[np.void]
 FORMAT = "quorum-md journal"
 VERSION = 2
 TRAJECTORY = "trajectories/state-{:03d}.extxyz"  # in the folder of the record
-_LOG = "logs/state-{:03d}.lammps"
-_SWAPS_PER_ATOM = "swaps_per_atom_"  # with an element: the column of its accepted swaps so far
 _CHECKSUM = 8  # bytes of the checksum behind a row
 
 
@@ -293,13 +292,15 @@ def write_exchange_records(
         departures = _departures_of(Path(path).parent, header, state)
         departures = up_to(departures, int(run.steps.max(initial=0)))
         runs[state] = replace(run, n_atoms=n_atoms, departures=departures)
+    # the counts are in the columns already
+    runs = [replace(run, _swaps=None) for run in add_swaps(runs, Path(path).parent)]
     write_records(path, runs, more)
 
 
 def _departures_of(folder: Path, header: JournalHeader, state: int) -> tuple[Departure, ...]:
     """Stretches in which a state was outside the data of its model, by the log of its LAMMPS."""
     try:
-        with open(folder / _LOG.format(state), encoding="utf-8", errors="replace") as lines:
+        with open(folder / LOG.format(state), encoding="utf-8", errors="replace") as lines:
             return of_looks(lines, header.steps)
     except OSError:  # the logs were removed
         return ()
@@ -327,7 +328,7 @@ def state_run(path: PathLike, header: JournalHeader, rows: JournalRows, state: i
     rounded &= np.abs(difference).max() <= 1e-6 * np.abs(driving).max()
     mean = header.n_members and not header.parameters and rounded
     biases = filter(None, header.driven_by.partition(" ")[2].split(", "))
-    counters = tuple(name for name in header.columns if name.startswith(_SWAPS_PER_ATOM))
+    counters = tuple(name for name in header.columns if name.startswith(SWAPS_PER_ATOM))
     return Run(
         Table(
             (str(path),),

@@ -22,11 +22,13 @@ from ..errors import QuorumError
 from ..figures import BLUE, DARK, colors, legend, new_panels, plain, style
 from ..figures._colors import series_color
 from ..files import read_json, write_atomically
+from ..runs._exchange_swaps import add_swaps
+from ..runs._relaxation import LEAST_SWAPS
 from ..runs.ipi import load_run
 from ..runs.ipi_files import read_properties
 from ..runs.read import Request, kind_of, read_runs
 from ..units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
-from .records import JournalHeader, JournalRows, read_rows, reduced_matrix
+from .records import NAME, JournalHeader, JournalRows, read_rows, reduced_matrix, state_run
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -99,6 +101,7 @@ def status(folder: Path, attempts: int) -> str:
         f"\nMeans are over the second half of the run. {folder / NAMES[0]} has more numbers.",
         *_wrong_temperatures(header, rows, means),
         conclusion(folder, header, exchange, mixing),
+        *_frozen_order(folder, header, rows),
         _time_left(folder, len(rows), attempts),
     ]
     return "\n".join([*lines, ""])
@@ -171,6 +174,21 @@ def conclusion(folder: Path, header: JournalHeader, exchange: Exchange, mixing: 
     elif trips < 2 * exchange.n:
         return f"{too_early} They made {trips} round trips; run until they have {2 * exchange.n}."
     return f"The ladder works: {least} or more are accepted; replicas made {trips} round trips."
+
+
+def _frozen_order(folder: Path, header: JournalHeader, rows: JournalRows) -> list[str]:
+    """A sentence if an element was hardly swapped, which round trips do not show."""
+    states = [state_run(folder / NAME, header, rows, s) for s in range(len(header.temperatures_K))]
+    coldest = min(add_swaps(states, folder), key=lambda run: run.temperature_K)
+    if not coldest._swaps:
+        return []
+    per_atom, element = coldest._swaps.turnover(coldest.steps, coldest._replicas)
+    if per_atom >= LEAST_SWAPS:
+        return []
+    return [
+        f"The chemical order is not sampled yet: an atom of {element} was swapped {per_atom:.2g} "
+        f"times along a typical replica (limit {LEAST_SWAPS:g}). Run longer, or add hotter states."
+    ]
 
 
 def _time_left(folder: Path, n: int, attempts: int) -> str:

@@ -28,6 +28,7 @@ from ..elements import _is_natural, _natural_Da
 from ..errors import QuorumError, progress
 from ..lammps.replica import TYPE, Configuration, Sample, SystemFacts, X
 from ..mpi import same_files
+from ..runs._exchange_swaps import SWAPS_PER_ATOM
 from . import records
 from .input import RemdFile, biases_of, files_of, script_identity
 from .layout import LammpsStates
@@ -329,7 +330,7 @@ class _Run:
         A continued run keeps the columns of its journal.
         """
         replica = self.states.replicas[0]
-        names = [records._SWAPS_PER_ATOM + element for element in self.settings.lammps.elements]
+        names = [SWAPS_PER_ATOM + element for element in self.settings.lammps.elements]
         wanted = {names[kind - 1] for kind in replica._count_swaps(only_present=True)}
         if self.attempt:
             wanted = set(records.read_header(self.folder)[0].columns)

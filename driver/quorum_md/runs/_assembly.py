@@ -19,7 +19,15 @@ from ..errors import warn
 from ..tables import fluctuates
 from ..units import EV_A3_BAR, ipi_unit, thermal_energy_eV
 from ._conditions import Trait, vapour
-from ._relaxation import FEWEST_ROWS, Relaxation, independent_frames, motion_of
+from ._relaxation import (
+    FEWEST_ROWS,
+    Motion,
+    Relaxation,
+    independent_frames,
+    motion_of,
+    typical_motions,
+)
+from ._swaps import UNCOUNTED
 from .run import REPLICA, Run, _is_one_of, volumes_A3
 
 _FEWEST_OF_BULK = 12  # atoms; fewer are a molecule or a cluster
@@ -50,10 +58,15 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
     is_open = Trait.OPEN_BOUNDARY in run._traits or 0 < (run.n_atoms or 0) < _FEWEST_OF_BULK
     if reason := vapour(run.table.models, np.inf if is_open else volume_A3):
         run = replace(run, doubts=(*run.doubts, reason))
-    if run.exchange or len(run.steps) < 2:  # the errors of an exchange follow its replicas
+    if len(run.steps) < 2:
         return run
     spans = run.stride * len(run.steps), int(run.steps[0] - steps[0])
-    relaxation = Relaxation(len(run.steps), *spans, has_transient=discard == "auto")
+    relaxation = Relaxation(
+        len(run.steps),
+        *spans,
+        has_transient=discard == "auto" and not run.exchange,
+        is_exchange=bool(run.exchange),
+    )
     return replace(run, _relaxation=_relaxation_of(run, relaxation))
 
 
@@ -74,7 +87,15 @@ def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
         with np.errstate(all="ignore"):
             return {x.name: x.values for x in columns if x.values.std() < np.inf and fluctuates(x)}
 
+    def motions_along(replica: int) -> tuple[Motion, ...]:
+        own = run._replicas == replica
+        columns = series(roles._displacements).items()
+        return tuple(motion_of(name, values[own], volume_A3) for name, values in columns)
+
     if Trait.SWAPS in run._traits:
+        rarest = run._swaps.turnover(run.steps, run._replicas) if run._swaps else UNCOUNTED
+        relaxation = replace(relaxation, rarest=rarest)
+    if Trait.SWAPS in run._traits and not run.exchange:
         counts = [x.values for x in map(run.table.get, roles._accepted_swaps) if x]
         # a restart may begin to count anew, and each swap moves two atoms
         n_moved = 2 * sum(np.maximum(np.diff(values), 0).sum() for values in counts)
@@ -85,11 +106,13 @@ def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
     if len(run.steps) < FEWEST_ROWS:
         return relaxation
     if (volume_A3 := _volume_per_atom_A3(run)) > 0:
-        motions = [motion_of(*x, volume_A3) for x in series(roles._displacements).items()]
+        motions = typical_motions(run._replicas, motions_along)
         is_mixture = run._traits & {Trait.SEVERAL_TYPES, Trait.SWAPS} == {Trait.SEVERAL_TYPES}
         # in one column for several elements, a fast one hides the others
         if not (is_mixture and [motion.state for motion in motions] == ["flows"]):
-            relaxation = replace(relaxation, motions=(*motions,))
+            relaxation = replace(relaxation, motions=motions)
+    if run.exchange:  # its columns jump between replicas, which its errors follow
+        return relaxation
     names = run.part(slice(None, None, block_length(len(run.steps)))).names()
     ignored = (*roles._wandering, *(bias.column for bias in run.biases))
     slow = series([name for name in names if not _is_one_of(name, ignored)])

@@ -8,29 +8,36 @@ tests/benchmarks/short_runs measures how well these limits do on real runs.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple, TypeVar
 
 import numpy as np
 
 from .._reasons import Kind, Reason, as_reason, doubted, full_reasons, kind_of
-from ..arrays import Array
+from ..arrays import Array, Integers
 from ..averages.free_energy import FreeEnergies
 from ..averages.reweighting import Reweighted
 from ..averages.timeseries import block_length, block_means
 from ..averages.verdict import INDEPENDENT_DOUBTFUL
 from ..elements import atomic_number
+from ._swaps import Turnover, of_median_row, rank_turnover
 
 _OF_SOLID = 15.0  # independent frames in the slowest column of a solid, which mostly oscillates
 _TRANSIENT = 0.5  # longest one, over the rest of the run
 _UNSEEN = 50.0  # those of an observable, if the run does not show how its atoms move
-_SWAPS, _SWAPS_FOR_CELL = 1.0, 0.2  # accepted for each atom; the cell depends less on the order
+LEAST_SWAPS = 1.0  # accepted for each atom
+_SWAPS_FOR_CELL = 0.2  # the cell depends less on the order
 # mean square displacements, in squared atomic spacings
 _PLATEAU = 0.15  # largest one of vibrations
 _GROWTH = 0.25  # largest relative change of a plateau from the first to the last quarter of a run
-_LARGEST_SPACING_A = 4.0  # a larger volume per atom is mostly vacuum
+LARGEST_SPACING_A = 4.0  # a larger volume per atom is mostly vacuum
 FEWEST_ROWS = 16
+_UNCOUNTED = Reason(
+    Kind.UNCOUNTED_SWAPS,
+    "the run does not show whether each element was swapped, so its chemical order may be frozen",
+    "give its trajectory, or print the counts (f_ID[8*] of fix quorum/swap, f_ID[2] of atom/swap)",
+)
 _Judged = TypeVar("_Judged", Reweighted, FreeEnergies)
 
 
@@ -44,7 +51,7 @@ class Motion(NamedTuple):
 
 def motion_of(name: str, displacements_A2: Array, volume_per_atom_A3: float) -> Motion:
     """Judge a mean square displacement (n,). Its origin may precede it, or be set anew."""
-    squares = displacements_A2 / min(np.cbrt(volume_per_atom_A3), _LARGEST_SPACING_A) ** 2
+    squares = displacements_A2 / min(np.cbrt(volume_per_atom_A3), LARGEST_SPACING_A) ** 2
     parts = np.split(squares, 1 + np.flatnonzero(squares[1:] < 0.01 * squares[:-1]))
     moved = float(sum(part[-len(part) // 16 :].mean() - part[0] for part in parts))
     if moved >= 1:
@@ -56,6 +63,18 @@ def motion_of(name: str, displacements_A2: Array, volume_per_atom_A3: float) -> 
     if late - early > _GROWTH * min(early, _PLATEAU):
         return Motion(name, "creeps", max(moved, float(late - early)))
     return Motion(name, "vibrates" if late < _PLATEAU else "unknown", moved)
+
+
+def typical_motions(
+    replicas: Integers, along: Callable[[int], tuple[Motion, ...]]
+) -> tuple[Motion, ...]:
+    """The motions along the replica of the median row, among the rows (n,) of a state."""
+
+    def rank(motions: tuple[Motion, ...]) -> tuple[float, bool]:
+        least = min((x.moved for x in motions if x.state == "creeps"), default=math.inf)
+        return least, bool(motions) and all(x.state != "unknown" for x in motions)
+
+    return of_median_row(replicas, along, rank)
 
 
 def independent_frames(slow: Array, fast: Array) -> Array:
@@ -87,6 +106,13 @@ class Relaxation:
     n_runs: int = 1
     has_transient: bool = False  # the discarded steps were found to differ from the rest
     where: str = ""  # its state, if runs of several states are pooled: "300 K"
+    rarest: Turnover = Turnover()
+    is_exchange: bool = False  # motions and `rarest` are then those along a typical replica
+
+    @property
+    def lacks_counts(self) -> bool:
+        """True if atoms may swap, but the run does not show how often those of each element did."""
+        return math.isnan(self.rarest.per_atom)
 
     @property
     def is_solid(self) -> bool:
@@ -106,6 +132,8 @@ class Relaxation:
             frames = result.independent_frames * max(1.0, self.n_rows / result.n_frames)
         found = [*own, *self._shortfalls(is_of_cell)]
         unseen = [*self._unseen(frames)]
+        if self.lacks_counts and all(x.kind != Kind.FEW_SWAPS for x in found):
+            result = doubted(result, _UNCOUNTED)
         if not (found or unseen):
             return result
         reason = own[0] if own else max(found or unseen, key=lambda x: x.shortfall)
@@ -114,7 +142,7 @@ class Relaxation:
         advice = advice_in_steps(steps + self.n_discarded_steps)
         if self.n_runs > 1:
             advice += " in each run"
-        if self.where and not own:
+        if self.where and not (own or self.is_exchange):
             advice += f" at {self.where}"
         if not own and reason.advice:
             advice += f" ({reason.advice})"
@@ -139,24 +167,24 @@ class Relaxation:
                 fact = f"atoms diffuse, but only by {moved**0.5:.2f} of their spacing ({name})"
                 unless = "" if atomic_number(name) else "unless a trajectory shows a crystal"
                 yield Reason(Kind.SLOW_DIFFUSION, fact, unless, shortfall=1 / moved)
-        swaps, limit = (
-            np.fmin(self.swaps, self.tried_swaps),
-            _SWAPS_FOR_CELL if is_of_cell else _SWAPS,
-        )
+        limit = _SWAPS_FOR_CELL if is_of_cell else LEAST_SWAPS
+        swaps = np.fmin(self.swaps, self.tried_swaps)
+        subject = f"an atom was swapped {'at most' if math.isnan(self.swaps) else 'only'}"
+        if self.rarest.per_atom < swaps:
+            swaps = self.rarest.per_atom
+            subject = f"an atom of {self.rarest.element} was swapped only"
         if swaps < limit:
-            bound = "at most" if math.isnan(self.swaps) else "only"
-            fact = f"an atom was swapped {bound} {swaps:.2g} times (limit {limit:g})"
-            shortfall = limit / max(swaps, 0.01 * limit)
-            yield Reason(Kind.FEW_SWAPS, fact, "or try more swaps in a step", shortfall=shortfall)
+            along = " along a typical replica" if self.is_exchange else ""
+            fact = f"{subject} {swaps:.2g} times{along} (limit {limit:g})"
+            instead = "or add hotter states" if self.is_exchange else "or try more swaps in a step"
+            yield Reason(Kind.FEW_SWAPS, fact, instead, shortfall=limit / max(swaps, 0.01 * limit))
 
     def _unseen(self, frames: float) -> Iterator[Reason]:
-        what = "how often atoms were swapped" if math.isnan(self.swaps) else ""
-        if not self.motions or any(motion.state == "unknown" for motion in self.motions):
-            what = "whether atoms vibrate or flow"
-        if what and frames < _UNSEEN:
+        is_unseen = not self.motions or any(motion.state == "unknown" for motion in self.motions)
+        if is_unseen and frames < _UNSEEN:
             fact = (
-                f"there are {frames:.0f} independent frames, and a run that does not show {what} "
-                f"needs {_UNSEEN:.0f}"
+                f"there are {frames:.0f} independent frames, and a run that does not show whether "
+                f"atoms vibrate or flow needs {_UNSEEN:.0f}"
             )
             instead = "or give a trajectory of all atoms"
             yield Reason(Kind.SHORT_RUN, fact, instead, shortfall=_UNSEEN / frames)
@@ -170,7 +198,12 @@ def of_pool(parts: Sequence[Relaxation]) -> Relaxation:
     parts = sorted(parts, key=lambda part: (part.n_steps, part.independent))
     rows = np.cumsum([part.n_rows for part in parts])
     typical = parts[np.searchsorted(rows, rows[-1] / 2)]
-    return replace(typical, n_rows=int(rows[-1]), n_runs=len(parts))
+    rarest = of_median_row(
+        np.repeat(np.arange(len(parts)), [part.n_rows for part in parts]),
+        lambda k: parts[k].rarest,
+        rank_turnover,
+    )
+    return replace(typical, n_rows=int(rows[-1]), n_runs=len(parts), rarest=rarest)
 
 
 def of_states(states: Sequence[tuple[float, Relaxation]]) -> Relaxation | None:
@@ -180,8 +213,10 @@ def of_states(states: Sequence[tuple[float, Relaxation]]) -> Relaxation | None:
     not relaxed passes its bias on, however long the others are.
     """
 
-    def rank(state: tuple[float, Relaxation]) -> tuple[float, float]:
-        return max((x.shortfall for x in state[1]._shortfalls(False)), default=0.0), state[0]
+    def rank(state: tuple[float, Relaxation]) -> tuple[float, bool, float]:
+        weight, own = state
+        shortfall = max((x.shortfall for x in own._shortfalls(False)), default=0.0)
+        return shortfall, own.lacks_counts, weight
 
     return max(states, key=rank)[1] if states else None
 

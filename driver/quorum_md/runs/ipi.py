@@ -23,6 +23,7 @@ from ..units import HARTREE_EV, ipi_unit
 from . import _departures, ipi_files
 from ._assembly import assemble
 from ._ipi_masses import masses_of_input
+from ._ipi_swaps import read_swaps
 from ._member_kind import ALL_WEIGHTS, STATEMENT, restore_mark
 from .ipi_files import Force, IpiInput, IpiSystem
 from .pool import interleaved
@@ -140,6 +141,8 @@ def load_run(
     if inputs.path:
         masses = partial(masses_of_input, os.path.abspath(inputs.path), own.prefix)
         run = replace(run, n_atoms=inputs.n_atoms(own), _masses=masses)
+        swaps = read_swaps(inputs, own, Path(properties).parent)
+        run = replace(run, _swapping=own._swapping, _swaps=swaps)
     return assemble(run, discard)
 
 
@@ -281,10 +284,8 @@ def _in_state(
             replicas = np.full(len(run.steps), float(index))
         else:  # `quorum i-pi` writes a file for each state
             history = ipi_files.read_states(record.with_name(inputs.replicas))
-            name = own.prefix or f"state{index}"
-            if history and name in history[0]:
-                latest = np.maximum(np.searchsorted(history[1], run.steps, "right") - 1, 0)
-                replicas = history[2][latest, history[0].index(name)].astype(float)
+            if (known := ipi_files._replicas_at(history, own, index, run.steps)) is not None:
+                replicas = known.astype(float)
     for name, set_point in ((_TEMPERATURE, state.temperature_K), (_PRESSURE, run.pressure_bar)):
         if table.has(name) and set_point is not None:
             column = table.column(name)

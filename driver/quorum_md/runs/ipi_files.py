@@ -64,6 +64,7 @@ class IpiSystem:
     damping_time_fs: float | None = None  # its time
     _traits: frozenset[Trait] = frozenset()
     _n_held: float = field(default=0.0, compare=False)  # as in `Run`
+    _swapping: tuple[str, ...] = field(default=(), compare=False)  # likewise
 
 
 @dataclass(frozen=True)
@@ -80,6 +81,7 @@ class IpiInput:
     exchange: str = ""  # file of i-PI's replica exchange; "" without any
     replicas: str = ""  # file of `quorum i-pi` with the replica in each state
     positions: tuple[str, ...] = ()  # files of positions, without bead and ending
+    _swaps: str = ""  # file of `quorum i-pi` with the counts of swaps
 
     @property
     def main(self) -> str | None:
@@ -157,15 +159,21 @@ def _read(path: str, content: str) -> IpiInput:
             states = [replace(x, doubt=doubt, _traits=x._traits | grows) for x in states]
         if element.get("mode") == "remd":
             exchange = prefix + (_text(_last(element, "remd/swapfile")) or "remd_idx")
-            named = re.search(r"<\?quorum-remd\b[^>]*\bfilename=[\"']([^\"']+)", content)
-            replicas = prefix + (named[1] if named else "remd")
+            replicas = prefix + _file_of("remd", content)
             # a RESTART has the ensembles after the exchanges
             order = _numbers(_last(element, "remd/repindex"))
             if sorted(order) == list(range(len(states))):
                 by_index = dict(zip(order, states, strict=True))
                 states = [replace(by_index[k], prefix=x.prefix) for k, x in enumerate(states)]
     properties = {prefix + x.get("filename", "out"): _list(x) for x in output.findall("properties")}
-    return IpiInput(path, tuple(states), properties, committee, exchange, replicas, positions)
+    files = exchange, replicas, positions, prefix + _file_of("swaps", content)
+    return IpiInput(path, tuple(states), properties, committee, *files)
+
+
+def _file_of(task: str, content: str) -> str:
+    """The name of the output of an instruction <?quorum-TASK?>, without prefixes."""
+    named = re.search(rf"<\?quorum-{task}\b[^>]*\bfilename=[\"']([^\"']+)", content)
+    return named[1] if named else task
 
 
 def system_elements(root: Element) -> list[Element]:
@@ -225,6 +233,8 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
     doubts = broken_conditions("", frozenset(traits), (), has_members=True)
     if {"atomswap", "alchemy"} & set(modes):
         traits.add(Trait.SWAPS)
+    swaps = (x for x in motions if x.get("mode") in ("atomswap", "alchemy"))
+    swapping = [name for x in swaps for name in _list(_last(x, f"{x.get('mode')}/names"))]
     return IpiSystem(
         element.get("prefix", ""),
         _quantity(ensemble, "temperature", "temperature"),
@@ -240,6 +250,7 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
         *_damping(dynamics),
         frozenset(traits),
         _n_held(motions),
+        tuple(dict.fromkeys(swapping)),
     )
 
 
@@ -592,3 +603,18 @@ def read_states(path: PathLike) -> tuple[list[str], Integers, Integers] | None:
     table = tables.whole_numbers(path, "step", numbers)
     table = table[tables.current_branch(table[:, 0])]
     return names[0] if names else [], table[:, 0], table[:, 1:]
+
+
+def _replicas_at(
+    history: tuple[list[str], Integers, Integers] | None,
+    system: IpiSystem,
+    index: int,
+    steps: Integers,
+) -> Integers | None:
+    """The replicas in a system of `quorum i-pi` at some steps, if the history has that system."""
+    name = system.prefix or f"state{index}"
+    if not history or name not in history[0]:
+        return None
+    names, exchange_steps, replicas = history
+    latest = np.maximum(np.searchsorted(exchange_steps, steps, "right") - 1, 0)
+    return replicas[latest, names.index(name)]

@@ -32,7 +32,9 @@ from ..tables import Column, PathLike, Table
 from ._assembly import assemble
 from ._conditions import Trait
 from ._departures import Departure
+from ._exchange_swaps import add_swaps
 from ._stages import Stages
+from ._swaps import SwapHistory
 from .lammps.script import ALIASES
 from .run import Bias, ColumnRoles, Run
 
@@ -86,7 +88,7 @@ def read_records(path: PathLike, *, discard: str | float = "auto") -> list[Run]:
         groups = sorted(file["runs"], key=int)
         runs = [_read(path, file["runs"][name], name) for name in groups]
         if "exchange" in file:
-            runs = [replace(run, exchange=str(path)) for run in runs]
+            runs = add_swaps([replace(run, exchange=str(path)) for run in runs], Path(path).parent)
     return [assemble(run, discard) for run in runs]
 
 
@@ -133,6 +135,12 @@ def _write(group: h5py.Group, run: Run) -> None:
         group.attrs["stages"] = run._stages.as_json()
     if run._n_held:
         group.attrs["n_held"] = run._n_held
+    if run._swapping:
+        group.attrs["swapping"] = list(run._swapping)
+    if swaps := run._swaps:
+        table = np.column_stack([swaps.steps, swaps.replicas, swaps.per_atom])
+        write_dataset(group, "swaps", table, "")
+        group["swaps"].attrs["elements"] = list(swaps.elements)
     group.attrs["traits"] = sorted(trait.value for trait in run._traits)
     doubts = map(as_reason, full_sentences(run, run.doubts))
     group.attrs["doubts"] = json.dumps([[x.kind.value, x.fact, x.advice, x.level] for x in doubts])
@@ -165,6 +173,11 @@ def write_dataset(group: h5py.Group, name: str, values: NDArray[Any], unit: str)
     """Write a compressed dataset with its unit."""
     created = group.create_dataset(name, data=values, compression=1, shuffle=True)  # gzip
     created.attrs["unit"] = unit
+
+
+def _read_swaps(table: h5py.Dataset) -> SwapHistory:
+    steps, replicas = table[:, :2].T.astype(np.int64)
+    return SwapHistory(tuple(map(str, table.attrs["elements"])), steps, replicas, table[:, 2:])
 
 
 def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
@@ -226,6 +239,8 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
         damping_time_fs=float(attributes.get("damping_time_fs", 0.0)) or None,
         _stages=Stages.from_json(attributes.get("stages", "{}")),
         _traits=frozenset(traits),
+        _swapping=texts("swapping"),
+        _swaps=_read_swaps(group["swaps"]) if "swaps" in group else None,
         _n_held=float(attributes.get("n_held", 0.0)),
         doubts=tuple(restored(x, level, kind).but(advice=cure) for kind, x, cure, level in doubts),
         biases=tuple(Bias(**fields) for fields in json.loads(attributes.get("biases", "[]"))),

@@ -42,6 +42,7 @@ from ._departures import Departure, reason_of
 from ._fluctuations import MODULI, Fluctuation, converted, fluctuation_named
 from ._relaxation import Relaxation
 from ._stages import Stages
+from ._swaps import SwapHistory
 
 if TYPE_CHECKING:
     from ..observables import Axis
@@ -162,11 +163,13 @@ class Run(PlainText):
     # energy, as that of i-PI does; NaN if their number is not known
     _n_held: float = 0.0
     _swap_trials: float = np.inf  # in each step, if the input states them
-    _relaxation: Relaxation | None = None  # of all its rows; None for a replica exchange
+    _relaxation: Relaxation | None = None  # of all its rows
     # finds the masses of its atoms, which takes further files and is seldom needed
     _masses: Callable[[], Masses] | None = field(default=None, compare=False)
     _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
     _stages: Stages = field(default_factory=Stages)  # of a log that repeats its steps
+    _swapping: tuple[str, ...] = ()  # elements or types that may swap, if the input names them
+    _swaps: SwapHistory | None = field(default=None, compare=False)  # None if not counted
 
     def __post_init__(self, _sentences: Sentences = ()) -> None:
         super().__post_init__(_sentences)
@@ -187,6 +190,13 @@ class Run(PlainText):
         if not exchanges:
             return self.weights
         return replace(ensemble.known_weights(np.ones(len(self.steps))), exchanges=exchanges)
+
+    @property
+    def _replicas(self) -> Integers:
+        """(n,) the replica in each frame; 0 if the run does not say it."""
+        column = self.table.get(REPLICA)
+        is_known = column and column.values.ndim == 1 and np.all(np.abs(column.values) < 2**31)
+        return column.values.astype(np.int64) if column and is_known else np.zeros_like(self.steps)
 
     @property
     def stride(self) -> int:

@@ -12,7 +12,7 @@ from .._reasons import Problem, full_reasons
 from ..analysis import averages_of
 from ..analysis._per import Per
 from ..analysis._sections import as_runs, files_by_run, trajectory_of_each
-from ..analysis._trajectories import TrajectoryFiles, needs_positions, opened
+from ..analysis._trajectories import TrajectoryFiles, along_trajectories, needs_positions, opened
 from ..arrays import Array, Integers
 from ..averages import Result
 from ..averages._result import from_members
@@ -364,6 +364,8 @@ def _averages(
                     subject=name,
                 )
             )
+    if run._relaxation and run._relaxation.lacks_counts:  # the trajectories show the swaps
+        runs = along.runs if (along := along_trajectories(runs, (), files)) else runs
     if plain := [name for name in names if name != FREE_ENERGY]:
         positions = _first_of_positions(run, plain)
         (section,) = averages_of(runs, plain, trajectories=files if positions else ())

@@ -21,6 +21,7 @@ from ..run import ALLOWED_KT, Run, positive_temperature
 from ._biases import find_biases
 from ._damping import damping_time_fs, damps
 from ._dumps import find_stages
+from ._swap_counts import with_swaps
 from ._temper import at_one_temperature, exchanged_K
 from ._traits import roles_of, swap_trials, traits_of
 from .driving import with_driving_potential
@@ -192,7 +193,7 @@ def _run_in(
         doubts += (script.one_seed,)
     starts = tuple(int(x.column("Step")[0]) for x in tables if "Step" in x.names and len(x.values))
     run = replace(run, reference_name=name, biases=biases, doubts=doubts, _starts=starts)
-    return assemble(run, discard, log.returns)
+    return assemble(with_swaps(run, script), discard, log.returns)
 
 
 def _barostat_doubts(tables: Sequence[ThermoTable], run: Run, script: Script) -> tuple[str, ...]:

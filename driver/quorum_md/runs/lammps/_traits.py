@@ -14,6 +14,7 @@ from .script import Script, number_of, vocabulary
 
 # place of the number of accepted moves in the vector of a fix
 _ACCEPTED = {"quorum/swap": 2, "atom/swap": 2, "neighbor/swap": 2, "mol/swap": 2}
+SWAP_STYLES = (*_ACCEPTED, "sgcmc")
 # computes that follow atoms from an origin, or whose relaxation other averages do not feel
 _WANDERING = ("msd", "com", "displace", "vacf", "dipole")
 _TRUNCATED = re.compile(r"(coul|tip4p|dipole)/(cut|rf|charmm|gromacs)")
@@ -27,7 +28,7 @@ def traits_of(script: Script) -> frozenset[Trait]:
         Trait.MASSLESS_SITES: any("tip4p" in word.split("/") for word in script.pair_style),
         Trait.TRUNCATED_COULOMB: any(map(_TRUNCATED.search, script.pair_style)),
         Trait.OPEN_BOUNDARY: script._is_open,
-        Trait.SWAPS: any(fix.style in (*_ACCEPTED, "sgcmc") for fix in fixes),
+        Trait.SWAPS: any(fix.style in SWAP_STYLES for fix in fixes),
         Trait.SEVERAL_TYPES: script._n_types != 1,
     }
     return frozenset(trait for trait in found if found[trait])
@@ -38,7 +39,9 @@ def swap_trials(script: Script) -> float:
     total = 0.0
     for fix in (fix for fix in script.fixes.values() if fix.style in _ACCEPTED):
         every, trials = (number_of(word, script.variables) for word in (*fix.args, "", "")[:2])
-        total += trials / every if every and trials is not None else math.inf
+        if not every or trials is None or "learn" in fix.args:  # a chain holds many swaps
+            return math.inf
+        total += trials / every
     return total or math.inf
 
 

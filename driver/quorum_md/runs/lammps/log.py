@@ -143,6 +143,18 @@ def read_logs(paths: Sequence[PathLike], notes: list[str]) -> list[list[ThermoTa
     return [_tables_of(reader) for reader in readers]
 
 
+def _read_script_of_state(path: PathLike) -> Script:
+    """The settings of a state of `quorum remd`, from the start of its log."""
+    script = Script()
+    for line in text_lines(path, "LAMMPS"):
+        words = tuple(words_of(line)) or ("",)
+        if words == ("run", "0", "post", "no") and script.continues:
+            break
+        if words[0] in _COMMANDS and "$" not in "".join(words):
+            script = after(script, words, seen_table=False)
+    return script
+
+
 def _tables_of(reader: _Reader) -> list[ThermoTable]:
     if all(table.unread for table in reader.tables):
         if reader.error:

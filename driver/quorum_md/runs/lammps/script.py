@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import Any
 
 from ..._reasons import Kind, Reason
@@ -21,6 +21,14 @@ Words = tuple[str, ...]  # an echoed command, without its comment, with variable
 MODEL = "SHA-256"  # first word of the line in which pair_style quorum names its model file
 _CHARGES = "quorum: the members hold all Coulomb energy"  # its line for a model with charges
 _SCALED = "quorum: a member whose deviation is scaled by"  # and for such a file, with the factor
+# names of types at the end of a pair_coeff: Ni, Fe2, Si(B)
+_ELEMENT = re.compile(r"[A-Z][a-z]?\d*(\(\w\))?|NULL")
+_MOST_TYPES = 200  # that swap; a damaged log may state any number
+# of the fixes that swap; they end a list of types
+_SWAP_KEYWORDS = frozenset(
+    "types pairs neighbors region sgc vcsgc estimate temperature velocities check batch learn "
+    "mu ke semi-grand noforce diff rates".split()
+)
 ACCELERATOR = re.compile(r"/(omp|kk|gpu|intel|opt)$")  # at the end of a style
 
 
@@ -436,6 +444,33 @@ def number_of(word: str, variables: Mapping[str, object]) -> float | None:
         return number(word)
     value = variables.get(word)
     return value if isinstance(value, float) else None
+
+
+def _elements(words: Words) -> Words:
+    """Names of the types at the end of the arguments of a pair_coeff."""
+    first = len(words)
+    while first > 2 and _ELEMENT.fullmatch(words[first - 1]):
+        first -= 1
+    return words[first:] if words[:2] == ("*", "*") else ()
+
+
+def _names_of_types(script: Script) -> Words:
+    """The element of each atom type, if a pair_coeff names them."""
+    return max(map(_elements, script.pair[1:]), key=len, default=())
+
+
+def _values_of(fix: Fix, keyword: str) -> Words:
+    """The words behind a keyword of a fix that swaps."""
+    words = fix.args[fix.args.index(keyword) + 1 :] if keyword in fix.args else ()
+    return tuple(takewhile(lambda word: word not in _SWAP_KEYWORDS, words))
+
+
+def _swapped_types(fix: Fix, script: Script) -> Words:
+    """The types that take part in a fix that swaps; empty if the commands do not show them."""
+    if fix.style == "mol/swap":
+        return fix.args[2:4]
+    n_types = min(max(script._n_types, len(_names_of_types(script))), _MOST_TYPES)
+    return _values_of(fix, "types") or tuple(str(k + 1) for k in range(n_types))
 
 
 # --- Columns of thermo output ---------------------------------------------------------------------

@@ -1,0 +1,41 @@
+"""The swaps in the states of `quorum remd`, from its columns and from the logs beside them."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from ..arrays import Array
+from ..errors import QuorumError
+from ._conditions import Trait
+from ._swaps import make_history
+from .lammps._swap_counts import count_swaps, find_swapping
+from .lammps._traits import traits_of
+from .lammps.log import _read_script_of_state
+from .lammps.script import Script
+from .run import Run
+
+LOG = "logs/state-{:03d}.lammps"  # in the folder of the record
+SWAPS_PER_ATOM = "swaps_per_atom_"  # with an element: the column of its accepted swaps so far
+
+
+def add_swaps(states: Sequence[Run], folder: Path) -> list[Run]:
+    """All states of an exchange, with all their rows, and with what is known of their swaps."""
+    try:
+        script = _read_script_of_state(folder / LOG.format(0))
+    except QuorumError:  # the logs were removed
+        script = Script()
+    history = make_history(
+        (run.steps, run._replicas, _own_counts(run) or count_swaps(run, script)) for run in states
+    )
+    if not history and Trait.SWAPS not in traits_of(script):
+        return [*states]
+    swapping = find_swapping(script)
+    return [
+        replace(run, _traits=run._traits | {Trait.SWAPS}, _swapping=swapping, _swaps=history)
+        for run in states
+    ]
+
+
+def _own_counts(run: Run) -> dict[str, Array]:
+    columns = (x for x in run.table.columns if x.name.startswith(SWAPS_PER_ATOM))
+    return {x.name.removeprefix(SWAPS_PER_ATOM): x.values for x in columns}

@@ -1,0 +1,113 @@
+"""Which atom types the fixes of a LAMMPS run may swap, and what its columns count of that."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import combinations
+
+import numpy as np
+
+from ...arrays import Array
+from .._swaps import make_history
+from ..run import Run
+from ._traits import SWAP_STYLES
+from .script import _COUNTERS, Fix, Script, _names_of_types, _swapped_types, _values_of, number_of
+
+
+def find_swapping(script: Script) -> tuple[str, ...]:
+    """Names of the types that may swap; empty if the commands do not show them."""
+    of_fixes = [_with_partner(fix, script) for fix in _swap_fixes(script)]
+    names = (_name(kind, script) for kinds in of_fixes for kind in kinds)
+    return tuple(dict.fromkeys(names)) if all(of_fixes) else ()
+
+
+def with_swaps(run: Run, script: Script) -> Run:
+    """A run with the swaps in its log. Under `temper`, each replica has its own counters."""
+    counts = count_swaps(run, script)
+    replicas = run._replicas
+    chains = (
+        (run.steps[own], replicas[own], {name: x[own] for name, x in counts.items()})
+        for own in replicas == np.unique(replicas)[:, None]
+    )
+    roles = replace(run.roles, no_observable=run.roles.no_observable + _later_counters(run, script))
+    return replace(run, roles=roles, _swapping=find_swapping(script), _swaps=make_history(chains))
+
+
+def _later_counters(run: Run, script: Script) -> tuple[str, ...]:
+    """The columns of `fix quorum/swap` that follow its numbers of atoms."""
+    names = []
+    for fix in _swap_fixes(script):
+        if fix.style == "quorum/swap" and (n := len(_swapped_types(fix, script))):
+            names += [_entry(fix, n + k) for k in range(n + len(run.table.columns))]
+    return tuple(filter(run.table.has, names))
+
+
+def count_swaps(run: Run, script: Script) -> dict[str, Array]:
+    """Running counts (n,) per atom, by element; empty unless the columns have all that swap.
+
+    Where no column has the numbers of atoms, the types that swap share all atoms equally.
+    """
+    fixes = _swap_fixes(script)
+    kinds = dict.fromkeys(kind for fix in fixes for kind in _with_partner(fix, script))
+    swaps: dict[str, Array] = {}
+    n_atoms = dict.fromkeys(kinds, (run.n_atoms or np.nan) / max(len(kinds), 1))
+    for fix in fixes:
+        own = _swapped_types(fix, script)
+        if not (found := _counts_of_fix(run, fix, own)):
+            return {}
+        for k, kind in enumerate(own):
+            swaps[kind] = swaps.get(kind, 0.0) + found[k]
+            if column := run.table.get(_entry(fix, k)):
+                n_atoms[kind] = float(column.values.mean())
+    counts = {}
+    for name in find_swapping(script):
+        alike = [kind for kind in kinds if _name(kind, script) == name]
+        if (total := sum(n_atoms[kind] for kind in alike)) > 0:
+            counts[name] = np.sum([swaps[kind] for kind in alike], axis=0) / total
+    return counts
+
+
+def _counts_of_fix(run: Run, fix: Fix, kinds: Sequence[str]) -> list[Array]:
+    """Accepted swaps (n,) of each type of a fix; empty if the run lacks their columns."""
+
+    def columns(names: Sequence[str]) -> list[Array]:
+        has_all = all(map(run.table.has, names))
+        return [run.table.column(name).values for name in names] if has_all else []
+
+    places = range(len(kinds))
+    if fix.style == "sgcmc":  # it counts only its last step
+        return []
+    if of_types := columns([_entry(fix, len(kinds) + k) for k in places]):
+        return of_types
+    pairs = [*combinations(places, 2)]
+    of_pairs = columns([f"f_{fix.identity}[{row + 1}][4]" for row in range(len(pairs))])
+    if len(pairs) == 1:
+        of_pairs = of_pairs or columns([f"f_{fix.identity}[2]"])
+    return [
+        np.array([k in pair for pair in pairs]) @ np.array(of_pairs) for k in places if of_pairs
+    ]
+
+
+def _entry(fix: Fix, place: int) -> str:
+    """The column of `fix quorum/swap` at a place, from 0, behind its general counters."""
+    return f"f_{fix.identity}[{_COUNTERS['quorum/swap'] + 1 + place}]"
+
+
+def _swap_fixes(script: Script) -> list[Fix]:
+    return [fix for fix in script.fixes.values() if fix.style in SWAP_STYLES]
+
+
+def _with_partner(fix: Fix, script: Script) -> list[str]:
+    """The types of a fix, without those that its keyword `pairs` leaves out."""
+    words = _values_of(fix, "pairs")
+    pairs = zip(words[::3], words[1::3], words[2::3], strict=False)
+    named = {kind for *pair, weight in pairs if number_of(weight, {}) for kind in pair}
+    kinds = _swapped_types(fix, script)
+    return [kind for kind in kinds if {kind, _name(kind, script)} & named] or [*kinds]
+
+
+def _name(kind: str, script: Script) -> str:
+    """The element of a type, if pair_coeff names those of all."""
+    names = {str(k): name for k, name in enumerate(_names_of_types(script), 1)}
+    if kind in names.values():  # a label
+        return kind
+    return names[kind] if kind in names and "NULL" not in names.values() else f"type {kind}"
