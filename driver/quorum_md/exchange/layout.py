@@ -101,6 +101,15 @@ def seed_of(seed: int, state: int, attempt: int) -> int:
     return 1 + drawn % 900_000_000  # the largest seed of LAMMPS's generators
 
 
+def _find_swap_pairs(commands: list[list[str]]) -> dict[str, tuple[int, ...]]:
+    """The two types of each `fix atom/swap` by its ID; empty unless all are written as numbers."""
+    fixes = (words for words in commands if words[3:4] == ["atom/swap"] and "types" in words)
+    pairs = {words[1]: words[words.index("types") + 1 :][:2] for words in fixes}
+    if not all(word.isdecimal() for pair in pairs.values() for word in pair):
+        return {}
+    return {name: tuple(map(int, pair)) for name, pair in pairs.items()}
+
+
 class LammpsStates:
     """LAMMPS instances of the states of a run.toml.
 
@@ -142,6 +151,7 @@ class LammpsStates:
                 _potential=potential.text if potential else "",
                 _masses_Da=self.settings.potential.masses_Da,
                 _swap_fixes=tuple({x[1]: x for x in commands if x[3:4] == ["quorum/swap"]}),
+                _swap_pairs=_find_swap_pairs(commands),
             )
 
     def begin(self, folder: Path) -> None:

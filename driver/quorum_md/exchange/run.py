@@ -331,7 +331,8 @@ class _Run:
         """
         replica = self.states.replicas[0]
         names = [SWAPS_PER_ATOM + element for element in self.settings.lammps.elements]
-        wanted = {names[kind - 1] for kind in replica._count_swaps(only_present=True)}
+        present = replica._count_swaps(only_present=True)
+        wanted = {names[kind - 1] for kind in present if facts.atoms_of_type[kind - 1]}
         if self.attempt:
             wanted = set(records.read_header(self.folder)[0].columns)
         columns: dict[str, dict[int, int]] = {}

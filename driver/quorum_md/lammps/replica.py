@@ -128,6 +128,7 @@ class Replica:
     _potential: str = ""  # commands that come between that box and the script of the dynamics
     _masses_Da: tuple[float, ...] = ()  # of each type, if they replace those of the structure
     _swap_fixes: tuple[str, ...] = ()  # IDs of the fixes quorum/swap
+    _swap_pairs: Mapping[str, tuple[int, ...]] = field(default_factory=dict)  # types of atom/swap
     _vector: str = field(default="", init=False)  # compute with the member energies
     _lmp: Any = field(default=None, init=False)
     _failed: bool = field(default=False, init=False)
@@ -245,6 +246,9 @@ class Replica:
                 n_swaps = entry(1, 7 + n_types + k)
                 if n_swaps >= 0 and (not only_present or entry(1, 7 + k)):
                     counts[kind] = counts.get(kind, 0.0) + n_swaps
+        for name in filter(partial(self._lmp.has_id, "fix"), self._swap_pairs):
+            for kind in self._swap_pairs[name]:
+                counts[kind] = counts.get(kind, 0.0) + self._lmp.extract_fix(name, 0, 1, 1)
         return counts
 
     def facts(self) -> SystemFacts:
