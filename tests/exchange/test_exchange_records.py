@@ -237,3 +237,25 @@ def test_refused(folder, tmp_path):
     (tmp_path / "half.h5").write_bytes(whole[: len(whole) // 2])
     with pytest.raises(QuorumError, match="cannot be read as a record"):
         read_exchange(tmp_path / "half.h5")
+
+
+def test_replicas_that_relax_together_drift():
+    """The means of the states differ, and so do their first rows: neither is a drift."""
+    header, many = carried_order(40, 400, 3)
+    n_drifting = np.zeros(2)
+    for rows in many:
+        rows["columns"][..., 0] += 0.3 * np.arange(4)
+        for k, size in enumerate((0.0, 0.5)):
+            rows["columns"][..., 0] += size * np.exp(-np.arange(400) / 130)[:, None]
+            runs = [state_run(NAME, header, rows[10 * s :], s) for s in range(4)]
+            n_drifting[k] += "drift" in pooled(runs, 345.0).reweight("order").reason_kinds
+    assert n_drifting[0] <= 1 and n_drifting[1] >= 12  # a larger drift counts as a short run
+
+
+@pytest.mark.parametrize(("n_rows", "expected"), [(60, []), (180, ["short_run"])])
+def test_an_exchange_that_relaxes_half_way_is_too_short(tmp_path, n_rows, expected):
+    header, rows, _ = harmonic_rows(400, 0)
+    rows["energy_eV"][:n_rows] += 2.0
+    write_exchange_records(tmp_path / NAME, header, rows)
+    result = pooled(read_records(tmp_path / NAME), 345.0).reweight("potential")
+    assert result.reason_kinds == expected

@@ -89,16 +89,21 @@ def _variance(series: SeriesSums, blocks: Array, states: Array | None = None) ->
             the state that a replica is in is subtracted: its changes from state to state are not
             noise.
     """
-    R = series.n_replicas
-    if states is not None:
-        means = states / series.counts.reshape(-1, *[1] * (states.ndim - 1))
-        blocks = blocks - np.tensordot(series.visits, means, axes=1)
-    replicas = blocks.reshape(R, len(blocks) // R, *blocks.shape[1:]).swapaxes(0, 1)
+    replicas = by_replica(series, blocks, states)
     if not series.followed:
         replicas = replicas.sum(axis=1, keepdims=True)
     # frames of an unfinished block count like the others
     covered = len(blocks) * series.length / series.n_frames
-    return variance_of_sum(replicas).scaled(covered / R**2)
+    return variance_of_sum(replicas).scaled(covered / series.n_replicas**2)
+
+
+def by_replica(series: SeriesSums, blocks: Array, states: Array | None) -> Array:
+    """Means over blocks as (B/R, R, …) for R replicas; the arguments are those of `_variance`."""
+    R = series.n_replicas
+    if states is not None:
+        means = states / series.counts.reshape(-1, *[1] * (states.ndim - 1))
+        blocks = blocks - np.tensordot(series.visits, means, axes=1)
+    return blocks.reshape(R, len(blocks) // R, *blocks.shape[1:]).swapaxes(0, 1)
 
 
 def _through_weights(moments: Moments, influence: Influence) -> Influence:

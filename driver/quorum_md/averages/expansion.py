@@ -21,7 +21,7 @@ import numpy as np
 from ..arrays import Array
 from ._influence import Influence as Influence
 from ._influence import Moments as Moments
-from ._influence import _variance
+from ._influence import _variance, by_replica
 from ._influence import frame_influence as frame_influence
 from ._influence import squared_errors as squared_errors
 from ._member_overlap import Overlap as Overlap
@@ -286,17 +286,20 @@ def _relaxations_of_runs(values: Array, run: CommitteeRun) -> float:
 
 
 def _stationarity(moments: Moments, mean_a: Array, mean_h: Array) -> dict[str, Array]:
-    """`trend` and `heaviest` of `MemberAverages`; a replica exchange has no trend."""
-    of_mean, of_members = [], []
+    """`trend` and `heaviest` of `MemberAverages`; the replicas of an exchange drift together."""
+    of_mean, of_members, in_time = [], [], []
     for series in moments.series:
         w, linear, square, _ = series.blocks.h[:, :, :-1].swapaxes(0, 1)
         blocks = series.blocks.a[:, 1] - mean_a * series.blocks.w[:, None]
         spread2 = (square - 2 * mean_h * linear + mean_h**2 * w).sum(axis=1)
         of_mean.append(blocks)
         of_members.append(blocks * np.sqrt(np.maximum(spread2, 0.0))[:, None])
-    runs = [x for x, series in zip(of_mean, moments.series, strict=True) if series.sampled is None]
+        if (sampled := series.sampled) is not None:
+            states = series.length * (sampled.a[:, 1] - mean_a * sampled.w[:, None])
+            blocks = by_replica(series, blocks, states).sum(axis=1)
+        in_time.append(blocks)
     return {
-        "trend": drift(runs) if runs else np.zeros((2, len(mean_a))),
+        "trend": drift(in_time),
         "heaviest": np.array([heaviest(of_mean), heaviest(of_members)]),
     }
 

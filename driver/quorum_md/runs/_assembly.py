@@ -62,10 +62,7 @@ def assemble(run: Run, discard: str | float, returns: Sequence[int] = ()) -> Run
         return run
     spans = run.stride * len(run.steps), int(run.steps[0] - steps[0])
     relaxation = Relaxation(
-        len(run.steps),
-        *spans,
-        has_transient=discard == "auto" and not run.exchange,
-        is_exchange=bool(run.exchange),
+        len(run.steps), *spans, has_transient=discard == "auto", is_exchange=bool(run.exchange)
     )
     return replace(run, _relaxation=_relaxation_of(run, relaxation))
 

@@ -83,6 +83,7 @@ def judge_sampling(
         else:
             found.doubt(Kind.HYSTERESIS, fact, "run longer at {}", sorted({x, *around}))
     if (drift := _passes.exchange_drift(curve.order, weights, pool)) > DRIFT:
+        found.reasons = [x for x in found.reasons if x.kind != Kind.DRIFT]  # of the average
         fact = f"the replicas still drift there, by {drift:.1f} times the error of this change"
         found.doubt(Kind.DRIFT, fact, "discard more of the start, or run longer at {}", around)
     if not found.next_states and any(x.kind in CURED_BY_LENGTH for x in found.reasons):
