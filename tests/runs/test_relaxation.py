@@ -11,6 +11,7 @@ from scipy.signal import lfilter
 
 from quorum_md import average, load_runs
 from quorum_md.analysis.free_energy import free_energies_of
+from quorum_md.averages.timeseries import variance_of_mean
 from quorum_md.cli import main
 from quorum_md.runs._relaxation import independent_frames, motion_of
 from quorum_md.runs.pool import pooled
@@ -113,7 +114,7 @@ def test_each_element_vibrates_or_has_flowed(tmp_path, first, second, expected):
 
 
 def test_rare_trials_show_too_few_swaps_without_their_column(tmp_path):
-    assert not kinds(log(tmp_path / "log", commands=SWAP))
+    assert kinds(log(tmp_path / "log", commands=SWAP)) == ["uncounted_swaps"]
     assert kinds(log(tmp_path / "log", commands=SWAP.replace("10", "500"))) == ["few_swaps"]
 
 
@@ -189,3 +190,12 @@ def test_a_reason_of_all_rows_is_printed_once_below_the_table(tmp_path, capsys):
     assert reasons.startswith("all rows") and " ".join(reasons.split()).count("run longer") == 1
     assert main(["reweight", str(path), "--verbose"]) == 0
     assert "left out: Volume" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("memory", "factor"), [(0.5, 1.0), (0.98, 1.15), (0.999, 1.4)])
+def test_errors_are_widened_only_if_a_column_has_few_independent_frames(tmp_path, memory, factor):
+    """The column has 1300, 40 or 2 of them."""
+    (run,) = load_runs(log(tmp_path / "log", 4000, v_size=noise(4000, memory, 1)), discard=0)
+    plain = np.sqrt(variance_of_mean(run.energies_eV[:, 0]))
+    allowed = 0.07 if 1 < factor < 1.4 else 1e-6
+    assert average(run, "pe").sampling_error / plain == pytest.approx(factor, abs=allowed)

@@ -26,6 +26,8 @@ from ._swaps import Turnover, of_median_row, rank_turnover
 _OF_SOLID = 15.0  # independent frames in the slowest column of a solid, which mostly oscillates
 _TRANSIENT = 0.5  # longest one, over the rest of the run
 _UNSEEN = 50.0  # those of an observable, if the run does not show how its atoms move
+_WIDENING = 10.0  # over the number of independent frames, it is added to the factor of an error
+_LONG = 100.0  # independent frames from which errors are not widened
 LEAST_SWAPS = 1.0  # accepted for each atom
 _SWAPS_FOR_CELL = 0.2  # the cell depends less on the order
 # mean square displacements, in squared atomic spacings
@@ -122,7 +124,8 @@ class Relaxation:
     def judged(self, result: _Judged, is_of_cell: bool = False) -> _Judged:
         """A result with one reason on the length of the run at most, which names the steps needed.
 
-        `is_of_cell` says that the observable is a function of the cell.
+        `is_of_cell` says that the observable is a function of the cell. The sampling error of an
+        average is widened if the run has few independent frames.
         """
         own: list[Reason] = [
             as_reason(x) for x in full_reasons(result) if kind_of(x) == Kind.SHORT_RUN
@@ -130,6 +133,7 @@ class Relaxation:
         frames: float = self.independent * self.n_runs
         if isinstance(result, Reweighted):  # it may be known in a part of the rows only
             frames = result.independent_frames * max(1.0, self.n_rows / result.n_frames)
+            result = _widened(result, np.fmin(frames, self.independent * self.n_runs))
         found = [*own, *self._shortfalls(is_of_cell)]
         unseen = [*self._unseen(frames)]
         if self.lacks_counts and all(x.kind != Kind.FEW_SWAPS for x in found):
@@ -188,6 +192,21 @@ class Relaxation:
             )
             instead = "or give a trajectory of all atoms"
             yield Reason(Kind.SHORT_RUN, fact, instead, shortfall=_UNSEEN / frames)
+
+
+def _widened(result: Reweighted, n_independent: float) -> Reweighted:
+    """Widen the sampling errors of a short run, by 40 % at most.
+
+    The runs that pass the limits narrowly are those that underestimate their correlation time.
+    """
+    if n_independent >= _LONG:
+        return result
+    factor = 1 + _WIDENING * (1 / max(n_independent, INDEPENDENT_DOUBTFUL) - 1 / _LONG)
+    return replace(
+        result,
+        statistical_error=factor * result.statistical_error,
+        members_statistical_error=factor * result.members_statistical_error,
+    )
 
 
 def of_pool(parts: Sequence[Relaxation]) -> Relaxation:

@@ -76,7 +76,7 @@ def write_log(text, runs, number, window, shows_motion):
 
 
 def outcomes(text, runs, shows_motion):
-    """For each average: whether it is ok, whether wrong, and has over 100 independent frames."""
+    """For each average: whether it is ok, within one error, wrong, and long."""
     first = len(runs["rows0"]) // 20
     series = runs["rows0"][first:]
     size, error2 = len(series), variance_of_mean(series)
@@ -97,15 +97,17 @@ def outcomes(text, runs, shows_motion):
                 result = quorum_md.average(loaded, str(runs["names"][j]))
                 error = np.sqrt(result.sampling_error**2 + error2[j] * size / (size - n))
                 is_long = series[:, j].var() / error2[j] * n / size > 100
-                yield result.verdict == "ok", abs(result.mean - truth[j]) > 3 * error, is_long
+                sigmas = abs(result.mean - truth[j]) / error
+                yield result.verdict == "ok", sigmas < 1, sigmas > 3, is_long
 
 
 def report(title, rows):
-    is_ok, is_wrong, is_long = np.transpose(rows)
+    is_ok, is_within, is_wrong, is_long = np.transpose(rows)
     n_ok, n_wrong = is_ok.sum(), (is_ok & is_wrong).sum()
     print(
         f"{title:36} {len(rows):5} averages, {n_ok:4} ok, {n_wrong:3} of these wrong "
-        f"({n_wrong / max(n_ok, 1):5.1%}); ok: {(is_ok & is_long).sum()} of {is_long.sum()} long",
+        f"({n_wrong / max(n_ok, 1):5.1%}), {(is_ok & is_within).sum() / max(n_ok, 1):4.0%} within "
+        f"one error; ok: {(is_ok & is_long).sum()} of {is_long.sum()} long",
         flush=True,
     )
 
