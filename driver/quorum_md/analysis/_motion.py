@@ -53,7 +53,7 @@ class _Path:
         cell_A = complete_cells(self._start.cells)[0]
         cells_A = complete_cells(path.cells)
         if frames.pbc.all():
-            cells_A = np.linalg.solve(flips(cells_A, cell_A), cells_A)
+            cells_A = np.asarray(np.linalg.solve(flips(cells_A, cell_A), cells_A), dtype=float)
         jumps = np.diff(path.positions @ np.linalg.inv(cells_A), axis=0)
         jumps -= np.rint(jumps) * frames.pbc
         jumps -= jumps.mean(axis=1, keepdims=True)
@@ -128,7 +128,7 @@ def along_replicas(runs: Sequence[Run], samples: Sequence[Frames | None]) -> lis
 def _with_elements(frames: Frames, pieces: Sequence[Frames]) -> Frames:
     """Frames whose species are numbered alike for pieces of several files."""
     elements = sorted({name for piece in pieces for name in piece.elements})
-    numbers = np.searchsorted(elements, frames.elements)
+    numbers = np.searchsorted(elements, frames.elements).astype(np.int16)
     return replace(frames, elements=tuple(elements), species=numbers[frames.species])
 
 

@@ -133,7 +133,7 @@ class Relaxation:
         frames: float = self.independent * self.n_runs
         if isinstance(result, Reweighted):  # it may be known in a part of the rows only
             frames = result.independent_frames * max(1.0, self.n_rows / result.n_frames)
-            result = _widened(result, np.fmin(frames, self.independent * self.n_runs))
+        result = _widened(result, np.fmin(frames, self.independent * self.n_runs))
         found = [*own, *self._shortfalls(is_of_cell)]
         unseen = [*self._unseen(frames)]
         if self.lacks_counts and all(x.kind != Kind.FEW_SWAPS for x in found):
@@ -194,12 +194,12 @@ class Relaxation:
             yield Reason(Kind.SHORT_RUN, fact, instead, shortfall=_UNSEEN / frames)
 
 
-def _widened(result: Reweighted, n_independent: float) -> Reweighted:
-    """Widen the sampling errors of a short run, by 40 % at most.
+def _widened(result: _Judged, n_independent: float) -> _Judged:
+    """Widen the sampling errors of an average over a short run, by 40 % at most.
 
     The runs that pass the limits narrowly are those that underestimate their correlation time.
     """
-    if n_independent >= _LONG:
+    if isinstance(result, FreeEnergies) or n_independent >= _LONG:
         return result
     factor = 1 + _WIDENING * (1 / max(n_independent, INDEPENDENT_DOUBTFUL) - 1 / _LONG)
     return replace(
