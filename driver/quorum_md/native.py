@@ -35,7 +35,7 @@ from .files import check_seal, seal, writing
 
 # The library of order parameters. Wheels include it, for machines without a compiler.
 ORDER_SOURCES, ORDER_OPTIONS = ("order.cpp",), ("-O3",)
-_ORDER_MADE_OF = ("order.cpp", "order/*", "common/*")
+_ORDER_MADE_OF = ("order.cpp", "order/*", "learned/*", "common/*")
 # the compiled kernel of the built-in potential
 _KERNEL_MADE_OF = (
     "density.cpp",
