@@ -1,8 +1,12 @@
 // Order parameters and biases of a PLUMED input, for fix quorum/bias and quorum_md.order_parameters.
 // The C interface below reads an input, and gives values, bias, forces and virial of successive
-// structures. It needs only the standard library.
+// structures. It needs only the standard library. So do the learned chains of swaps, which share it.
 
 #include "common/cells.cpp"
+#include "learned/geometry.cpp"
+#include "learned/interface.cpp"
+#include "learned/sampler.cpp"
+#include "learned/surrogate.cpp"
 #include "order/bonds.cpp"
 #include "order/colvar_values.cpp"
 #include "order/colvars.cpp"

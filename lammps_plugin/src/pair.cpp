@@ -8,6 +8,7 @@
 #include "pair/pair_setup.cpp"
 
 #include "swap/fix_swap.cpp"
+#include "swap/fix_swap_learned.cpp"
 #include "swap/fix_swap_setup.cpp"
 #include "swap/local_energies.cpp"
 #include "swap/swap_chain.cpp"

@@ -20,6 +20,7 @@ ALLOY = ["Nb", "Mo", "Ta", "W"]
 SIX = crystal((3, 1, 1), ["Nb", "Ta", "W"], seed=5)
 KELVIN = 4000.0
 EXCHANGES = ["", "pairs 1 2 1.0 2 3 3.0", "neighbors 3.1"]
+CHAINS = "learn 1000000"  # while it learns, seven of eight blocks are chains
 FLIPS = {
     "sgc -10.03 -11.79 -12.93": 0.0,
     "sgc -10.03 -11.79 -12.93 vcsgc 0.4 0.5 0.25 0.25": 0.4,
@@ -33,7 +34,7 @@ def six_atoms(tmp_path_factory):
     species = ["Nb", "Ta", "W"]
     write_data(folder / "six.data", SIX, species)
     script = ""
-    for k, keywords in enumerate([*EXCHANGES, *FLIPS]):
+    for k, keywords in enumerate([*EXCHANGES, *FLIPS, CHAINS]):
         script += f"""
 clear
 units metal
@@ -50,7 +51,7 @@ run 1500
 """
     run_lammps(script, folder)
     visits = []
-    for k in range(5):
+    for k in range(6):
         lines = (folder / f"six.{k}").read_text().splitlines()
         rows = np.array([line[2] for line in lines if re.fullmatch(r"[1-6] [1-3] ?", line)], int)
         visits.append(rows.reshape(-1, 6)[50:] - 1)
@@ -80,12 +81,12 @@ def chi_square(visited, expected):
     return (terms.sum() + rest[0] ** 2 / max(rest[1], 1.0)) / often.sum()
 
 
-@pytest.mark.parametrize("case", range(5))
+@pytest.mark.parametrize("case", range(6))
 def test_states_of_six_atoms(six_atoms, six_energies, case):
     states, energies = six_energies
     counts = np.array([(states == s).sum(axis=1) for s in range(3)]).T
     work = np.zeros(len(states))
-    if case < len(EXCHANGES):
+    if case < len(EXCHANGES) or case == 5:
         possible = (counts == 2).all(axis=1)
     else:
         possible = np.ones(len(states), bool)

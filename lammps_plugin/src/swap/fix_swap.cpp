@@ -210,6 +210,8 @@ void FixSwap::pre_exchange()
   next_reneighbor = update->ntimestep + nevery;
   last_temperature_K_ = temperature_K();
   check_temperature();
+  const bool has_chains = learned_ && !learned_->is_plain();
+  if (has_chains && !learned_->add_trials(n_trials_)) return;
   const auto system = gather();
   if (neighbour_cutoff_A_ > 0.0) find_neighbours(system);
   energies_->set_atoms(system);
@@ -220,7 +222,11 @@ void FixSwap::pre_exchange()
   auto &n_trials = trials_of_seed();
   chain_.n_before = n_trials - chain_.n_trials;
   chain_.scale = pair_->energy_unit() * pair_->scale();
-  chain_.run(n_trials_, force->boltz * last_temperature_K_, *energies_);
+  if (has_chains)
+    run_learned(system, force->boltz * last_temperature_K_);
+  else
+    chain_.run(n_trials_, force->boltz * last_temperature_K_, *energies_);
+  if (learned_) log_move();
   n_trials = chain_.n_before + chain_.n_trials;
   write_types();
   if (!check) return;
@@ -265,11 +271,18 @@ template <class Visit> void FixSwap::visit_state(const Visit &visit)
   for (auto &pair : chain_.pairs) all(pair.attempts, pair.accepted);
 }
 
+// Format 1 begins with the seed. Format 2, for keyword learn, has -2, the length of the learned state
+// and that state before it.
 void FixSwap::write_restart(FILE *file)
 {
   if (comm->me != 0) return;
   std::vector<double> list = {double(chain_.seed), double(types_.size())};
   visit_state([&](auto value) { list.push_back(double(value)); });
+  if (learned_) {
+    const auto state = learned_->state();
+    list.insert(list.begin(), state.begin(), state.end());
+    list.insert(list.begin(), {-2.0, double(state.size())});
+  }
   const int bytes = int(list.size() * sizeof(double));
   fwrite(&bytes, sizeof(int), 1, file);
   fwrite(list.data(), sizeof(double), list.size(), file);
@@ -278,6 +291,12 @@ void FixSwap::write_restart(FILE *file)
 void FixSwap::restart(char *data)
 {
   const auto *list = reinterpret_cast<const double *>(data);
+  if (list[0] == -2.0) {
+    const std::vector<double> state(list + 2, list + 2 + size_t(list[1]));
+    refuse(learned_ && !learned_->restore(state), "learn: the restart file has chains of other types, or "
+           "of another version; give the fix the same arguments, or another ID to learn anew");
+    list += 2 + state.size();
+  }
   if (uint64_t(list[0]) != chain_.seed || size_t(list[1]) != types_.size())
     error->all(FLERR, "fix quorum/swap: the restart file continues seed {} with {} types, the fix has "
                "seed {} with {}; give it the same arguments, or another ID for a chain of its own",

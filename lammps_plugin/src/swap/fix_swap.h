@@ -4,6 +4,7 @@
 #pragma once
 
 #include "fix.h"
+#include "learned/sampler.h"
 #include "pair/pair_quorum.h"
 #include "swap/swap_chain.h"
 
@@ -44,6 +45,7 @@ class FixSwap : public Fix {
   int read_type(const std::string &word);
   void read_types(int narg, char **arg);
   void read_keywords(int narg, char **arg);
+  void read_learning(const char *word);
   int read_pairs(int narg, char **arg);
   int read_per_type(const std::string &keyword, int narg, char **arg, std::vector<double> &values);
   double read_number(const std::string &keyword, const char *word);
@@ -55,6 +57,10 @@ class FixSwap : public Fix {
   void check_types();
   void open_model();
   void log_scope();
+
+  // swap/fix_swap_learned.cpp
+  void run_learned(const quorum::System &system, double kT);
+  void log_move();
 
   double temperature_K();
   void check_temperature();
@@ -80,6 +86,8 @@ class FixSwap : public Fix {
   quorum::ModelFacts cheaper_facts_;
   std::unique_ptr<quorum::LocalEnergies> energies_, cheaper_;
   quorum::SwapChain chain_;               // energies in LAMMPS units
+  std::optional<quorum::learned::Sampler> learned_;    // with keyword learn
+  std::string logged_move_;
 
   // all atoms, in the order of their IDs
   std::vector<int> type_;

@@ -77,7 +77,7 @@ bool FixSwap::is_type(const std::string &word) const
 {
   static const std::set<std::string> keywords = {
       "types", "pairs", "neighbors", "region", "sgc", "vcsgc", "estimate", "temperature",
-      "velocities", "check", "batch"};
+      "velocities", "check", "batch", "learn"};
   return utils::is_integer(word) || (atom->labelmapflag && !keywords.count(word));
 }
 
@@ -108,6 +108,13 @@ void FixSwap::read_types(int narg, char **arg)
     }
   }
   chain_.set_species(int(types_.size()));
+}
+
+void FixSwap::read_learning(const char *word)
+{
+  const auto n_steps = read_whole("learn", word, 0, MAXSMALLINT);
+  learned_.reset();
+  if (n_steps > 0) learned_.emplace(int(types_.size()), atom->ntypes, double(n_steps / nevery) * n_trials_);
 }
 
 // read_pairs and read_per_type return the number of words that they took.
@@ -181,13 +188,15 @@ void FixSwap::read_keywords(int narg, char **arg)
       rescale_ = value == "rescale";
     else if (key == "velocities")
       error->all(FLERR, "fix quorum/swap: velocities: got {}; expected rescale or keep", value);
+    else if (key == "learn")
+      read_learning(words[0]);
     else if (key == "check")
       check_every_ = read_whole(key, words[0], 1, MAXSMALLINT);
     else if (key == "batch")
       chain_.batch = value == "auto" ? 0 : int(read_whole(key, words[0], 1, MAXSMALLINT));
     else
       error->all(FLERR, "fix quorum/swap: unknown keyword {}; expected types, pairs, neighbors, region, "
-                 "sgc, vcsgc, estimate, temperature, velocities, check or batch", key);
+                 "sgc, vcsgc, learn, estimate, temperature, velocities, check or batch", key);
     k += taken;
   }
   check_rules();
@@ -208,6 +217,8 @@ void FixSwap::check_rules()
          "types: one type has nothing to be exchanged with; expected two or more");
   refuse(flips && (pairs || near),
          "pairs and neighbors are for exchanges of atoms; leave them out with sgc and vcsgc");
+  refuse(learned_ && (flips || pairs || near),
+         "learn: chains exchange any two atoms; leave it out with pairs, neighbors, sgc and vcsgc");
   refuse(pairs && near, "pairs and neighbors choose the atoms in different ways; leave out one");
   refuse(neighbour_cutoff_A_ < 0.0, "neighbors: expected a distance above 0");
   refuse(number != thermostat_.empty(),

@@ -1,5 +1,7 @@
 #include "swap/local_energies.h"
 
+#include "model/drive.h"
+
 #include <algorithm>
 #include <cmath>
 #include <numeric>
@@ -20,6 +22,7 @@ void LocalEnergies::set_atoms(const System &system)
   const bool same = system.positions_A == system_.positions_A &&
       system.numbers == system_.numbers && system.box.vectors_A == system_.box.vectors_A &&
       system.box.periodic == system_.box.periodic;
+  is_shared_.assign(system.numbers.size(), false);    // a restart must count the same work
   if (same) return;
   system_ = system;
   const size_t n = system.numbers.size();
@@ -40,7 +43,8 @@ void LocalEnergies::set_atoms(const System &system)
     reach_ = Cells(system.positions_A, system.box, facts_.range_A);
     // a region is evaluated twice, before and after a change
     region_.build({0}, reach_, cells_, system.box, model_.info().requests);
-    if (2 * region_.size() < n) scope_ = Scope::REGION;
+    region_size_ = region_.size();
+    if (2 * region_size_ < n) scope_ = Scope::REGION;
   }
 }
 
@@ -154,6 +158,7 @@ int LocalEnergies::apply(const Change &change)
   for (int k = 0; k < change.n_sites; k++)
     for (const int c : centers_near(change.site[k])) {
       current_eV_[size_t(c)].clear();
+      is_shared_[size_t(c)] = false;
       touched_at_[OWN][size_t(c)] = time_;
       for (const int s : centers_near(c))
         n_touched += std::exchange(touched_at_[ALL][size_t(s)], time_) != time_;
@@ -265,25 +270,26 @@ void LocalEnergies::forward_batch()
   terms_.clear();
 }
 
+void LocalEnergies::add_energies(Scope scope, double sign, double *result)
+{
+  const auto &cluster =
+      scope == Scope::WHOLE ? whole() : region_.cluster(system_.numbers, facts_.honours_selection);
+  const auto &rows = model_.forward(cluster, false);
+  n_evaluated_ += cluster.n_centers;
+  for (size_t k = 0; k < rows.size(); k++) result[k % n_columns_] += sign * rows[k];
+}
+
 // Adds to `result` the energies of the whole system after a change, or their differences in a region.
 // A region is evaluated before and after, so that rounding errors cancel, whatever came before.
 void LocalEnergies::forward(const Change &change, Scope scope, double *result)
 {
-  const auto add_all = [&](double sign) {
-    const auto &cluster = scope == Scope::WHOLE
-        ? whole()
-        : region_.cluster(system_.numbers, facts_.honours_selection);
-    const auto &rows = model_.forward(cluster, false);
-    n_evaluated_ += cluster.n_centers;
-    for (size_t k = 0; k < rows.size(); k++) result[k % n_columns_] += sign * rows[k];
-  };
   if (scope == Scope::REGION) {
     const std::vector<int> sites(change.site, change.site + change.n_sites);
     region_.build(sites, reach_, cells_, system_.box, info().requests);
-    add_all(-1.0);
+    add_energies(scope, -1.0, result);
   }
   const auto before = set_elements(change);
-  add_all(1.0);
+  add_energies(scope, 1.0, result);
   set_elements(before);
 }
 
@@ -320,6 +326,122 @@ double LocalEnergies::check()
   for (size_t c = 0; c < running.size(); c++)
     drift = std::max(drift, std::abs(totals_eV_[c] - running[c]));
   return drift;
+}
+
+double LocalEnergies::count_work(const Change &change)
+{
+  const double n_atoms = double(system_.numbers.size());
+  if (scope_ == Scope::WHOLE) return n_atoms;
+  if (scope_ == Scope::REGION) return 2.0 * change.n_sites * double(region_size_);
+  const double n_centers = double(centers_near(change.site[0]).size());
+  return change.n_sites == 1 ? n_centers : n_centers * (2.0 - n_centers / n_atoms);
+}
+
+// --- changes of many sites ------------------------------------------------------------------------
+
+double LocalEnergies::propose(const std::vector<int> &sites, const std::vector<int> &atoms, double &work)
+{
+  proposal_ = {};
+  for (size_t k = 0; k < sites.size(); k++) {
+    if (number(sites[k]) == number(atoms[k])) continue;
+    proposal_.sites.push_back(sites[k]);
+    proposal_.numbers.push_back(number(atoms[k]));
+  }
+  auto &differences = proposal_.differences_eV;
+  differences.assign(n_columns_, 0.0);
+  work = 0.0;
+  if (proposal_.sites.empty()) return 0.0;    // isotopes
+  work = scope_ == Scope::ENVIRONMENTS ? evaluate_centers_of_proposal() : evaluate_region_of_proposal();
+  evaluated_.changes++;
+  if (!info().has_baseline)
+    return std::accumulate(differences.begin(), differences.end(), 0.0) / double(n_columns_);
+  auto totals = totals_eV();
+  const double before = weighted_baseline(totals, info().sigma_eV).energy_eV;
+  for (size_t c = 0; c < n_columns_; c++) totals[c] += differences[c];
+  return weighted_baseline(totals, info().sigma_eV).energy_eV - before;
+}
+
+// Gives the system the elements of the proposal; a second call undoes that.
+void LocalEnergies::toggle_proposal()
+{
+  for (size_t k = 0; k < proposal_.sites.size(); k++)
+    std::swap(system_.numbers[size_t(proposal_.sites[k])], proposal_.numbers[k]);
+}
+
+// This function and the next set the differences of the proposal, and return their work.
+double LocalEnergies::evaluate_centers_of_proposal()
+{
+  auto &centers = proposal_.centers;
+  std::vector<int> unknown;
+  for (const int site : proposal_.sites) centers_near(site);    // this uses the marks too
+  n_marks_++;
+  for (const int site : proposal_.sites)
+    for (const int c : centers_[size_t(site)]) {
+      if (std::exchange(mark_[size_t(c)], n_marks_) == n_marks_) continue;
+      centers.push_back(c);
+      if (!is_shared_[size_t(c)]) unknown.push_back(c);
+    }
+  if (!unknown.empty()) share_rows(unknown, evaluate_rows(unknown));
+  toggle_proposal();
+  proposal_.rows_eV = evaluate_rows(centers);
+  toggle_proposal();
+  const double *after = proposal_.rows_eV.data();
+  for (const int center : centers)
+    for (size_t c = 0; c < n_columns_; c++)
+      proposal_.differences_eV[c] += *after++ - current_eV_[size_t(center)][c];
+  return double(centers.size() + unknown.size());
+}
+
+double LocalEnergies::evaluate_region_of_proposal()
+{
+  const size_t n_atoms = system_.numbers.size();
+  if (scope_ == Scope::REGION) region_.build(proposal_.sites, reach_, cells_, system_.box, info().requests);
+  const bool is_whole = scope_ == Scope::WHOLE || 2 * region_.size() >= n_atoms;
+  auto &differences = proposal_.differences_eV;
+  if (is_whole) totals_eV();
+  on_all_ranks(differences, [&] {
+    if (team_.rank != 0) return;
+    if (!is_whole) add_energies(Scope::REGION, -1.0, differences.data());
+    toggle_proposal();
+    add_energies(is_whole ? Scope::WHOLE : Scope::REGION, 1.0, differences.data());
+    toggle_proposal();
+  });
+  for (size_t c = 0; is_whole && c < n_columns_; c++) differences[c] -= totals_eV_[c];
+  // the other ranks wait, whereas they evaluate coming plain trials, of which about half are used
+  return double(is_whole ? n_atoms : 2 * region_.size()) * std::max(1.0, team_.n_ranks / 2.0);
+}
+
+// Energies of some centers, row by row, on all ranks.
+std::vector<double> LocalEnergies::evaluate_rows(const std::vector<int> &centers)
+{
+  const size_t n = centers.size(), rank = size_t(team_.rank), n_ranks = size_t(team_.n_ranks);
+  std::vector<double> rows(n * n_columns_, 0.0);
+  on_all_ranks(rows, [&] {
+    for (size_t k = rank * n / n_ranks; k < std::min((rank + 1) * n / n_ranks, n); k++) {
+      if (batch_.size() == MOST_CENTERS) forward_batch();
+      terms_.push_back({&rows[k * n_columns_], batch_.size(), -1});
+      add_center(centers[k]);
+    }
+    forward_batch();
+  });
+  return rows;
+}
+
+void LocalEnergies::share_rows(const std::vector<int> &centers, const std::vector<double> &rows_eV)
+{
+  for (size_t k = 0; k < centers.size(); k++) {
+    const double *row = &rows_eV[k * n_columns_];
+    current_eV_[size_t(centers[k])].assign(row, row + n_columns_);
+    is_shared_[size_t(centers[k])] = true;
+  }
+}
+
+void LocalEnergies::accept_proposal()
+{
+  toggle_proposal();
+  share_rows(proposal_.centers, proposal_.rows_eV);
+  for (size_t c = 0; c < totals_eV_.size(); c++) totals_eV_[c] += proposal_.differences_eV[c];
+  for (auto &known : known_) known.clear();
 }
 
 }    // namespace quorum

@@ -67,6 +67,13 @@ class LocalEnergies {
   void evaluate(const std::vector<Change> &changes, Summed summed = ALL);
   // Accepts a change whose differences are stored. Returns the number of sites that it makes stale.
   int apply(const Change &change);
+  // About the number of energies of atoms that the evaluation of a change takes.
+  double count_work(const Change &change);
+  // Returns the change of the driving energy if each of many sites gets the element of an atom, and
+  // sets the number of energies of atoms that this took. All ranks call it.
+  double propose(const std::vector<int> &sites, const std::vector<int> &atoms, double &work);
+  void accept_proposal();
+  const System &system() const { return system_; }
   // Running totals of the columns. All ranks call it.
   const std::vector<double> &totals_eV();
   // Replaces the running totals by a full evaluation. Returns their largest difference, in eV.
@@ -82,6 +89,18 @@ class LocalEnergies {
     int row;        // row of the batch with the energies after the change
     int center;     // atom whose current energies are subtracted; -1: none
   };
+  struct Proposal {
+    std::vector<int> sites, numbers;    // only the sites that change
+    std::vector<int> centers;
+    std::vector<double> rows_eV;        // new energies of the centers
+    std::vector<double> differences_eV;
+  };
+  void toggle_proposal();
+  double evaluate_centers_of_proposal();
+  double evaluate_region_of_proposal();
+  std::vector<double> evaluate_rows(const std::vector<int> &centers);
+  void share_rows(const std::vector<int> &centers, const std::vector<double> &rows_eV);
+  void add_energies(Scope scope, double sign, double *result);
   int number(int site) const { return system_.numbers[size_t(site)]; }
   const std::vector<int> &centers_near(int site);
   Change set_elements(const Change &change);
@@ -118,6 +137,9 @@ class LocalEnergies {
   std::vector<Term> terms_;                  // rows of the batch that add to results
   std::vector<std::pair<int, int>> current_rows_;    // (row, center) of the rows for current_eV_
   int64_t n_evaluated_ = 0;                  // centers of this rank that are not yet in evaluated_
+  Proposal proposal_;
+  std::vector<char> is_shared_;              // whether all ranks have the current_eV_ of a center
+  size_t region_size_ = 0;                   // atoms in the region of one site
   Surroundings region_;
   Cluster whole_;                            // empty until it is needed
 };

@@ -81,6 +81,15 @@ int64_t SwapChain::count_changes(int species) const
   return has_partner ? n_changes : -1;
 }
 
+void SwapChain::count_swap(int one, int other, bool is_accepted)
+{
+  auto &count = pairs[size_t(pair_index(one, other))];
+  count.attempts++;
+  count.accepted += is_accepted;
+  n_trials++;
+  n_accepted += is_accepted;
+}
+
 void SwapChain::start()
 {
   slots_.assign(mu.size(), {});
@@ -242,16 +251,17 @@ void SwapChain::accept(const Trial &trial, LocalEnergies &energies)
               slots_[size_t(trial.to[0])][trial.slot[1]]);
 }
 
-void SwapChain::run(int n, double kT, LocalEnergies &energies)
+double SwapChain::run(int n, double kT, LocalEnergies &energies)
 {
   start();
   kT_ = kT;
-  if (sites.atom.empty() || (move == CANONICAL_SWAP && cumulative_.back() <= 0.0)) return;
+  if (sites.atom.empty() || (move == CANONICAL_SWAP && cumulative_.back() <= 0.0)) return 0.0;
   // The own energies of the swapped atoms are cheap only with ENVIRONMENTS. For a flip they would
   // depend on the model's zeros of energy.
   const bool own = move != FLIP && energies.scope() == LocalEnergies::Scope::ENVIRONMENTS;
   estimating_ = cheaper ? cheaper : own ? &energies : nullptr;
   estimates_sum_ = cheaper ? LocalEnergies::ALL : LocalEnergies::OWN;
+  double work = own ? 3.0 * n : 0.0;    // of the estimates
   for (const int64_t end = n_trials + n; n_trials < end; n_trials++) {
     const auto trial = propose(n_trials);
     if (trial.pair < 0) continue;
@@ -266,12 +276,17 @@ void SwapChain::run(int n, double kT, LocalEnergies &energies)
     while (!are_known(current_, energies, LocalEnergies::ALL))
       look_ahead(end, energies, LocalEnergies::ALL);
     const double cost = difference(trial, current_, energies) / kT;
+    double trial_work = 0.0;
+    for (const auto &change : current_) trial_work += energies.count_work(change);
+    work += trial_work;
     if (trial.uniform >= std::exp(std::min(log_largest(*s), log_largest(-*s) - cost))) continue;
     count.accepted++;
     n_accepted++;
     n_moved_++;
     accept(trial, energies);
+    if (own) work += 0.7 * trial_work;    // most of these centers will be evaluated anew
   }
+  return work + (own ? std::min(work, double(sites.atom.size())) : 0.0);
 }
 
 }    // namespace quorum

@@ -36,7 +36,10 @@ class SwapChain {
   // Accepted trials in which a species took part; -1 if the weights give it no partner.
   int64_t count_changes(int species) const;
   // Runs trials, which change `sites`. `kT` is in the unit of mu. All ranks call it.
-  void run(int n_trials, double kT, LocalEnergies &energies);
+  // Returns their work in energies of atoms, counted so that it depends on neither ranks nor batches.
+  double run(int n_trials, double kT, LocalEnergies &energies);
+  // Counts a trial of two species that another move has made.
+  void count_swap(int one, int other, bool is_accepted);
 
   // rules; the moves are the classes of quorum_md.swaps
   enum Move { CANONICAL_SWAP, NEIGHBOR_SWAP, FLIP } move = CANONICAL_SWAP;
