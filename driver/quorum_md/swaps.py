@@ -31,6 +31,7 @@ from ase import Atoms
 from ase.data import atomic_masses, atomic_numbers, chemical_symbols
 
 from . import former
+from ._learned_swaps import CALL_WORK, Engine, LearnedSwaps
 from .arrays import Array, Integers
 from .errors import QuorumError
 from .files import read_json, write_json
@@ -56,6 +57,11 @@ def log_largest(s: float) -> float:
     trial in 55 evaluated, so that a poor estimate (surface against bulk) cannot block a swap.
     """
     return max(-4.0, min(0.0, 1.5 - s))
+
+
+def _count_work(energies: LocalEnergies, change: Change) -> float:
+    """Work of the evaluation of a change, in energies of single atoms."""
+    return CALL_WORK + len(energies._touched(change) if energies.local else energies.numbers)
 
 
 class Trial(NamedTuple):
@@ -331,6 +337,9 @@ class SwapMonteCarlo:
         bias: ``bias(numbers, change)``, the change of a further energy in eV
         estimate: a cheaper potential for the same elements. Most trials that it finds hopeless are
             not evaluated. The chain still samples ``potential`` exactly.
+        learn: number of first trials in which a surrogate energy is fitted; discard their states.
+            Chains of swaps on it then replace the trials if they do more for the same work, and
+            still sample ``potential`` exactly. It needs the default move, and no bias.
 
     Raises:
         QuorumError: the system cannot be sampled, for example because it has a single species.
@@ -358,6 +367,7 @@ class SwapMonteCarlo:
         sites: Sequence[int] | None = None,
         bias: BiasChange | None = None,
         estimate: Any = None,
+        learn: int = 0,
     ):
         self._cheap = None if estimate is None else load_quietly(estimate)
         self.potential = load_potential(potential)
@@ -380,11 +390,29 @@ class SwapMonteCarlo:
         self.attempts = self.accepted = 0
         self._counts: dict[tuple[int, int], list[int]] = defaultdict(lambda: [0, 0])
         self._drift = 0.0
+        self._work = 0.0  # of the evaluated trials, for `learn`
         self.set_atoms(atoms)
+        self._learned = self._start_learning(learn) if learn else None
+
+    def _start_learning(self, n_trials: int) -> LearnedSwaps:
+        if isinstance(n_trials, bool) or not isinstance(n_trials, int | np.integer) or n_trials < 0:
+            raise QuorumError(f"learn: got {n_trials!r}; expected a number of trials, as 10000")
+        if type(self.move) is not CanonicalSwap or self.move._given or self._bias:
+            raise QuorumError(
+                "learn: chains exchange any two atoms by their energy alone; leave it out with "
+                "pairs, another move or a bias"
+            )
+        assert self._species is not None
+        elements = list(dict.fromkeys([*self._species, *np.unique(self._start).tolist()]))
+        self._kind_of = np.full(len(chemical_symbols), len(elements) - 1)  # by atomic number
+        self._kind_of[elements] = range(len(elements))
+        return LearnedSwaps(len(self._species), len(elements), n_trials, self.seed)
 
     @property
     def how(self) -> str:
         """A sentence that says how energy differences are computed."""
+        if self._learned is not None:
+            return f"{self.energies.how}; {self._learned.describe()}"
         return self.energies.how
 
     def set_atoms(self, atoms: Atoms) -> None:
@@ -400,6 +428,7 @@ class SwapMonteCarlo:
             self._species = tuple(sorted(set(self._start[sites].tolist())))
         self._symbols = [chemical_symbols[z] for z in self._species]
         sites = sites[np.isin(self._start[sites], self._species)]
+        self._eligible = sites
         self.move.start(self._atoms, sites, self._species)
         previous = getattr(self, "energies", None)
         frozen = freeze(self.potential, self._atoms)
@@ -423,6 +452,52 @@ class SwapMonteCarlo:
         """Run trials; raises QuorumError if the temperature is not positive."""
         if not 0 < self.temperature_K < np.inf:
             raise QuorumError(f"temperature_K = {self.temperature_K}; expected a positive number")
+        if self._learned is None or self._learned.is_plain:
+            self._run_plain(n_trials)
+        elif self._learned.add_trials(max(n_trials, 0)):
+            engine = Engine(
+                self._atoms,
+                self._eligible,
+                BOLTZMANN_EV_K * self.temperature_K,
+                self.energies.frozen.one_hop,
+                lambda: self._kind_of[self.energies.numbers],
+                self._run_plain,
+                self._evaluate_chain,
+                self._conclude_chain,
+            )
+            self._learned.run(engine)
+
+    def _evaluate_chain(self, sites: list[int], origins: list[int]) -> tuple[float, float]:
+        energies = self.energies
+        arriving = zip(sites, energies.numbers[origins].tolist(), strict=True)
+        self._proposed = tuple(sorted((i, z) for i, z in arriving if z != energies.numbers[i]))
+        energies.learn(energies.missing(self._proposed))
+        difference_eV = energies.driving_difference_eV(self._proposed)
+        assert difference_eV is not None
+        return difference_eV, _count_work(energies, self._proposed)
+
+    def _conclude_chain(self, is_accepted: bool, swaps: list[list[int]]) -> None:
+        assert self._species is not None
+        for a, b in swaps:
+            count = self._counts[self._species[a], self._species[b]]
+            count[0] += 1
+            count[1] += is_accepted
+        self.attempts += len(swaps)
+        if is_accepted:
+            self._apply(self._proposed, len(swaps))
+            self.move.start(Atoms(self.energies.numbers), self._eligible, self._species)
+
+    def _apply(self, change: Change, n_moves: int = 1) -> None:
+        self.accepted += n_moves
+        self.energies.apply(change)
+        if self._cheap is not None:
+            self._estimating.apply(change)
+        if self.accepted % self.CHECK_EVERY < n_moves:
+            self.energies.check()
+
+    def _run_plain(self, n_trials: int) -> float:
+        """Make single trials, and return their work if the chain learns."""
+        self._work = 0.0
         for start in range(0, n_trials, _DRAWN):
             n = min(_DRAWN, n_trials - start)
             # Philox4x64-10 by a counter: trial t gets the same numbers in every engine and after a
@@ -437,13 +512,9 @@ class SwapMonteCarlo:
                 self.attempts += 1
                 if accept:
                     count[1] += 1
-                    self.accepted += 1
-                    self.energies.apply(trial.change)
-                    if self._cheap is not None:
-                        self._estimating.apply(trial.change)
+                    self._apply(trial.change)
                     self.move.accepted(trial)
-                    if self.accepted % self.CHECK_EVERY == 0:
-                        self.energies.check()
+        return self._work
 
     def _accepts(self, trial: Trial, drawn: Sequence[Sequence[float]], k: int) -> bool:
         """Decide on a trial, whose random numbers are ``drawn[k]``."""
@@ -455,6 +526,8 @@ class SwapMonteCarlo:
         assert s is not None
         if drawn[k][3] >= exp(log_largest(s)):
             return False
+        if self._learned is not None:
+            self._work += _count_work(self.energies, trial.change)
         difference = self.energies.driving_difference_eV(trial.change)
         if difference is None:
             self._look_ahead(drawn[k:])
@@ -559,6 +632,8 @@ class SwapMonteCarlo:
             "counts": [[*pair, *count] for pair, count in self._counts.items()],
             "move": self.move.state(),
         }
+        if self._learned is not None:
+            record["learned"] = self._learned.state()
         write_json(path, record)
 
     def restore(self, path: str | Path) -> None:
@@ -578,6 +653,8 @@ class SwapMonteCarlo:
                 f"{path}: is of another chain, with {len(numbers)} atoms, seed {seed} and species "
                 f"{' '.join(species)}; expected the same structure, seed and species"
             )
+        if self._learned and "learned" in record and not self._learned.restore(record["learned"]):
+            raise QuorumError(f"{path}: learned: is damaged, or of another version; start anew")
         self.set_atoms(self._with_numbers(numbers))
         self.move.restore(record["move"])
         self.attempts, self.accepted = record["attempts"], record["accepted"]

@@ -3,6 +3,7 @@
 import re
 import shutil
 import signal
+from itertools import permutations
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -13,13 +14,14 @@ from ase.io import write
 from ipi.inputs.simulation import InputSimulation
 from ipi.utils.io.inputs.io_xml import xml_parse_string
 
-from ipi_tools import INPUTS, PES, direct, finish, run, run_input, simulation, start
+from ipi_tools import INPUTS, PES, direct, finish, run, run_input, simulation, start, z_score
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.ipi.patches import seed_of
 from quorum_md.ipi.run import check_input, run_ipi
 from quorum_md.models import load_potential
 from quorum_md.swaps import SwapMonteCarlo
+from quorum_md.units import BOLTZMANN_EV_K
 from swap_tools import OURS, dynamics, swaps, system, toy, without_checksum, write_start
 from toy_models import LocalAlloy, export
 
@@ -213,6 +215,44 @@ def test_restart_is_the_uninterrupted_run(folder, motions):
         np.testing.assert_allclose(*tables, rtol=0 if exact else 1e-9, atol=0 if exact else 1e-12)
     states = [re.search(r"quorum-state .*", (h / "RESTART").read_text())[0] for h in (whole, parts)]
     assert states[0] == states[1]
+
+
+def with_learning(text, n_steps):
+    return text.replace("<prng>", f'<?quorum-swaps learn="{n_steps}"?> <prng>')
+
+
+def test_learned_chains_continue_after_a_restart(folder):
+    motions = [dynamics(2, 50), swaps(["Cu", "Ni"], 6)]
+    run_input(folder, with_learning(long_run(30, motions=motions), 28), OURS)
+    whole = np.loadtxt(folder / "simulation.swaps")
+    run_input(folder, with_learning(long_run(17, motions=motions), 28), OURS)
+    assert '"learned"' in (folder / "RESTART").read_text()
+    run_input(folder, continued(folder, "RESTART", 30), OURS)
+    np.testing.assert_allclose(np.loadtxt(folder / "simulation.swaps"), whole, rtol=1e-9)
+
+
+def test_learned_chains_give_the_enumerated_energy(folder):
+    """With two beads at one place; a step may have both plain trials and chains."""
+    atoms = bulk("Nb", "bcc", 3.24, cubic=True) * (3, 1, 1)
+    atoms.symbols = "Nb2Mo2Ta2"
+    atoms.rattle(0.05, seed=1)
+    write("start.xyz", atoms)
+    text = simulation(
+        force_field=direct().replace("model.pt", "nbmotaw"),
+        systems=system(swaps(["Ta", "Nb", "Mo"], 10), kelvin=1500, beads=2),
+        steps=250,
+        properties="step, potential{electronvolt}, conserved{electronvolt}",
+    )
+    run_input(folder, with_learning(text, 10**6), OURS)
+    _, series_eV, conserved_eV = np.loadtxt("simulation.out")[10:].T
+    states = np.array(sorted(set(permutations(atoms.numbers))))
+    energies_eV = load_potential("nbmotaw").frozen(atoms).totals(states).mean(axis=1)
+    scores = []
+    for kelvin in (1500, 3000):
+        weights = np.exp((energies_eV.min() - energies_eV) / (BOLTZMANN_EV_K * kelvin))
+        scores.append(abs(z_score(series_eV, np.average(energies_eV, weights=weights))))
+    assert scores[0] < 3.5 < scores[1]
+    assert np.ptp(conserved_eV) < 1e-5
 
 
 def test_from_an_earlier_checkpoint(folder):

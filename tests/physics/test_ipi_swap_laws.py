@@ -52,7 +52,7 @@ RINGS = [
 ]
 
 
-def run_rings(folder, program, names, k, kelvin, steps):
+def run_rings(folder, program, names, k, kelvin, steps, options=""):
     n = 6
     write_start(folder, [names[0]] * n + [names[1]] * n, np.zeros((2 * n, 3)))
     period_fs = 2 * np.pi * np.sqrt(4 * AMU / k) * 0.0241888
@@ -69,7 +69,7 @@ def run_rings(folder, program, names, k, kelvin, steps):
         flush=1000,
         properties=f"step, conserved, kinetic_cv({names[0]}), kinetic_cv({names[1]})",
     ).replace("extra_type='committee_pot'", "extra_type='toy'")
-    run_input(folder, text, program)
+    run_input(folder, text.replace("<prng>", f"{options}<prng>"), program)
     table = read_properties(folder / "simulation.out")
     return table, [table[f"kinetic_cv({name})"][steps // 40 :] / n for name in names]
 
@@ -97,6 +97,16 @@ def test_springs_of_ring_polymers(tmp_path, names, k, kelvin, steps, known):
     assert abs(acceptance(tmp_path) - expected) < 4 * error, (acceptance(tmp_path), expected)
     drift = table["conserved"][-1] - table["conserved"][0]
     assert abs(drift) < 0.1 * KELVIN_HARTREE * kelvin * 8 * 12
+
+
+@pytest.mark.slow
+def test_learned_chains_feel_the_springs(tmp_path):
+    names, k, kelvin, steps, exact = RINGS[0]
+    options = '<?quorum-swaps learn="1000000"?>'
+    _, kinetic = run_rings(tmp_path, OURS, names, k, kelvin, steps // 2, options)
+    for series, value in zip(kinetic, exact, strict=True):
+        assert abs(z_score(series, value)) < 4
+        assert mean_and_error(series)[1] < 0.04 * value
 
 
 @pytest.mark.slow

@@ -21,12 +21,13 @@ from ipi.utils.depend import dstrip
 from ipi.utils.messages import info
 from ipi.utils.units import Constants
 
+from .._learned_swaps import CALL_WORK, Engine, LearnedSwaps
 from ..checks import at_least, expect, one_of
 from ..errors import QuorumError
 from ..models.frozen import Ahead, Change, CheaperEnergies, LocalEnergies, freeze
 from ..models.load import load_quietly
 from ..models.potential import Potential
-from ..swaps import CanonicalSwap, Move, NeighborSwap, Trial, log_largest
+from ..swaps import CanonicalSwap, Move, NeighborSwap, Trial, _count_work, log_largest
 from ..units import BOHR_A, HARTREE_EV
 from ..values import FilePath, either, meant
 from . import patches
@@ -121,9 +122,16 @@ class FullLogRatio:
         self._is_current = True  # whether i-PI has the state of the chain
 
     def trial(self, swap: Swap, coming: Iterable[Coming]) -> float:
-        self.motion.beads.q[:] = swapped(self._positions, swap)
+        return self._try_positions(swapped(self._positions, swap))
+
+    def _try_positions(self, positions: np.ndarray) -> float:
+        self.motion.beads.q[:] = positions
         self._is_current = False
         return float(self.motion.ensemble.lpens - self._log_p)
+
+    def _count_work(self, swap: Swap | None = None) -> float:
+        """Work of a trial in energies of atoms; forces cost twice as much."""
+        return float(self.motion.beads.nbeads * 2 * (CALL_WORK + self.motion.beads.natoms))
 
     def accept(self, swap: Swap) -> None:
         self._apply(swap, self._estimating)
@@ -212,6 +220,11 @@ class LocalLogRatio(FullLogRatio):
             self._trial_bias = self.motion.ensemble.bias.pot
         return -float(self._potential + springs + self._trial_bias - self._bias) / self._kT
 
+    def _count_work(self, swap: Swap | None = None) -> float:
+        if swap is None:  # a block begins and ends with all atoms
+            return 2 * super()._count_work()
+        return sum(_count_work(x, self._change(swap)) for *_, x in self._energies)
+
     def _learn(self, change: Change, coming: Iterable[Coming]) -> None:
         """Evaluate the missing energies of a change, together with those of likely later ones."""
         if not any(energies.missing(change) for _, _, energies in self._energies):
@@ -265,6 +278,8 @@ class SwapChain:
     *key* has the seed, the number of the system, and that of its motion.
     """
 
+    _learned: LearnedSwaps | None = None
+
     def __init__(
         self,
         system: Any,
@@ -289,6 +304,14 @@ class SwapChain:
         self.attempted = {f"{a}-{b}": 0 for a, b in pairs if a != b or near}
         self.accepted = self.attempted.copy()
         self.blocks = self.trials = 0  # steps of the motion, and trials in them
+
+    def _start_learning(self, system: Any, n_steps: int) -> None:
+        labels = [str(name) for name in system.beads.names]
+        kinds = list(dict.fromkeys([*self.names, *sorted(labels)]))
+        self._learned_kinds = np.array([kinds.index(label) for label in labels])
+        seed, index, number = self.key
+        key = patches.stream_key(seed, index, 2 * number)
+        self._learned = LearnedSwaps(len(self.names), len(kinds), n_steps * self.motion.nxc, key)
 
     def check(self, system: Any) -> None:
         """Raise `QuorumError` for impossible names, numbers of trials, or fixed atoms."""
@@ -316,6 +339,18 @@ class SwapChain:
         self.blocks += 1
         if n_trials == 0:
             return
+        if self._learned is None or self._learned.is_plain:
+            self._run_plain(n_trials)
+        elif self._learned.add_trials(n_trials):
+            before = self._learned.describe()
+            self.place(self.motion)
+            self._learned.run(_Rearrangements(self).make_engine(self._placed, self._learned_kinds))
+            if (move := self._learned.describe()) != before:
+                info(f" @quorum: atomswap of system {system}: {move}")
+
+    def _run_plain(self, n_trials: int) -> tuple[float, list[int]]:
+        """Make a block of single trials; returns their work, and the atom now at each site."""
+        seed, system, number = self.key
         key = patches.stream_key(seed, system, 2 * number)
         source = np.random.Philox(key=key, counter=self.trials)
         drawn = np.random.Generator(source).random((n_trials, 4)).tolist()
@@ -324,6 +359,7 @@ class SwapChain:
         ratio = self.local if self.local and self.local.trusted and plain else self._full
         self.place(self.motion)
         ratio.begin()
+        work = ratio._count_work() if ratio is self.local else 0.0
         for after, u in enumerate(drawn, start=1):
             trial = self._move.propose(u)
             pair = "-".join(self.names[kind - 1] for kind in trial.pair)
@@ -335,6 +371,7 @@ class SwapChain:
             s = ratio.estimate(swap, self._coming(islice(drawn, after, None)))
             if u[3] >= math.exp(log_largest(s)):
                 continue
+            work += ratio._count_work(swap)
             log_ratio = ratio.trial(swap, self._coming(islice(drawn, after, None)))
             # in this order, a ratio that is NaN is never accepted
             if u[3] < math.exp(min(log_largest(-s) + log_ratio, log_largest(s))):
@@ -343,6 +380,7 @@ class SwapChain:
                 self._atom_at[swap.i], self._atom_at[swap.j] = swap.b, swap.a
                 self.accepted[pair] += 1
         self.motion.ealc -= ratio.end()
+        return work, self._atom_at
 
     def _coming(self, drawn: Iterable[Sequence[float]]) -> Iterator[Coming]:
         """Swaps that come next if no trial is accepted."""
@@ -355,7 +393,7 @@ class SwapChain:
         """Set the sites to the places of the atoms; `QuorumError` if no two are neighbours."""
         centroids = dstrip(system.beads.q).mean(axis=0).reshape(-1, 3)
         cell = dstrip(system.cell.h).T
-        atoms = Atoms(self.kinds, centroids * BOHR_A, cell=cell * BOHR_A, pbc=True)
+        atoms = self._placed = Atoms(self.kinds, centroids * BOHR_A, cell=cell * BOHR_A, pbc=True)
         species = tuple(range(1, len(self.names) + 1))
         self._move.start(atoms, np.flatnonzero(self.kinds), species)
         self._atom_at = list(range(len(self.kinds)))
@@ -363,6 +401,58 @@ class SwapChain:
     def _swap(self, trial: Trial) -> Swap:
         (i, _), (j, _) = trial.change
         return Swap(self._atom_at[i], self._atom_at[j], i, j)
+
+
+class _Rearrangements:
+    """The learned chains of one step. i-PI evaluates each in full, with its bias and springs.
+
+    Sites are the centroids of the atoms at the start of the step.
+    """
+
+    def __init__(self, chain: SwapChain) -> None:
+        self._chain = chain
+        self._ratio = FullLogRatio(chain.motion)
+        self._kT_eV = Constants.kb * chain.motion.ensemble.temp * HARTREE_EV
+        self._atom_at = np.arange(len(chain.kinds))
+
+    def make_engine(self, centroids: Atoms, kinds: np.ndarray) -> Engine:
+        return Engine(
+            centroids,
+            np.flatnonzero(self._chain.kinds),
+            self._kT_eV,
+            True,
+            lambda: kinds[self._atom_at],
+            self._run_plain,
+            self._evaluate,
+            self._conclude,
+        )
+
+    def _run_plain(self, n_trials: int) -> float:
+        work, atom_at = self._chain._run_plain(n_trials)
+        self._atom_at = np.array(atom_at)[self._atom_at]
+        return work
+
+    def _evaluate(self, sites: list[int], origins: list[int]) -> tuple[float, float]:
+        self._ratio.begin()
+        self._proposed = self._atom_at.copy()
+        self._proposed[sites] = self._atom_at[origins]
+        before = dstrip(self._chain.motion.beads.q).reshape(-1, len(self._atom_at), 3)
+        after = np.empty_like(before)
+        after[:, self._proposed] = before[:, self._atom_at]
+        log_ratio = self._ratio._try_positions(after.reshape(len(after), -1))
+        return -self._kT_eV * log_ratio, self._ratio._count_work()
+
+    def _conclude(self, is_accepted: bool, swaps: list[list[int]]) -> None:
+        chain = self._chain
+        for a, b in swaps:
+            pair = f"{chain.names[a]}-{chain.names[b]}"
+            chain.attempted[pair] += 1
+            chain.accepted[pair] += is_accepted
+        chain.trials += len(swaps)
+        if is_accepted:
+            self._ratio._current()
+            self._atom_at = self._proposed
+        chain.motion.ealc -= self._ratio.end()
 
 
 class SwapOutput:
@@ -423,11 +513,15 @@ class SwapRun:
     neighbors_A: float = math.inf  # largest distance between the two atoms of a swap
     energies: Annotated[str, either(ENERGIES)] = "auto"  # "full" never uses local energies
     estimate: FilePath = ""  # a cheaper model, which recognises hopeless trials
+    learn: int = 0  # first steps in which chains of swaps are learned; 0 for single trials
 
     def __post_init__(self) -> None:
         if self.stride is not None:
             at_least("stride", self.stride)
         expect(self.neighbors_A > 0, "neighbors_A", self.neighbors_A, "a length in Å")
+        expect(self.learn >= 0, "learn", self.learn, "a number of steps")
+        is_possible = not self.learn or self.neighbors_A == math.inf
+        expect(is_possible, "learn", self.learn, "0 with neighbors_A, as chains swap any two atoms")
         one_of("energies", self.energies, ENERGIES)
         bare = self.filename.strip() and "/" not in self.filename
         expect(bare, "filename", self.filename, "a name without a folder")
@@ -459,6 +553,8 @@ class SwapRun:
         ]
         for chain in self._chains:
             chain.motion.step = chain.step
+            if self.learn:
+                chain._start_learning(simulation.syslist[chain.key[1]], self.learn)
         self._begin = f"seed {seed}"
         if stored is not None:
             for chain, state in zip(self._chains, stored, strict=True):
@@ -466,6 +562,9 @@ class SwapRun:
                 if now != [state["system"], state["number"], list(state["attempted"])]:
                     raise ValueError("other swaps")
                 vars(chain).update({name: state[name] for name in COUNTED})
+                learned = state.get("learned")
+                if chain._learned and learned and not chain._learned.restore(learned):
+                    raise ValueError("other chains")
             n_trials = sum(chain.trials for chain in self._chains)
             self._begin += f", continued after {n_trials} trials"
         elif simulation.step > 0:
@@ -504,5 +603,6 @@ class SwapRun:
         return [
             {"system": chain.key[1], "number": chain.key[2]}
             | {name: copy(getattr(chain, name)) for name in COUNTED}
+            | ({"learned": chain._learned.state()} if chain._learned else {})
             for chain in self._chains
         ]

@@ -85,7 +85,7 @@ class JoinedFrozen(Frozen):
 
 # --- Differences of energy ------------------------------------------------------------------------
 
-# new elements of one site or two, as (site, atomic number) in ascending order of the sites
+# new elements of some sites, as (site, atomic number) in ascending order of the sites
 Change = tuple[tuple[int, int], ...]
 
 
@@ -194,7 +194,7 @@ class LocalEnergies:
 
     def parts(self, change: Change) -> tuple[Change, ...]:
         """Split a change of two sites into two, if they have no common centre."""
-        if not self.local or len(change) < 2:
+        if not self.local or len(change) != 2:
             return (change,) if change else ()
         (i, _), (j, _) = change
         meet = self._meet.get((i, j))
