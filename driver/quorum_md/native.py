@@ -45,7 +45,7 @@ _KERNEL_MADE_OF = (
     "model/evaluator.h",
 )
 # the kernel for tabulated pair potentials, which wheels include too
-_TABLES_MADE_OF = ("tables.cpp", "tables/*", "common/cells.h", "common/processors.inl")
+_TABLES_MADE_OF = ("tables.cpp", "tables/*", "common/*")
 _TABLES_SOURCES = _TABLES_MADE_OF[:1]
 _SHARED = Path(__file__).resolve().parents[1] / "quorum_md.libs"
 _NOBODY = 65534  # the user ID that Linux shows for users who are unknown in a container

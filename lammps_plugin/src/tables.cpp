@@ -4,6 +4,7 @@
 // doi:10.1093/amrx/abs010. Lengths are in Å, and kT and all masses are 1.
 
 #include "common/cells.h"
+#include "common/split_mix.h"
 #include "tables/pairs.h"
 
 #include <cmath>
@@ -84,7 +85,7 @@ class PairDynamics {
     const double kept = std::exp(-damping);
     const double kick = std::sqrt(1.0 - kept * kept);
     for (int i = 0; i < setup_.n_atoms; i++) {
-      uint64_t bits = draw_bits();
+      uint64_t bits = draw_bits(setup_.seed);
       for (int q = 3 * i; q < 3 * i + 3; q++, bits >>= NOISE_BITS) {
         const double force = setup_.forces[q] + (external ? external[q] : 0.0);
         const double before = setup_.velocities[q] + timestep * force;
@@ -135,15 +136,6 @@ class PairDynamics {
         squares_A2[d] += moved_A * moved_A;
       }
     return 0.5 * setup_.spring * (squares_A2[0] + squares_A2[1] + squares_A2[2]);
-  }
-
-  // SplitMix64: Steele et al., doi:10.1145/2714064.2660195
-  uint64_t draw_bits()
-  {
-    uint64_t z = setup_.seed += 0x9e3779b97f4a7c15;
-    z = (z ^ z >> 30) * 0xbf58476d1ce4e5b9;
-    z = (z ^ z >> 27) * 0x94d049bb133111eb;
-    return z ^ z >> 31;
   }
 
   PairSetup setup_;

@@ -1,8 +1,9 @@
-// Fast random numbers for chains on a surrogate: SplitMix64 (Steele, Lea and Flood, OOPSLA 2014).
+// Fast random numbers for chains on a surrogate.
 
 #pragma once
 
-#include <cstdint>
+#include "common/split_mix.h"
+
 #include <initializer_list>
 
 namespace quorum::learned {
@@ -15,13 +16,7 @@ class Random {
     for (const auto key : keys) state_ = word() ^ key;
     state_ = word();
   }
-  uint64_t word()
-  {
-    uint64_t z = state_ += 0x9E3779B97F4A7C15ULL;
-    z = (z ^ (z >> 30)) * 0xBF58476D1CE4E5B9ULL;
-    z = (z ^ (z >> 27)) * 0x94D049BB133111EBULL;
-    return z ^ (z >> 31);
-  }
+  uint64_t word() { return draw_bits(state_); }
   double uniform() { return double(word() >> 11) * 0x1p-53; }
   int below(int n) { return int((word() >> 32) * uint64_t(n) >> 32); }
 
