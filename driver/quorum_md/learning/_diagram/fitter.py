@@ -97,7 +97,7 @@ class Fitter:
         if number > 1 or not self.may_have_charges:
             has_charges = number > 1 and _needs_kspace(model_of(self.file.folder, 1))
             options: dict[str, Any] = {"charges": has_charges, **MELT_SIZES}
-            of_melt = partial(fit, weight=MELT_ENERGY_WEIGHT, **options)
+            of_melt: Callable[..., Potential] = partial(fit, weight=MELT_ENERGY_WEIGHT, **options)
             if _is_larger(model) or _is_larger(model_of(self.file.folder, number - 1)):
                 return of_melt(model, **_LARGER)
             self._try_strong_decay(of_melt, model, training, held_out)
