@@ -80,10 +80,10 @@ def test_silicon_with_pbe_replays_without_its_dft(tmp_path, monkeypatch, capsys)
     with tarfile.open(example / "phases.tar.xz") as archive:
         archive.extractall(filter="data")
     page = (EXAMPLES.parent / "docs" / "how-to" / "phases-from-dft.md").read_text()
-    assert main(["phases", "phases.toml", "--analyse"]) == 1
+    assert main(["phases", "phases.toml", "--analyse"]) == 0
     printed = capsys.readouterr().out
     assert re.search(r"(?s)```\n(observable.*?)```", page)[1] in printed, printed
-    assert "has changed" not in printed and "all 300 DFT calculations are spent" in printed
+    assert "has changed" not in printed and "not reached" not in printed
 
 
 def test_the_saved_diagram_of_silicon_opens_by_itself():
@@ -91,3 +91,4 @@ def test_the_saved_diagram_of_silicon_opens_by_itself():
     (point,) = Diagram.load(example / "phases.json").transitions
     words = f"{point.mean:.0f} ± {point.sampling_error:.0f} K is *{point.verdict}*"
     assert words in (example / "README.md").read_text()
+    assert point.verdict == "ok" and point.sampling_error < 0.02 * point.mean
