@@ -26,6 +26,7 @@ from quorum_md.phases import analyse, run
 from quorum_md.phases._output.report import shortfalls
 from quorum_md.phases._runs import anchor_run as _anchor_run
 from quorum_md.phases._runs import state_run as _state_run
+from quorum_md.phases._runs.store import Store
 from quorum_md.phases._system import read_system
 from quorum_md.units import BOLTZMANN_EV_K as K
 
@@ -332,6 +333,7 @@ def test_atoms_that_stick_in_one_anchor_spoil_all(tmp_path, monkeypatch, stuck_l
         return switch(box, frame, leg_steps, *others)
 
     monkeypatch.setattr(ForceField, "has_model", True)
+    monkeypatch.setattr(Store, "needs_pair_trial", lambda *_: False)
     monkeypatch.setattr(_anchor_run, "_switch", with_a_close_pair)
     state, melt = "temperatures_K = [112, 128]\nvolume_A3 = 48", 'melt = { melt = "Ar" }'
     run(path := write(tmp_path, ARGON, state, melt), MPI.COMM_WORLD)
