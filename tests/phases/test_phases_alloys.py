@@ -158,17 +158,19 @@ def test_one_element_under_five_names_has_the_ideal_entropy(tmp_path):
     assert found[1].verdict == "ok"
 
 
-def chain_scores(folder, order, seed, n_atoms):
+def chain_scores(folder, order, seed):
     """z and error of G of mixing of Ising chains, with a formula that the box rounds."""
     x, found = 0.345, []
     for formula in ("Cu", f"Cu{1 - x:.3f}Ag{x}"):
-        more = f"[run]\natoms = {n_atoms}\nseed = {seed}"
+        more = f"[run]\natoms = 100\nseed = {seed}"
         path = Path(ising(folder / formula, CHAINS, ORDERING_EV, "temperatures_K = 300", more))
         keys = "" if formula == "Cu" else f', formula = "{formula}", order = "{order}"'
         text = path.read_text().replace(', formula = "CuAg", fractions = [0, 1]', keys)
         path.write_text(text.replace("[state]", "masses_Da = [60, 60]\n[state]"))
         found.append(diagram_of(str(path)).free_energy("bct", 300))
     random_eV = 2 * x * (1 - x) * ORDERING_EV + K * 300 * (xlogy(x, x) + xlogy(1 - x, 1 - x))
+    # closed chains have an even number of unlike bonds: 48, where 37 random atoms of 108 have 48.65
+    random_eV += (48 - 2 * 37 * 71 / 108) / 108 * ORDERING_EV
     exact_eV = x * SECOND_EV + (random_eV if order == "random" else chain_eV(300, x))
     error = np.hypot(*(own.sampling_error for own in found))
     assert found[1].verdict == "ok"
@@ -179,7 +181,7 @@ def chain_scores(folder, order, seed, n_atoms):
 @pytest.mark.parametrize("order", ["random", "equilibrium"])
 def test_ising_chains_at_one_composition(tmp_path, order):
     """Order lowers G by 3.1 meV, and the rounding changes it by 1 meV."""
-    score, error = chain_scores(tmp_path, order, 1, 100)
+    score, error = chain_scores(tmp_path, order, 1)
     assert abs(score) < 3
     assert error < 0.0009
 
@@ -187,7 +189,7 @@ def test_ising_chains_at_one_composition(tmp_path, order):
 @pytest.mark.slow
 @pytest.mark.parametrize("order", ["random", "equilibrium"])
 def test_errors_of_ising_chains_over_seeds(tmp_path, order):
-    scores = [chain_scores(tmp_path / str(seed), order, seed, 100)[0] for seed in range(2, 10)]
+    scores = [chain_scores(tmp_path / str(seed), order, seed)[0] for seed in range(2, 10)]
     assert 0.35 < rms(scores) < 1.5
     assert abs(np.mean(scores)) < 0.9
 
