@@ -375,11 +375,12 @@ def _build_for_python(objects: Path | None = None) -> list[Path]:
     They are linked from the plugin's object files, if a folder has these. Returns those that are
     not part of the package.
     """
-    files = [Path(native._open_tables_library()._name)]
+    files = []
     openers = {ORDER_PART: native.open_order_library, "density.o": native._open_kernel_library}
     for name, open_library in openers.items():
         compiled = objects / name if objects and native.is_sound(objects / name) else None
         files.append(Path(open_library(compiled)._name))
+    files.append(Path(native._open_tables_library()._name))
     return [file for file in files if file.parent.name != "quorum_md"]
 
 
