@@ -8,6 +8,7 @@ added here, but not changed.
 
 import contextlib
 import json
+import re
 import sys
 import tempfile
 import warnings
@@ -108,6 +109,11 @@ def write_inputs():
             atoms.info.clear()
             path = f"{name}.{suffix}"
             atoms.write(path)
+            if path == "quartz.cif":  # by the processor, ASE writes this 0 as 0 or as nearly 1
+                text = re.sub(
+                    r"(Si2 +1.0 +)\S+", r"\g<1>0.9999999999999999", Path(path).read_text()
+                )
+                Path(path).write_text(text)
             write_phases(
                 f"{name}_{suffix}",
                 f'a = {{ file = "{path}" }}\nm = {{ melt = "{formula}" }}',
