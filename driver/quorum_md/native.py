@@ -44,9 +44,9 @@ _KERNEL_MADE_OF = (
     "common/processors.inl",
     "model/evaluator.h",
 )
-# the kernel for tabulated pair potentials, which wheels include too
-_TABLES_MADE_OF = ("tables.cpp", "tables/*", "common/*")
-_TABLES_SOURCES = _TABLES_MADE_OF[:1]
+# the kernels for pair potentials, as tables and on a lattice, which wheels include too
+_TABLES_SOURCES = ("tables.cpp", "lattice.cpp")
+_TABLES_MADE_OF = (*_TABLES_SOURCES, "tables/*", "common/*", "learned/random.h")
 _SHARED = Path(__file__).resolve().parents[1] / "quorum_md.libs"
 _NOBODY = 65534  # the user ID that Linux shows for users who are unknown in a container
 
@@ -243,7 +243,7 @@ def _open_kernel_library(compiled: Path | None = None) -> ctypes.CDLL:
 
 
 def _open_tables_library() -> ctypes.CDLL:
-    """Open the kernel for tabulated pair potentials."""
+    """Open the kernels for pair potentials, as tables and on a lattice."""
     what = "kernel for pair potentials"
     return open_library(what, "tables", _TABLES_SOURCES, _TABLES_MADE_OF, ORDER_OPTIONS)
 

@@ -169,6 +169,8 @@ def _reweighting(sections: Sequence[Section]) -> Iterator[Sentence]:
 
 
 def _method(result: Reweighted) -> str:
+    if result.method == "lattice":
+        return "Monte Carlo on a fitted lattice model"
     order = ("first", "second")[result.order - 1]
     return (
         "direct reweighting" if result.method == "direct" else f"{order}-order cumulant expansion"

@@ -256,6 +256,8 @@ def _section(
             if along and along.controls and potential is None:
                 result = along.controls.sharpened(part, observable, result, method)
                 shown = replace(shown, _sharpened=along.controls.sharpened)
+            if observable._on_lattice and potential is None and method == "auto":
+                result = observable._on_lattice(part, observable, result)
         else:
             shown, result = part.function(function, observable, method=method, order=order)
         if potential is not None:

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from typing import Any, TypeVar
 
 import numpy as np
@@ -36,6 +36,7 @@ from ..runs.pool import _choose_group, _pool_group, pooled_order
 from ..runs.run import Observable, Run
 from ..tables import Column, PathLike
 from ._control_variates import ControlVariates
+from ._lattice_members import LatticeMembers
 from ._motion import Survey, along_replicas
 from ._same_run import check_same_run
 from ._thermostats import slowed
@@ -43,6 +44,7 @@ from ._thermostats import slowed
 TrajectoryFiles = Sequence[Sequence[PathLike | Trajectory]]  # for each run, a file per bead
 OF_RUN = ("timestep_fs", "temperature_K")  # options of observables that a run supplies
 _SPECTRA = ("vibrations", "spectrum", "infrared", "raman")
+_ORDER = "short_range_order"
 _T = TypeVar("_T")
 _Adapter = Callable[[Run, Observable], tuple[Run, Observable]]
 
@@ -73,7 +75,7 @@ class TrajectoryObservables:
         plain = [name for name in names if not fluctuation_named(name)]
         self._series: dict[str, list[tuple[Run, Series]]] = {name: [] for name in plain}
         function = cache(_function)  # observables of one model share it
-        samples = []
+        samples, of_order = [], []
         for run, files in zip(runs, trajectories, strict=True):
             if len(files) not in (1, run.n_beads):
                 raise QuorumError(
@@ -101,6 +103,8 @@ class TrajectoryObservables:
             run = watched.informed(len(files))
             self.runs.append(run)
             samples.append(watched.sample_of_state(len(runs)))
+            if any(name.partition(":")[0] == _ORDER for name in names):
+                of_order.append(samples[-1] or watched.sample())
             if len(runs) == 1:
                 self.controls = ControlVariates.of(run, watched.sample())
             of_source = dict(zip(sources, computed[len(plain) :], strict=False))
@@ -129,6 +133,7 @@ class TrajectoryObservables:
                 self._series[name].append((run.part(rows), replace(series, values=values)))
             check_same_run(run, watched, computed[-1] if has_volume else None)
         self.runs = along_replicas(self.runs, samples)
+        self._lattice = LatticeMembers(of_order)
         self._series = {name: self._informed(x) for name, x in self._series.items()}
         self._with_sources = {name: self._informed(x) for name, x in self._with_sources.items()}
         for name, parts in self._series.items():
@@ -179,7 +184,8 @@ class TrajectoryObservables:
                 f"{name}: follows atoms in time, which no weights carry from one pressure to "
                 "another; give --each pressure in place of --at-pressure"
             )
-        ordered = [parts[k][1] for k in pooled_order(runs) if k in group.numbers]
+        numbers = [k for k in pooled_order(runs) if k in group.numbers]
+        ordered = [parts[k][1] for k in numbers]
         values = np.concatenate([series.values for series in ordered])
         notes = [f"{name}: {note}" for note in _merged([series.notes for series in ordered])]
         if runs[0].energies_eV.shape[1] == 1:  # there are no members to differ
@@ -195,6 +201,9 @@ class TrajectoryObservables:
         fault = self._faults.get(name, "")
         observable = Observable(name, unit, values, committee, "\n".join(notes), axes, fault)
         observable = replace(observable, _doubts=(*doubts.values(),), _details=(*details,))
+        if name.partition(":")[0] == _ORDER:
+            steps = {k: runs[k].steps for k in numbers}
+            observable = replace(observable, _on_lattice=partial(self._lattice.improve, steps))
         return self._change(self._pooled[key], observable)
 
 

@@ -209,6 +209,7 @@ def _facts(section: Section, default: bool) -> list[str]:
     method = "one potential"
     if first.n_members > 1:
         names = {"direct": "direct reweighting", "cumulant": "cumulant expansion"}
+        names["lattice"] = "a lattice model"
         method = "members by " + " or ".join(dict.fromkeys(names[x.method] for x in averages))
         method = ", ".join(filter(None, [method, second_order(averages)]))
     lines = [

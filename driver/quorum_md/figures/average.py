@@ -178,8 +178,14 @@ def _average_of(item: _Item, rows: Integers) -> Reweighted:
     if weights is not None:
         part = replace(part, weights=weights.part(rows))
     subset = replace(observable, values=observable.values[rows])
-    result = part.average(subset, method=whole.method, order=whole.order)
-    return subset._sharpened(part, subset, result, whole.method) if subset._sharpened else result
+    method = _get_method_of_frames(whole)
+    result = part.average(subset, method=method, order=whole.order)
+    return subset._sharpened(part, subset, result, method) if subset._sharpened else result
+
+
+def _get_method_of_frames(result: Reweighted) -> str:
+    """The method that single frames enter by. A lattice model begins with their first order."""
+    return "direct" if result.method == "direct" else "cumulant"
 
 
 def _bands(ax: Axes, x: Array, mean: Array, sampling: Array, model: Array, members: Array) -> None:
@@ -199,15 +205,16 @@ def _influence(ax: Axes, item: _Item) -> None:
     """Draw each frame's contribution to the model error."""
     run, observable, result = item
     frames, values = run._committee_run(), observable.values
+    method = _get_method_of_frames(result)
     if fluctuation := run._fluctuation(observable.name):
         response = fluctuation.over(observable._divisor).response(run)
-        values = values_in_frames(response, frames, result.method)
+        values = values_in_frames(response, frames, method)
     elif observable.committee == "paired":
         values = with_mean(values)
     else:
         values = values.mean(axis=1) if observable.committee else values
         values = values.reshape(len(values), -1)
-    rms, _ = frame_influence(values, frames, method=result.method, order=result.order)
+    rms, _ = frame_influence(values, frames, method=method, order=result.order)
     several = len(frames.weights.lengths) > 1
     x = np.arange(len(rms)) if several else run.steps
     ax.plot(x, rms, color=DARK, lw=0.6, rasterized=True, label="_every frame")

@@ -185,7 +185,12 @@ class _Sites:
 
     def species(self, frames: Frames) -> NDArray[np.int16]:
         """Species (F, N) on each site; raises `QuorumError` if two atoms share a site."""
+        return self.occupy(frames)[0]
+
+    def occupy(self, frames: Frames) -> tuple[NDArray[np.int16], Array]:
+        """Return what `species` does, and the mean fractional positions (N, 3) on the sites."""
         species = np.empty_like(frames.species)
+        moved = np.zeros_like(self._fractions)
         fractions = frames.positions @ np.linalg.inv(frames.cells)
         site = np.arange(frames.n_atoms)
         offset = np.zeros(3)  # drift of the whole crystal
@@ -201,7 +206,8 @@ class _Sites:
                 )
             site, offset = assigned
             species[row, site] = frames.species[row]
-        return species
+            moved[site] += self._residual(fractions[row] - offset, site)
+        return species, self._fractions + moved / len(frames)
 
     def _assign(
         self, fractions: Array, cell: Array, offset: Array, site: Integers

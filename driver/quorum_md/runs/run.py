@@ -73,6 +73,9 @@ class Observable(PlainText):
     _doubts: tuple[Reason, ...] = ()  # reasons against its average that its values do not show
     _details: tuple[str, ...] = ()  # lines of `note` that change nothing for a reader
     _sharpened: Callable[..., Reweighted] | None = None  # applies control variates to its average
+    _on_lattice: Callable[..., Reweighted] | None = (
+        None  # gives that the members of a lattice model
+    )
     _sentences: InitVar[Sentences] = field(default=(), kw_only=True)
 
     @property
