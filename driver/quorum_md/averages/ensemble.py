@@ -6,7 +6,7 @@ import logging
 import warnings
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, lru_cache
 from itertools import pairwise
 from numbers import Real
 from typing import Any
@@ -285,6 +285,15 @@ def mbar_weights(
     return FrameWeights(weights, lengths, states, counted, _changes_state=True)
 
 
+@lru_cache(2)  # all wanted temperatures share them: for the rows, and for those with positions
+def _find_free_energies(u: bytes, counts: tuple[int, ...]) -> Array:
+    """Return the reduced free energies (S,) of the states, from the bytes of u (S, n)."""
+    from pymbar import MBAR
+
+    energies = np.frombuffer(u).reshape(len(counts), -1)
+    return np.asarray(MBAR(energies, np.array(counts), relative_tolerance=1e-12).f_k)
+
+
 def solve_mbar(u: Array, counts: Array, free: Array | None = None) -> tuple[Array, Array]:
     """Solve the MBAR equations for reduced energies u (S, n) and frames per state, counts (S,).
 
@@ -302,9 +311,7 @@ def solve_mbar(u: Array, counts: Array, free: Array | None = None) -> tuple[Arra
             if free is None and len(u) == 1:
                 free = np.zeros(1)
             elif free is None:
-                from pymbar import MBAR
-
-                free = np.asarray(MBAR(u, counts.astype(int), relative_tolerance=1e-12).f_k)
+                free = _find_free_energies(np.asarray(u, float).tobytes(), (*map(int, counts),))
             for _ in range(_POLISH):
                 exponent = free[:, None] - u
                 top = exponent.max(axis=0)
