@@ -2,61 +2,78 @@
 
 #include "learned/random.h"
 
+#include <algorithm>
 #include <cmath>
 #include <vector>
 
 namespace quorum {
 
-// The bonds of site i are those from first_bond[i] to first_bond[i + 1]. Both ends list a bond.
+// The bonds of site i are those from first_bond[i] to first_bond[i + 1], with rising neighbours. Both
+// ends list a bond.
 struct Lattice {
   int32_t n_sites, n_kinds, n_shells;
   const int32_t *first_bond, *neighbour, *shell;
 };
 
 class LatticeChain {
+  using Four = float __attribute__((vector_size(16)));    // a number for each of four kinds
+
  public:
   // `energies` (shells, kinds, kinds) are in kT, and 0 for like pairs.
   LatticeChain(const Lattice &lattice, const double *energies, int32_t *kinds) :
-      lattice_(lattice), energies_(energies), kinds_(kinds), fields_(size_t(lattice.n_sites) * lattice.n_kinds)
+      lattice_(lattice), kinds_(kinds), n_groups_((lattice.n_kinds + 3) / 4),
+      energies_(size_t(n_groups_) * lattice.n_kinds * lattice.n_shells),
+      fields_(size_t(n_groups_) * lattice.n_sites), steps_(size_t(lattice.n_shells))
   {
-    for (int i = 0; i < lattice.n_sites; i++)
-      for (int k = lattice.first_bond[i]; k < lattice.first_bond[i + 1]; k++)
-        for (int a = 0; a < lattice.n_kinds; a++) field(i)[a] += row(k, kinds[lattice.neighbour[k]])[a];
+    for (int shell = 0; shell < lattice.n_shells; shell++)
+      for (int a = 0; a < lattice.n_kinds; a++)
+        for (int b = 0; b < lattice.n_kinds; b++) of_shells(b / 4, a)[shell][b % 4] = float(*energies++);
+    for (int site = 0; site < lattice.n_sites; site++)
+      for (int group = 0; group < n_groups_; group++) add(site, group, of_shells(group, kinds[site]));
   }
 
-  void try_swap(int i, int j, double uniform)
+  void try_swap(int i, int j, learned::Random &random)
   {
     const int a = kinds_[i], b = kinds_[j];
     if (a == b) return;
-    double cost = field(i)[b] - field(i)[a] + field(j)[a] - field(j)[b];
-    for (int k = lattice_.first_bond[i]; k < lattice_.first_bond[i + 1]; k++)
-      if (lattice_.neighbour[k] == j) cost += 2 * row(k, a)[b];    // their own bond does not change
-    if (cost > 0.0 && uniform >= std::exp(-cost)) return;
+    float cost = field(i, b) - field(i, a) + field(j, a) - field(j, b);
+    const int32_t *all = lattice_.neighbour, *end = all + lattice_.first_bond[i + 1];
+    for (auto *k = std::lower_bound(all + lattice_.first_bond[i], end, j); k < end && *k == j; k++)
+      cost += 2 * of_shells(b / 4, a)[lattice_.shell[k - all]][b % 4];    // their own bond does not change
+    if (cost > 0.0f && random.uniform() >= std::exp(-cost)) return;
     change(i, b);
     change(j, a);
   }
 
  private:
-  double *field(int site) { return &fields_[size_t(site) * lattice_.n_kinds]; }
-  const double *row(int bond, int kind) const
+  float field(int site, int kind) const { return fields_[size_t(kind / 4) * lattice_.n_sites + site][kind % 4]; }
+  Four *of_shells(int group, int kind) { return &energies_[(group * lattice_.n_kinds + kind) * lattice_.n_shells]; }
+
+  // Adds a value for each shell to the fields of the neighbours of a site.
+  void add(int site, int group, const Four *values)
   {
-    return energies_ + (lattice_.shell[bond] * lattice_.n_kinds + kind) * lattice_.n_kinds;
+    Four *fields = &fields_[size_t(group) * lattice_.n_sites];
+    const int32_t *neighbour = lattice_.neighbour, *shell = lattice_.shell;
+    const int end = lattice_.first_bond[site + 1];
+    for (int k = lattice_.first_bond[site]; k < end; k++) fields[neighbour[k]] += values[shell[k]];
   }
 
   void change(int site, int kind)
   {
-    for (int k = lattice_.first_bond[site]; k < lattice_.first_bond[site + 1]; k++) {
-      const double *before = row(k, kinds_[site]), *after = row(k, kind);
-      double *other = field(lattice_.neighbour[k]);
-      for (int a = 0; a < lattice_.n_kinds; a++) other[a] += after[a] - before[a];
+    for (int group = 0; group < n_groups_; group++) {
+      const Four *before = of_shells(group, kinds_[site]), *after = of_shells(group, kind);
+      for (int shell = 0; shell < lattice_.n_shells; shell++) steps_[shell] = after[shell] - before[shell];
+      add(site, group, steps_.data());
     }
     kinds_[site] = kind;
   }
 
   const Lattice lattice_;
-  const double *energies_;
   int32_t *kinds_;
-  std::vector<double> fields_;    // the energy that each site would have as each kind
+  const int n_groups_;
+  std::vector<Four> energies_;
+  std::vector<Four> fields_;    // the energy that each site would have as each kind
+  std::vector<Four> steps_;
 };
 
 }    // namespace quorum
@@ -71,8 +88,8 @@ extern "C" void quorum_lattice_run(const quorum::Lattice *lattice, const double 
   for (int sample = 0; sample < n_samples; sample++) {
     for (int trial = 0; trial < n_trials; trial++) {
       const int i = random.below(n), j = random.below(n);
-      chain.try_swap(i, j, random.uniform());
+      chain.try_swap(i, j, random);
     }
-    for (int i = 0; i < n; i++) *arrangements++ = kinds[i];
+    arrangements = std::copy_n(kinds, n, arrangements);
   }
 }

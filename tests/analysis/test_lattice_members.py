@@ -103,6 +103,16 @@ def test_a_lattice_counts_and_samples_as_the_enumeration_does():
     )
 
 
+def test_elements_beyond_the_fourth_are_sampled_alike():
+    kinds, _, _ = enumerate_alloy()
+    energies = np.random.default_rng(0).normal(0, 0.1, (5, 3))
+    padded = np.zeros((5, 15))
+    padded[:, -3:] = energies  # the pairs of the last three among six elements
+    small, large = (Lattice(CRYSTAL.positions, CRYSTAL.cell.array, n) for n in (3, 6))
+    expected = small.sample(energies.ravel(), kinds[0], 50, 2, seed=1)
+    assert (large.sample(padded.ravel(), kinds[0] + 3, 50, 2, seed=1) == expected + 3).all()
+
+
 def test_members_are_exact_where_the_first_order_fails(tmp_path):
     exact = write_run(path := tmp_path / "run.extxyz")
     first = quorum_md.average(load(path), ORDER, trajectories=path, method="cumulant")

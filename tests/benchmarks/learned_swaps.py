@@ -180,7 +180,7 @@ def sample_with_calculator(alloy, learn, n_frames, seed):
     dynamics = Langevin(atoms, 4 * fs, temperature_K=kelvin, friction=0.05, fixcm=False, rng=rng)
     n_trials, n_early = 30, alloy.learning_steps // 10
     options = {"temperature_K": kelvin, "seed": seed, "learn": learn * n_trials * n_early}
-    chain = SwapMonteCarlo(atoms, atoms.calc, **options)
+    chain = SwapMonteCarlo(atoms, atoms.calc, batch=1, **options)  # no call is spent on a guess
     rows = []
     for frame in range(n_early + n_frames):
         if frame == n_early:

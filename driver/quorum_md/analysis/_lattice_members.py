@@ -114,7 +114,8 @@ class LatticeMembers:
         except (_RefusedError, QuorumError) as refusal:  # the latter without a compiler
             note = f"no lattice model replaces the cumulant expansion, as {refusal}"
             return replace(result, notes=[*notes, note if is_doubted else Detail(note)])
-        bend = _rms(_centre(mean.shifts - mean.first)) / _rms(mean.first)
+        higher = _rms(_centre(mean.shifts - mean.first)) ** 2 - _rms(noise) ** 2
+        bend = np.sqrt(max(higher, 0.0)) / _rms(mean.first)
         if not is_doubted and bend < SECOND_TO_FIRST_DOUBTFUL:
             return result
         shifts = mean.shifts.reshape(result.members.shape)
@@ -195,7 +196,7 @@ def _predict_half(lattice: Lattice, sample: _Sample, rng: np.random.Generator) -
     terms = np.column_stack([counts, lattice.count_triplets(sample.arrangements)])
     _, with_triplets = _regress(terms - weights @ terms, sample.gaps, weights)
     energies = lattice.fit_energies(sample.arrangements, weights, rng)
-    n_sweeps = int(np.clip(round(_N_TRIALS / (_N_SAMPLES * lattice.n_sites)), 2, 10))
+    n_sweeps = int(np.clip(round(_N_TRIALS / (_N_SAMPLES * lattice.n_sites)), 2, 6))
 
     def sample_counts(own: Array) -> Array:
         start = sample.arrangements[rng.choice(len(weights), p=weights)]

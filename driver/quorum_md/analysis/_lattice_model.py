@@ -18,8 +18,8 @@ from ..observables.frames import neighbours_within
 
 _RANGE = 2.12  # in distances of nearest neighbours: five shells of bcc, four of fcc
 _SHELL_GAP = 0.04  # the least distance between two shells, in the same unit
-_N_SWAPS = 60_000  # trial swaps to which the energies are fitted
-_NEWTON_STEPS = 10
+_N_SWAPS = 20_000  # trial swaps to which the energies are fitted
+_NEWTON_STEPS = 8
 
 
 class _Bonds(ctypes.Structure):
@@ -44,7 +44,7 @@ class Lattice:
         lengths_A = np.linalg.norm(vectors_A, axis=1)
         nearest_A = np.sort(lengths_A)[2 * self.n_sites]  # an atom has four neighbours or more
         kept = np.flatnonzero((lengths_A < _RANGE * nearest_A) & (i != j))
-        kept = kept[np.argsort(i[kept], kind="stable")]
+        kept = kept[np.lexsort((j[kept], i[kept]))]
         ordered_A = np.sort(lengths_A[kept])
         ends_A = ordered_A[:-1][np.diff(ordered_A) > _SHELL_GAP * nearest_A]
         shell = np.searchsorted(ends_A, lengths_A[kept])
