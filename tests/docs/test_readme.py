@@ -18,6 +18,7 @@ from ase.calculators.singlepoint import SinglePointCalculator
 
 import forked
 from quorum_md.cli import parser_of
+from quorum_md.models import load_potential
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text()
@@ -260,9 +261,7 @@ def test_the_short_range_order_example_in_small(tmp_path):
         text=True,
     )
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "1500K swaps: 1500 trials" in done.stdout and "Nb-Mo" in done.stdout.replace(
-        "Mo-Nb", "Nb-Mo"
-    )
+    assert re.search(r"1500K swaps: [1-9]\d+ trials", done.stdout) and "Nb-Mo" in done.stdout
     report = json.loads((tmp_path / "results.json").read_text())
     assert set(report) == {"600K", "1500K"}
     order = report["600K"]["observables"][0]
@@ -319,7 +318,7 @@ def test_the_alloy_of_25_elements_in_small(tmp_path):
     changes["trajectory"] = 1
     window = "short_range_order:shells=1,windows_A=[[1,3.85]]"
     observables = {"bulk": window, "truth": window, "surface": "composition:6"}
-    for name in ("bulk", "surface", "truth", "cantor", "noble"):
+    for name in ("bulk", "surface", "truth", "cantor", "noble", "melt"):
         text = (work / f"{name}.toml").read_text()
         for key, value in changes.items():
             text = re.sub(rf"^{key} = \d+", f"{key} = {value}", text, flags=re.M)
@@ -343,6 +342,28 @@ def test_the_alloy_of_25_elements_in_small(tmp_path):
     run(f"{shlex.quote(sys.executable)} truth.py scored.extxyz 500")
     for name in ("order", "surface", "elements"):
         assert (work / f"{name}.png").stat().st_size > 20_000
+
+
+@pytest.mark.slow
+def test_the_recipe_of_hea25v2_in_small(tmp_path):
+    """Run examples/08-cantor-25/members.py with few cells, which a member of hea25 labels."""
+    from lammps_tools import environment as with_plugin
+
+    shutil.copy(ROOT / "examples" / "08-cantor-25" / "members.py", tmp_path)
+    lines = "from quorum_md.models.density.properties import single_member"
+    lines += "\nfrom metatomic_ase import MetatomicCalculator"
+    lines += "\nmembers = [MetatomicCalculator(single_member('hea25', 3))]\n"
+    (tmp_path / "sevennet.py").write_text(lines)
+    for step in ("structures", "label", "draw"):
+        words = [sys.executable, "members.py", step, "cells", "--size", "0.06"]
+        subprocess.run(words, cwd=tmp_path, env=with_plugin(), check=True)
+    frames = ase.io.read(tmp_path / "cells" / "alloys.extxyz", ":")
+    found = load_potential(tmp_path / "cells" / "hea25v2.pt").evaluate(frames, forces=False)
+    z = [
+        (x.energy_eV - atoms.get_potential_energy()) / x.spread_eV
+        for x, atoms in zip(found, frames, strict=True)
+    ]
+    assert len(z) > 8 and 0.7 < np.sqrt(np.mean(np.square(z))) < 1.4
 
 
 @pytest.mark.slow

@@ -7,6 +7,7 @@ from ase.calculators.emt import EMT
 
 from density_models import random_potential, with_remainders, write_model
 from quorum_md import load_potential
+from quorum_md.averages._linear_members import are_linear
 from quorum_md.cli import main
 from quorum_md.models import Calibrated
 from quorum_md.models._weight_layout import with_changed_weights
@@ -149,6 +150,15 @@ def test_nbmotaw3_has_the_mean_of_nbmotaw2_also_without_torch():
     assert new.forces_eV_A == pytest.approx(old.forces_eV_A, abs=1e-5)
     exact = gaps_eV(load_potential("nbmotaw3", dtype="float64"), atoms)
     assert gaps_eV(alone, atoms) == pytest.approx(exact, abs=5e-4) and file.stat().st_size < 1e7
+
+
+def test_hea25v2_has_the_mean_of_hea25_and_linear_members():
+    cells = [alloy(3, [24, 27, 45, 74, 78], ("bcc", a_A)) for a_A in np.linspace(3.0, 3.2, 6)]
+    new, old = (load_potential(name).evaluate(cells) for name in ("hea25v2", "hea25"))
+    assert new[0].energy_eV == pytest.approx(old[0].energy_eV, abs=1e-4)
+    assert new[0].forces_eV_A == pytest.approx(old[0].forces_eV_A, abs=1e-5)
+    members_eV = [np.array([x.member_energies_eV for x in own]) for own in (new, old)]
+    assert [*map(are_linear, members_eV)] == [True, False]
 
 
 @pytest.mark.filterwarnings("ignore:.*zeros of energy", "ignore:.*single model")

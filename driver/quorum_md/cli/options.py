@@ -37,7 +37,7 @@ Add = Callable[..., Any]  # add_argument of a parser, or of a group of options
 
 # help of every argument that names a model
 MODEL = (
-    "nbmotaw3, hea25, water, a metatomic file (.pt), a MACE file (.model), a Python file that "
+    "nbmotaw3, hea25v2, water, a metatomic file (.pt), a MACE file (.model), a Python file that "
     "defines `members` (ASE calculators or model files), or several of these in quotes"
 )
 _CODE = "compiled code that the model needs; like the model, it runs with your permissions"
