@@ -42,10 +42,10 @@ def simulate(work, kelvin, cells, steps):
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument(
-        "--temperatures", type=float, nargs="+", default=[300, 600, 900, 1200, 1500], help="K"
+        "--temperatures", type=float, nargs="+", default=[300, 600, 750, 900, 1200, 1500], help="K"
     )
     parser.add_argument("--cells", type=int, default=4, help="of two atoms along each edge")
-    parser.add_argument("--steps", type=int, default=40000, help="of 4 fs, after a quarter more")
+    parser.add_argument("--steps", type=int, default=20000, help="of 4 fs, after a quarter more")
     parser.add_argument("--at-once", type=int, default=os.cpu_count() or 1, help="temperatures")
     parser.add_argument("--output", type=Path, default=HERE)
     args = parser.parse_args()
@@ -61,7 +61,7 @@ def main():
     n_atoms = 2 * args.cells**3
     print(
         f"[2/3] LAMMPS: {len(args.temperatures)} temperatures × {n_atoms} atoms × "
-        f"{4e-3 * args.steps:g} ps and {3 * args.steps} swap trials, {args.at_once} at a time",
+        f"{4e-3 * args.steps:g} ps, {args.at_once} at a time",
         flush=True,
     )
     with ThreadPoolExecutor(args.at_once) as pool:
