@@ -37,7 +37,7 @@ for path, kelvin in zip(sys.argv[1::2], map(float, sys.argv[2::2]), strict=True)
         error = shifts[:-1].std(axis=0, ddof=1)
         z = np.abs(shifts[-1] / error)[1:]
         print(
-            f"{kelvin:5g}  {len(every):6d}  {model:7}{(z < 1).mean():25.0%}, {(z < 2).mean():4.0%}; "
-            f"{np.sqrt(np.mean(z**2)):4.2f}{result.reference_mean[0]:14.2f} ± {error[0]:.2f}, "
+            f"{kelvin:5g}  {len(every):6d}  {model:7}{(z < 1).mean():25.0%}, {(z < 2).mean():4.0%};"
+            f" {np.sqrt(np.mean(z**2)):4.2f}{result.reference_mean[0]:14.2f} ± {error[0]:.2f}, "
             f"{result.members[-1, 0]:.2f}"
         )

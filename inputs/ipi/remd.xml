@@ -27,6 +27,8 @@
        (several rounds in one attempt), stride="1000" (attempts between two writings of the
        statistics), filename="remd". Plain i-PI ignores this line -->
   <?quorum-remd scheme="neighbors"?>
+  <!-- in its first steps each state learns chains of swaps, and keeps them if they are faster -->
+  <?quorum-swaps learn="2000"?>
 
   <total_steps> 10000 </total_steps>
   <prng> <seed> 4711 </seed> </prng>

@@ -20,9 +20,10 @@
   </output>
 
   <!-- simulation.swaps: trials and acceptances by pair of elements, and the members' energies.
+       learn: first steps in which chains of swaps are learned; they are kept if they are faster.
        More options: energies="full" (evaluate the whole system in every trial), neighbors_A="3.0"
-       (swap only atoms that near), filename="swaps". Plain i-PI ignores this line -->
-  <?quorum-swaps stride="10"?>
+       (swap only atoms that near; without learn), filename="swaps". Plain i-PI ignores this line -->
+  <?quorum-swaps stride="10" learn="2000"?>
 
   <total_steps> 10000 </total_steps>
   <prng> <seed> 4711 </seed> </prng>
