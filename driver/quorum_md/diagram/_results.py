@@ -44,6 +44,11 @@ class Transition(PlainResult):
         is_t0: a phase is an alloy of one composition. Then this is T₀, at which both have the same
             G; in equilibrium their compositions differ, and the transition spans a range.
         of_model: the same transition before a correction to DFT, with its model error; else None.
+        reaction: the name of an invariant reaction. It equals `kind`, but tells "three phases"
+            apart: "eutectoid", "monotectoid", "peritectoid", "syntectic" or "metatectic".
+        reactants, products: the places in `phases` of those that vanish and that form on cooling;
+            empty for a critical point and without a composition axis.
+        is_extrapolated: it is found only if a phase is extrapolated beyond its sampled states.
     """
 
     kind: str
@@ -63,6 +68,20 @@ class Transition(PlainResult):
     error_budget: Mapping[str, float] = field(default_factory=dict)
     of_model: Transition | None = None
     _composition_responses: tuple[LinearCombination, ...] = ()
+    reaction: str = "transition"
+    reactants: tuple[int, ...] = ()
+    products: tuple[int, ...] = ()
+    is_extrapolated: bool = False
+
+    @property
+    def equation(self) -> str:
+        """The reaction on cooling, such as "melt + fcc → bcc"; "" if it has no `reactants`."""
+        return self._format_equation(self.phases)
+
+    def _format_equation(self, labels: Sequence[str]) -> str:
+        """Return the `equation` with a label for each of the `phases`."""
+        sides = (" + ".join(labels[k] for k in side) for side in (self.reactants, self.products))
+        return " → ".join(sides) if self.reactants else ""
 
     @property
     def slope_K_GPa(self) -> float:
@@ -95,6 +114,7 @@ class Transition(PlainResult):
     def numbers(self) -> dict[str, Any]:
         keys = "kind phases temperature_K pressure_GPa fractions entropy_k volume_A3 slope_K_GPa"
         keys += " size_error timestep_error n_crossing is_stable is_t0 error_budget"
+        keys += " reaction equation reactants products is_extrapolated"
         compositions = {"compositions": [result.numbers() for result in self.compositions]}
         return super().numbers() | {key: getattr(self, key) for key in keys.split()} | compositions
 

@@ -25,21 +25,39 @@ from .transitions import make_transition
 
 _MOST_IMBALANCE = 0.01  # of the range: a change farther from its root is the end of a phase's range
 _NARROW = 0.01  # width in x of a field that has just appeared
+# Reactions of three phases, by whether the middle one decomposes on cooling, whether it is a melt,
+# and the number of melts among the outer ones
+_REACTIONS = {
+    (True, True, 0): "eutectic",
+    (True, True, 1): "monotectic",
+    (True, False, 0): "eutectoid",
+    (True, False, 1): "metatectic",
+    (False, False, 0): "peritectoid",
+    (False, False, 1): "peritectic",
+    (False, False, 2): "syntectic",
+}
+_OWN_KINDS = ("eutectic", "monotectic", "peritectic")  # the others have the kind "three phases"
 
 
 class _Reaction(NamedTuple):
     """A change of the stable phases, at which a sum of their free energies vanishes."""
 
-    kind: str
+    name: str
     temperature_K: float
     numbers: tuple[int, ...]  # of the phases
     fractions: tuple[float, ...]
     gap: LinearCombination
+    reactants: tuple[int, ...] = ()  # see `Transition`
+    products: tuple[int, ...] = ()
+
+    @property
+    def kind(self) -> str:
+        return self.name if len(self.numbers) < 3 or self.name in _OWN_KINDS else "three phases"
 
     @property
     def key(self) -> tuple[Any, ...]:
         """What the same reaction has in the diagram of another potential."""
-        return self.kind, self.numbers, self.fractions[0] if self.kind == "transition" else None
+        return self.name, self.numbers, self.fractions[0] if self.name == "transition" else None
 
 
 class Binary:
@@ -125,7 +143,7 @@ class Binary:
         member_reactions = [self._find_reactions(hulls) for hulls in self._member_hulls]
         points = []
         for reaction in self._find_reactions(self.hulls):
-            kind, kelvin, numbers, fractions, gap = reaction
+            _, kelvin, numbers, fractions, gap, reactants, products = reaction
             step_K = -gap.value[0] / gap.slope(TEMPERATURE)[0]
             ends = zip(numbers, fractions, strict=True)
             is_open = any(self.hulls.is_open(kelvin, *end) for end in ends)
@@ -144,7 +162,10 @@ class Binary:
                 TEMPERATURE,
                 self.origin,
                 state[TEMPERATURE] + np.array(shifts_K),
-                kind=kind,
+                kind=reaction.kind,
+                reaction=reaction.name,
+                reactants=reactants,
+                products=products,
                 phases=tuple(self.phases[k].name for k in numbers),
                 fractions=fractions,
                 is_stable=True,
@@ -196,7 +217,7 @@ class Binary:
         """Return the reaction of one phase into another of the same composition."""
         first, second = (self.phases[k] for k in pair)
         gap = LinearCombination.between(first, second, [kelvin, self.hulls.pressure_GPa, x])
-        return None if first is second else _Reaction(kind, kelvin, pair, (x, x), gap)
+        return None if first is second else _Reaction(kind, kelvin, pair, (x, x), gap, (1,), (0,))
 
     def _react_three(self, kelvin: float, row: list[Field], is_above: bool) -> _Reaction:
         """Return the reaction of three phases, whose middle one is stable above it or below."""
@@ -209,9 +230,12 @@ class Binary:
             for k, state, weight in zip(numbers, states, (share - 1, 1, -share), strict=True)
         )
         left, middle, right = (self.phases[k].is_melt for k in numbers)
-        kinds = {(True, 0): "eutectic", (True, 1): "monotectic", (False, 1): "peritectic"}
-        kind = kinds.get((middle, left + right)) if middle == is_above else None
-        return _Reaction(kind or "three phases", kelvin, numbers, fractions, gap)
+        name = _REACTIONS.get((is_above, middle, left + right), "three phases")
+        if name == "eutectoid" and numbers[1] in numbers[::2]:
+            name = "monotectoid"
+        outer = (2, 0) if right and not left else (0, 2)  # a melt is named first
+        sides = ((1,), outer) if is_above else (outer, (1,))
+        return _Reaction(name, kelvin, numbers, fractions, gap, *sides)
 
 
 def _judge_hidden_gaps(points: list[Transition]) -> list[Transition]:
