@@ -3,6 +3,7 @@
 All that follows the blocks is the product's: planning, files, fits, transitions and reports.
 """
 
+from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -11,6 +12,7 @@ from scipy.special import xlogy
 
 from quorum_md.phases import _workflow, analyse, run
 from quorum_md.phases._fit.reference import of_fluid_eV, of_springs_eV
+from quorum_md.phases._runs.store import Store
 from quorum_md.phases._runs.swaps import KAPPA_KT
 from quorum_md.units import BOLTZMANN_EV_K as K
 from quorum_md.units import EV_A3_GPA
@@ -126,6 +128,19 @@ def use(monkeypatch, models):
     monkeypatch.setattr(_workflow, "anchor_start", lambda *_: None)
     monkeypatch.setattr(_workflow, "checked_facts", lambda _: facts)
     monkeypatch.setattr("os.fsync", lambda _: None)
+
+
+def use_in_memory(monkeypatch, models):
+    """As `use`, but the blocks are not written: their files take a third of the time."""
+    use(monkeypatch, models)
+    kept = defaultdict(dict)
+
+    def write(store, kind, state, number, block):
+        kept[store.path, kind, state][number] = block
+
+    monkeypatch.setattr(Store, "write", write)
+    monkeypatch.setattr(Store, "blocks", lambda x, *job: [*kept[x.path, *job].values()])
+    monkeypatch.setattr(Store, "next_number", lambda x, *job: len(kept[x.path, *job]))
 
 
 def as_groups(monkeypatch, n_groups):

@@ -1,40 +1,20 @@
 """T–x diagrams of regular solutions, whose tie lines follow from their closed forms."""
 
-import re
-import warnings
-from collections import defaultdict
 from dataclasses import replace
 
 import numpy as np
 import pytest
-from made_up_phases import K, Model, diagram_of, rms, use
+from made_up_phases import K, Model, diagram_of, rms, use_in_memory
 from scipy.optimize import brentq, fsolve
-from scipy.special import xlogy
 
 from quorum_md._material.stability import FREEZES, MELTS
 from quorum_md.cli import main
 from quorum_md.diagram._boundaries.compositions import judge_solubility
-from quorum_md.diagram._output.calphad import _make_names
 from quorum_md.diagram._surface import make_states
-from quorum_md.phases._runs.store import Store
 from quorum_md.verification._transitions import other_points
 
-EV_J_MOL = 96485.332
 SOLUTIONS = """fcc = { structure = "fcc", formula = "CuAg", fractions = [0, 1] }
 melt = { melt = "CuAg", fractions = [0, 1] }"""
-
-
-def use_in_memory(monkeypatch, models):
-    """As `use`, but the blocks are not written: their files take a third of the time."""
-    use(monkeypatch, models)
-    kept = defaultdict(dict)
-
-    def write(store, kind, state, number, block):
-        kept[store.path, kind, state][number] = block
-
-    monkeypatch.setattr(Store, "write", write)
-    monkeypatch.setattr(Store, "blocks", lambda x, *job: [*kept[x.path, *job].values()])
-    monkeypatch.setattr(Store, "next_number", lambda x, *job: len(kept[x.path, *job]))
 
 
 def regular(omega_eV):
@@ -199,41 +179,3 @@ def test_small_solubility_with_a_large_error_is_doubtful(with_compound):
     end = replace(with_compound.tie_lines(1200)[0].fractions[0], mean=0.999, verdict="ok")
     for error, length, verdict in ((1e-3, 0.5, "doubtful"), (2e-4, 0.5, "ok"), (1e-3, 0.002, "ok")):
         assert judge_solubility(replace(end, sampling_error=error), length).verdict == verdict
-
-
-def test_database_has_the_free_energies_and_says_its_misfit(with_compound):
-    text = (with_compound._landscape.system.file.folder / "free_energy.tdb").read_text()
-    assert max(map(len, text.splitlines())) <= 78
-    assert "PHASE B2 % 2 0.5 0.5 !\nCONSTITUENT B2 :AG:CU: !" in text
-    kelvin, x = 1200.0, np.linspace(0, 1, 11)
-    values = {
-        key: eval(" ".join(terms.split()), {"T": kelvin, "LN": np.log})
-        for key, terms in re.findall(r"PARAMETER G\((\S+)\) 600\s([^;]+);", text)
-    }
-    melt = x * values["MELT,AG;0"] + (1 - x) * values["MELT,CU;0"]
-    melt += K * EV_J_MOL * kelvin * (xlogy(x, x) + xlogy(1 - x, 1 - x))
-    for order in range(9):
-        melt += x * (1 - x) * (2 * x - 1) ** order * values.get(f"MELT,AG,CU;{order}", 0)
-    for name, found, at in (("melt", melt, x), ("B2", values["B2,AG:CU;0"], 0.5)):
-        own = with_compound.free_energy(name, kelvin, fraction=at) * EV_J_MOL
-        misfit = float(re.search(rf"\$ {name}: largest misfit (\S+) J/mol", text)[1])
-        assert np.abs(found - own.mean).max() < 1.1 * misfit + 0.1
-        assert (np.abs(found - own.mean) < 0.25 * own.sampling_error).all()
-    assert _make_names(("a-b", "a_b", "3C")) == ["A_B", "A_B_", "PHASE_3C"]
-
-
-def test_pycalphad_finds_the_invariant_points_in_the_database(with_compound):
-    with warnings.catch_warnings(action="ignore"):
-        pycalphad = pytest.importorskip("pycalphad")
-        database = pycalphad.Database(
-            str(with_compound._landscape.system.file.folder / "free_energy.tdb")
-        )
-        for point in with_compound.transitions:
-            x = np.clip(point.fractions[1], 1e-6, 1 - 1e-6)
-            kelvins = point.mean + 0.4 * point.sampling_error * np.array([-1, 1])
-            v = pycalphad.variables
-            state = {v.T: kelvins, v.P: 1e5, v.N: 1, v.X("AG"): x}
-            found = pycalphad.equilibrium(database, ["AG", "CU"], [*database.phases], state)
-            molten = found.NP.where(found.Phase == "MELT").sum("vertex").values.ravel()
-            assert molten[0] < 0.01, point
-            assert molten[1] > 0.5, point

@@ -8,6 +8,14 @@
 """
 
 from ._diagram import Diagram
-from ._results import MeltingRange, TieLine, Transition, TriplePoint
+from ._results import MeltingRange, MetastablePhase, TieLine, Transition, TriplePoint, UnknownField
 
-__all__ = ["Diagram", "MeltingRange", "TieLine", "Transition", "TriplePoint"]
+__all__ = [
+    "Diagram",
+    "MeltingRange",
+    "MetastablePhase",
+    "TieLine",
+    "Transition",
+    "TriplePoint",
+    "UnknownField",
+]

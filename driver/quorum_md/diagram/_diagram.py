@@ -18,7 +18,7 @@ from ._output.figure import draw_diagram, fill_figure, make_figure
 from ._output.files import CsvFile, TdbFile, format_csv
 from ._output.selection import collect_numbers
 from ._output.text import format_diagram
-from ._results import MeltingRange, TieLine, Transition, TriplePoint
+from ._results import MeltingRange, MetastablePhase, TieLine, Transition, TriplePoint, UnknownField
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -78,6 +78,16 @@ class Diagram:
         The list is empty without `melting_range = true` in [goal], and after `without`.
         """
         return self._equilibria.melting_ranges
+
+    @property
+    def metastable_phases(self) -> list[MetastablePhase]:
+        """The phases that are stable nowhere in a T–x diagram, and their distance from the hull."""
+        return self._equilibria.metastable_phases
+
+    @property
+    def unknown_fields(self) -> list[UnknownField]:
+        """The parts of a T–x diagram whose stable phases are not known, each with a remedy."""
+        return self._equilibria.unknown_fields
 
     @property
     def notes(self) -> list[str]:

@@ -23,7 +23,7 @@ from ._correction import Correction
 from ._domain import Domain
 from ._free_energy import FreeEnergy
 from ._reference import ReferenceCorrection
-from ._results import MeltingRange, TieLine, Transition, TriplePoint
+from ._results import MeltingRange, MetastablePhase, TieLine, Transition, TriplePoint, UnknownField
 from ._surface import TEMPERATURE, make_states
 from ._vacancy import VacancyEnergy
 
@@ -157,6 +157,27 @@ class Equilibria:
     def melting_ranges(self) -> list[MeltingRange]:
         """See `Diagram.melting_ranges`."""
         return [*self._data.melting_ranges]
+
+    @cached_property
+    def metastable_phases(self) -> list[MetastablePhase]:
+        """See `Diagram.metastable_phases`."""
+        return self.binary.find_metastable_phases() if self.binary else []
+
+    @cached_property
+    def unknown_fields(self) -> list[UnknownField]:
+        """See `Diagram.unknown_fields`."""
+        return self.binary.extrapolation.find_unknown_fields() if self.binary else []
+
+    @property
+    def range_notes(self) -> list[str]:
+        """Sentences on the ends of the temperatures at which a T–x diagram cuts off the melting."""
+        cut = self.binary.find_cut_ends() if self.binary else {}
+        return [
+            f"{name} is still stable at {self.domain.temperatures_K[end]:g} K, so that invariant "
+            f"points may lie {('below', 'above')[end]} the range; a wider temperatures_K in the "
+            "same folder keeps what has run"
+            for end, name in cut.items()
+        ]
 
     def tie_lines(self, temperature_K: float) -> list[TieLine]:
         """Return the pairs of phases of a T–x diagram that are in equilibrium at a temperature."""

@@ -173,6 +173,48 @@ class TieLine:
 
 
 @dataclass(frozen=True)
+class MetastablePhase:
+    """A phase that is stable nowhere in a T–x diagram.
+
+    Attributes:
+        phase: its name.
+        temperature_K, fraction: the sampled state at which it is nearest to the convex hull.
+        distance: its G above the hull there, in eV per atom; doubtful within two standard errors.
+    """
+
+    phase: str
+    temperature_K: float
+    fraction: float
+    distance: PlainResult
+    _response: LinearCombination = field(repr=False)
+
+    def numbers(self) -> dict[str, Any]:
+        """The phase for JSON."""
+        state = {"temperature_K": self.temperature_K, "fraction": self.fraction}
+        return {"phase": self.phase, **state, "distance": self.distance.numbers()}
+
+
+@dataclass(frozen=True)
+class UnknownField:
+    """A connected part of a T–x diagram whose stable phases are not known. Figures show it grey.
+
+    Attributes:
+        temperatures_K, fractions: its least and largest T and x.
+        phases: names of those that would be stable there, beyond their sampled states.
+        sentence: says this, with a remedy.
+    """
+
+    temperatures_K: tuple[float, float]
+    fractions: tuple[float, float]
+    phases: tuple[str, ...]
+    sentence: str
+
+    def numbers(self) -> dict[str, Any]:
+        """The field for JSON."""
+        return dict(vars(self))
+
+
+@dataclass(frozen=True)
 class MeltingRange:
     """The temperatures between which an alloy is partly molten, and how its elements divide.
 

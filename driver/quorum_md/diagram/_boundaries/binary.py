@@ -7,57 +7,30 @@ import itertools
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 
 from ..._reasons import Kind, Reason, doubted
 from ...arrays import Array
 from ...averages._origin import Origin
-from .._combination import LinearCombination
 from .._domain import Domain
 from .._free_energy import FreeEnergy
-from .._results import TieLine, Transition
-from .._surface import FRACTION, TEMPERATURE, Stencil, make_states
-from .compositions import FRACTION_STEP, SMALLER_ERROR, judge_solubility, make_end_response
-from .hull import Change, Field, Hulls
+from .._results import MetastablePhase, TieLine, Transition
+from .._surface import FRACTION, TEMPERATURE, make_states
+from .compositions import SMALLER_ERROR, judge_solubility, make_end_response
+from .extrapolation import Extrapolation, measure_height
+from .hull import Field, Hulls
+from .reactions import find_reactions
 from .transitions import make_transition
 
 _MOST_IMBALANCE = 0.01  # of the range: a change farther from its root is the end of a phase's range
-_NARROW = 0.01  # width in x of a field that has just appeared
-# Reactions of three phases, by whether the middle one decomposes on cooling, whether it is a melt,
-# and the number of melts among the outer ones
-_REACTIONS = {
-    (True, True, 0): "eutectic",
-    (True, True, 1): "monotectic",
-    (True, False, 0): "eutectoid",
-    (True, False, 1): "metatectic",
-    (False, False, 0): "peritectoid",
-    (False, False, 1): "peritectic",
-    (False, False, 2): "syntectic",
-}
-_OWN_KINDS = ("eutectic", "monotectic", "peritectic")  # the others have the kind "three phases"
-
-
-class _Reaction(NamedTuple):
-    """A change of the stable phases, at which a sum of their free energies vanishes."""
-
-    name: str
-    temperature_K: float
-    numbers: tuple[int, ...]  # of the phases
-    fractions: tuple[float, ...]
-    gap: LinearCombination
-    reactants: tuple[int, ...] = ()  # see `Transition`
-    products: tuple[int, ...] = ()
-
-    @property
-    def kind(self) -> str:
-        return self.name if len(self.numbers) < 3 or self.name in _OWN_KINDS else "three phases"
-
-    @property
-    def key(self) -> tuple[Any, ...]:
-        """What the same reaction has in the diagram of another potential."""
-        return self.name, self.numbers, self.fractions[0] if self.name == "transition" else None
+_SAME = 1e-3  # of the range: the same point on two hulls
+_REMOVED = Reason(
+    Kind.EXTRAPOLATED,
+    "the diagram lacks this point if its phases are extrapolated beyond their sampled states",
+    "see the advice on the unknown field around it",
+)
 
 
 class Binary:
@@ -75,18 +48,40 @@ class Binary:
         self._is_rough = is_rough
 
     @cached_property
+    def extrapolation(self) -> Extrapolation:
+        """The phases beyond their sampled states."""
+        return Extrapolation(self.hulls)
+
+    @property
+    def extrapolated(self) -> Hulls:
+        """The hulls with extrapolated phases; `hulls` itself if these change nothing."""
+        return self.extrapolation.hulls
+
+    @property
+    def span(self) -> tuple[float, float]:
+        """The least and the largest x of any phase."""
+        return self.extrapolation.span
+
+    def mark_unknown(self, kelvins: Array, fractions: Array) -> Any:
+        """Return True (temperatures, fractions) where the stable phases are not known."""
+        return self.extrapolation.mark_unknown(kelvins, fractions)
+
+    @cached_property
     def _member_hulls(self) -> list[Hulls]:
         return self.make_member_hulls(is_centred=False)
 
     def make_member_hulls(self, is_centred: bool) -> list[Hulls]:
         """Return the hulls of each member; if `is_centred`, without the shift that all share."""
-        shifts = [phase.shifts for phase in self.phases if phase.shifts is not None]
+        return self._shift_to_members(self.hulls, is_centred)
+
+    def _shift_to_members(self, hulls: Hulls, is_centred: bool) -> list[Hulls]:
+        shifts = [phase.shifts for phase in hulls.phases if phase.shifts is not None]
         if not shifts or self._is_rough:
             return []
-        tables = self.hulls.tabulate(shifts)
+        tables = hulls.tabulate(shifts)
         if is_centred:
             tables = [table - table.mean(axis=-1, keepdims=True) for table in tables]
-        return [self.hulls.shift([x[..., k] for x in tables]) for k in range(tables[0].shape[-1])]
+        return [hulls.shift([x[..., k] for x in tables]) for k in range(tables[0].shape[-1])]
 
     def make_rough(self) -> Binary:
         """Return the same diagram for planning, which is quick as it needs no hulls of members."""
@@ -127,6 +122,7 @@ class Binary:
         members = np.reshape([_find_nearest_ends(x, left, right) for x in member_fields], (-1, 2))
         has_all_members = len(members) and np.isfinite(members).all()
         responses = tuple(make_end_response(phases, states, side) for side in (0, 1))
+        rivals = self._judge_rivals((left.phase, right.phase), states)
         ends = []
         for side, response in enumerate(responses):
             end = response.make_result(
@@ -135,19 +131,43 @@ class Binary:
                 members[:, side] if has_all_members else None,
                 is_judged=not self._is_rough,
             )
-            ends.append(judge_solubility(end, right.low - left.high))
+            ends.append(judge_solubility(doubted(end, *rivals), right.low - left.high))
         return TieLine(kelvin, (phases[0].name, phases[1].name), (ends[0], ends[1]), responses)
 
+    def _judge_rivals(self, numbers: Sequence[int], states: Array) -> list[Reason]:
+        """Return a reason for each phase that may replace an equilibrium with these two ends."""
+        threats = () if self._is_rough else self.extrapolation.find_threats(numbers, states)
+        return [threat.reason for threat in threats]
+
     def find_invariant_points(self) -> list[Transition]:
-        """Return these and the transitions of the pure elements, with rising temperature."""
-        member_reactions = [self._find_reactions(hulls) for hulls in self._member_hulls]
+        """Return these and the transitions of the pure elements, with rising temperature.
+
+        Those that need an extrapolated phase are among them, as are those that it would remove.
+        """
+        points = self._find_points(self.hulls, self._member_hulls)
+        if (hulls := self.extrapolated) is not self.hulls:
+            others = self._find_points(hulls, self._shift_to_members(hulls, is_centred=False))
+            extra = [x for x in others if not self._is_among(x, points)]
+            points = [x if self._is_among(x, others) else doubted(x, _REMOVED) for x in points]
+            points = sorted([*points, *extra], key=lambda point: point.mean)
+        return _judge_hidden_gaps(points)
+
+    def _is_among(self, point: Transition, others: Sequence[Transition]) -> bool:
+        return any(
+            (other.reaction, other.phases) == (point.reaction, point.phases)
+            and abs(other.mean - point.mean) < _SAME * np.ptp(self.hulls.kelvins)
+            and np.allclose(other.fractions, point.fractions, atol=0.02)
+            for other in others
+        )
+
+    def _find_points(self, hulls: Hulls, member_hulls: Sequence[Hulls]) -> list[Transition]:
+        member_reactions = [*map(find_reactions, member_hulls)]
         points = []
-        for reaction in self._find_reactions(self.hulls):
+        for reaction in find_reactions(hulls):
             _, kelvin, numbers, fractions, gap, reactants, products = reaction
             step_K = -gap.value[0] / gap.slope(TEMPERATURE)[0]
-            ends = zip(numbers, fractions, strict=True)
-            is_open = any(self.hulls.is_open(kelvin, *end) for end in ends)
-            if is_open or not abs(step_K) < _MOST_IMBALANCE * np.ptp(self.hulls.kelvins):
+            is_open = any(map(hulls.is_open, itertools.repeat(kelvin), numbers, fractions))
+            if is_open or not abs(step_K) < _MOST_IMBALANCE * np.ptp(hulls.kelvins):
                 continue
             shifts_K = []
             for others in member_reactions:
@@ -155,13 +175,14 @@ class Binary:
                 shifts_K.append(min(distances_K, key=abs, default=np.nan))
             if not shifts_K and len(gap.sum_members()[0]):
                 shifts_K = [np.nan]
-            state = make_states(kelvin + step_K, self.hulls.pressure_GPa, fractions[0])
+            states = make_states(kelvin + step_K, hulls.pressure_GPa, fractions)
+            are_known = (self.phases[k].is_known(x) for k, x in zip(numbers, states, strict=True))
             point = make_transition(
                 gap,
-                state,
+                states[0],
                 TEMPERATURE,
                 self.origin,
-                state[TEMPERATURE] + np.array(shifts_K),
+                kelvin + step_K + np.array(shifts_K),
                 kind=reaction.kind,
                 reaction=reaction.name,
                 reactants=reactants,
@@ -169,73 +190,44 @@ class Binary:
                 phases=tuple(self.phases[k].name for k in numbers),
                 fractions=fractions,
                 is_stable=True,
+                is_extrapolated=hulls is not self.hulls and not all(are_known),
             )
-            points.append(point)
-        return _judge_hidden_gaps(points)
+            ends = numbers[0], numbers[-1]
+            rivals = [] if point.is_extrapolated else self._judge_rivals(ends, states[[0, -1]])
+            points.append(doubted(point, *rivals))
+        return points
 
-    def _find_reactions(self, hulls: Hulls) -> list[_Reaction]:
-        return [*filter(None, map(self._classify, hulls.find_changes()))]
+    def find_metastable_phases(self) -> list[MetastablePhase]:
+        """Return the phases that are stable nowhere, each where it is nearest to the hull."""
+        found = []
+        for number in self.extrapolation.stable_nowhere:
+            phase = self.phases[number]
+            state = self.extrapolation.find_nearest_state(number)
+            kelvin, pressure_GPa, x = state.tolist()
+            fields = self.hulls.find_fields(kelvin)
+            left = [field for field in fields if field.low <= x + 1e-9][-1]
+            right = next(field for field in fields if field.high >= x - 1e-9)
+            numbers = left.phase, right.phase
+            states = make_states(kelvin, pressure_GPa, [min(left.high, x), max(right.low, x)])
+            height = measure_height(phase, state[None], [self.phases[k] for k in numbers], states)
+            origin = replace(self.origin, name=f"{phase.name} above the hull", unit="eV")
+            distance = height.make_result(origin, height.value[0], is_judged=not self._is_rough)
+            distance = doubted(distance, *self._judge_rivals(numbers, states))
+            found.append(MetastablePhase(phase.name, kelvin, x, distance, height))
+        return found
 
-    def _classify(self, change: Change) -> _Reaction | None:
-        """Return the reaction behind a change of the stable phases, if there is one."""
-        kelvin = change.temperature_K
-        start, end = change.ends
-        below, above = (row[start : len(row) - end] for row in (change.below, change.above))
-        is_above = len(above) > len(below)  # the new fields are those above the temperature
-        longer = change.above if is_above else change.below
-        shorter = change.below if is_above else change.above
-        n_new = len(longer) - len(shorter)
-        if n_new == 0 and len(below) == 1 and below[0].low == below[0].high:
-            pair = below[0].phase, above[0].phase
-            return self._react_two("transition", kelvin, pair, below[0].low)
-        if not shorter or len(above if is_above else below) != n_new:
-            return None
-        inner = longer[start]
-        is_narrow = inner.high - inner.low < _NARROW
-        if n_new == 2 or (start in (0, len(longer) - 1) and is_narrow):
-            edge = inner.high if start else inner.low
-            x = 0.5 * (inner.low + inner.high) if n_new == 2 else edge
-            outer = min(shorter, key=lambda field: max(field.low - x, x - field.high))
-            pair = (outer.phase, inner.phase) if is_above else (inner.phase, outer.phase)
-            return self._react_two("transition" if x in (0, 1) else "congruent", kelvin, pair, x)
-        if n_new != 1:
-            return None
-        if is_narrow and 0 < start < len(longer) - 1:
-            return self._react_three(kelvin, longer[start - 1 : start + 2], is_above)
-        left = longer[start - 1]
-        if not start or left.phase != inner.phase:
-            return None
-        x = 0.5 * (left.high + inner.low)
-        energy = LinearCombination.at(self.phases[left.phase], [kelvin, self.hulls.pressure_GPa, x])
-        slope = energy.differentiate(FRACTION, FRACTION_STEP)
-        curvature = slope.differentiate(FRACTION, FRACTION_STEP)
-        return _Reaction("critical", kelvin, (left.phase,), (x,), curvature)
+    def find_cut_ends(self) -> dict[int, str]:
+        """Return the name of a phase for each end of the temperatures that cuts off the melting.
 
-    def _react_two(
-        self, kind: str, kelvin: float, pair: tuple[int, int], x: float
-    ) -> _Reaction | None:
-        """Return the reaction of one phase into another of the same composition."""
-        first, second = (self.phases[k] for k in pair)
-        gap = LinearCombination.between(first, second, [kelvin, self.hulls.pressure_GPa, x])
-        return None if first is second else _Reaction(kind, kelvin, pair, (x, x), gap, (1,), (0,))
-
-    def _react_three(self, kelvin: float, row: list[Field], is_above: bool) -> _Reaction:
-        """Return the reaction of three phases, whose middle one is stable above it or below."""
-        numbers = tuple(field.phase for field in row)
-        fractions = row[0].high, 0.5 * (row[1].low + row[1].high), row[2].low
-        share = (fractions[1] - fractions[0]) / (fractions[2] - fractions[0])
-        states = make_states(kelvin, self.hulls.pressure_GPa, fractions)
-        gap = LinearCombination(
-            (self.phases[k], Stencil.at(state).times(weight))
-            for k, state, weight in zip(numbers, states, (share - 1, 1, -share), strict=True)
-        )
-        left, middle, right = (self.phases[k].is_melt for k in numbers)
-        name = _REACTIONS.get((is_above, middle, left + right), "three phases")
-        if name == "eutectoid" and numbers[1] in numbers[::2]:
-            name = "monotectoid"
-        outer = (2, 0) if right and not left else (0, 2)  # a melt is named first
-        sides = ((1,), outer) if is_above else (outer, (1,))
-        return _Reaction(name, kelvin, numbers, fractions, gap, *sides)
+        That is a melt which is stable at the lowest (0), or a crystal at the highest one (1).
+        """
+        cut = {}
+        for end in (0, 1) if len({phase.is_melt for phase in self.phases}) > 1 else ():
+            fields = self.extrapolated.rows[-end]
+            names = (x.name for field in fields if (x := self.phases[field.phase]).is_melt != end)
+            if name := next(names, ""):
+                cut[end] = name
+        return cut
 
 
 def _judge_hidden_gaps(points: list[Transition]) -> list[Transition]:

@@ -18,6 +18,8 @@ from .._free_energy import FreeEnergy
 from .._reference import INTERPOLATION, REFIT, SMALL_CELLS, ReferenceCorrection, judge_latent_part
 from .._results import TieLine, Transition, TriplePoint
 from .._surface import PRESSURE, TEMPERATURE, make_states
+from .continuation import continue_phase
+from .extrapolation import measure_height
 from .transitions import (
     evaluate_where_known,
     make_transition,
@@ -76,7 +78,10 @@ class CorrectedBoundaries:
         This is for one that the corrected diagram lacks. It keeps its compositions, and counts as
         stable only where that diagram does not tell otherwise.
         """
-        response = of_model._balance.substitute(self.phases)
+        phases = self.phases
+        if of_model.is_extrapolated:
+            phases = [continue_phase(phase, (0.0, 1.0)) for phase in phases]
+        response = of_model._balance.substitute(phases)
         step, reasons = self._solve([response], [of_model._axis])
         largest_weight = max(np.abs(stencil.weights).max() for _, stencil in response.parts)
         gap = response.move(step).times(1 / largest_weight)
@@ -158,6 +163,8 @@ class CorrectedBoundaries:
             if point._axis == TEMPERATURE:
                 shift_eV = shift * point.entropy_k * BOLTZMANN_EV_K
         states = make_states(point.temperature_K, point.pressure_GPa, point.fractions or [0.0])
+        if point.is_extrapolated:
+            return point
         rivals = self._judge_unmeasured(point.phases, states, shift_eV)
         return doubted(point, *full_reasons(point), *rivals)
 
@@ -220,11 +227,9 @@ class CorrectedBoundaries:
             tried = tried[rival.has_held(tried)]
             if not len(tried):
                 continue
-            shares = (tried[:, 2] - low) / (high - low or 1.0)
-            gap = LinearCombination.at(rival, tried)
-            for side, weights in ((0, shares - 1), (-1, -shares)):
-                end = LinearCombination.at(by_name[names[side]], [states[side]] * len(tried))
-                gap = gap.plus(end.times(weights))
+            gap = measure_height(
+                rival, tried, [by_name[names[k]] for k in (0, -1)], states[[0, -1]]
+            )
             model_gap = gap.substitute(self.model_phases)
             members_eV = model_gap.sum_members()[0]
             spread_eV = members_eV.std(axis=0, ddof=1) if len(members_eV) else 0.0

@@ -6,7 +6,7 @@ import copy
 import itertools
 import math
 from collections.abc import Sequence
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -18,7 +18,7 @@ from ...arrays import Array
 from .._bases import Function
 from .._domain import Domain
 from .._free_energy import FreeEnergy
-from .._surface import make_states
+from .._surface import FRACTION, TEMPERATURE, make_states
 
 _N_KELVINS = 81
 _STEP = 0.005  # largest step of the grid in x
@@ -33,6 +33,11 @@ def _make_fraction_grid() -> Array:
     counts = expit(logits) / _STEP + logits / _DILUTE_STEP
     even = np.linspace(counts[0], counts[-1], 2 * round(np.ptp(counts) / 2) + 1)
     return np.r_[0, expit(np.interp(even, counts, logits)), 1]
+
+
+def _fit_slopes(x: Array, energies_eV: Array) -> Any:
+    """Return the slopes of the lower hull: the rising fit to those between the points."""
+    return isotonic_regression(np.diff(energies_eV) / np.diff(x), weights=np.diff(x))
 
 
 class Field(NamedTuple):
@@ -67,19 +72,26 @@ class Change(NamedTuple):
 
 
 class Hulls:
-    """Free energies of all phases on a grid of temperatures and fractions."""
+    """Free energies of all phases on a grid of temperatures and fractions.
 
-    def __init__(self, domain: Domain, phases: Sequence[FreeEnergy]) -> None:
+    The `fractions` of the grid may be those of other hulls.
+    """
+
+    def __init__(
+        self, domain: Domain, phases: Sequence[FreeEnergy], fractions: Array | None = None
+    ) -> None:
         self.phases = phases
         self.kelvins = np.linspace(*domain.temperatures_K, _N_KELVINS)
         self.pressure_GPa = domain.pressures_GPa[0]
         ends = [x for phase in phases for x in phase.fractions]
-        self.fractions = np.unique(np.r_[_make_fraction_grid(), ends].round(12))
+        own = np.unique(np.r_[_make_fraction_grid(), ends].round(12))
+        self.fractions = own if fractions is None else fractions
         self._places = []  # of each phase in `fractions`
         for phase in phases:
             low, high = phase.fractions
             is_inside = (self.fractions > low - 1e-11) & (self.fractions < high + 1e-11)
             self._places.append(np.flatnonzero(is_inside))
+        self._admitted: Sequence[Any] = ()
         self._get_known = lru_cache(1024)(self._mark_known)  # shared with the shifted hulls
         self._energies_eV = self.tabulate(phases)
         self._splines = [CubicSpline(self.kelvins, table) for table in self._energies_eV]
@@ -91,14 +103,31 @@ class Hulls:
 
     def _mark_known(self, kelvin: float) -> list[Any]:
         """Return, for each phase, which of its fractions are within its range at a temperature."""
-        return [x.is_known(self.make_grid(k, np.array(kelvin))) for k, x in enumerate(self.phases)]
+        numbers = range(len(self.phases))
+        return [self._is_known(k, self.make_grid(k, np.array(kelvin))) for k in numbers]
+
+    def _is_known(self, number: int, states: Array) -> Any:
+        """Return True for the states (n, 3) at which a phase is known or admitted."""
+        is_known = self.phases[number].is_known(states)
+        if not self._admitted:
+            return is_known
+        row = self._admitted[number][np.abs(self.kelvins - states[0, TEMPERATURE]).argmin()]
+        own = self.fractions[self._places[number]]
+        return is_known | (np.interp(states[:, FRACTION].round(12), own, row, 0, 0) > 0.5)
+
+    def admit(self, tables: Sequence[Any]) -> Hulls:
+        """Return the hulls in which each phase also has the marked states of its grid."""
+        other = self.shift([np.zeros(1)] * len(tables))
+        other._admitted = tables
+        other._get_known = lru_cache(1024)(other._mark_known)
+        return other
 
     def is_open(self, kelvin: float, number: int, x: float) -> bool:
         """Return whether a solution ends at this fraction only as it is not known beyond."""
         phase = self.phases[number]
         fractions = np.clip(x + np.linspace(-1.1, 1.1, 45) * _STEP, 0, 1)
         beside = make_states(kelvin, self.pressure_GPa, fractions)
-        return phase.is_solution and not phase.is_known(beside).all()
+        return phase.is_solution and not self._is_known(number, beside).all()
 
     def is_open_between(self, kelvin: float, left: Field, right: Field) -> bool:
         """Return whether the piece between two fields is no tie line, as one of them is open."""
@@ -112,23 +141,46 @@ class Hulls:
     def shift(self, shifts_eV: Sequence[Array]) -> Hulls:
         """Return the hulls of another potential, whose free energies differ by these tables."""
         other = copy.copy(self)
+        vars(other).pop("rows", None)
         tables = (a + b for a, b in zip(self._energies_eV, shifts_eV, strict=True))
         other._splines = [CubicSpline(self.kelvins, table) for table in tables]
         return other
 
-    def find_fields(self, kelvin: float) -> list[Field]:
-        """Return the stable phases at a temperature, with rising x."""
+    def _tabulate_known_eV(self, kelvin: float) -> Array:
+        """Return g (phases, fractions) at a temperature; it is infinite where it is not known."""
         table_eV = np.full((len(self.phases), len(self.fractions)), np.inf)
         for k, is_known in enumerate(self._get_known(kelvin)):
             table_eV[k, self._places[k][is_known]] = self._splines[k](kelvin)[is_known]
+        return table_eV
+
+    def measure_heights_eV(self, other: Hulls) -> list[Array]:
+        """Return g of each phase on its grid, above other hulls that have the same grid."""
+        hull_eV = np.full((len(self.kelvins), len(self.fractions)), np.inf)
+        for row_eV, kelvin in zip(hull_eV, self.kelvins, strict=True):
+            lowest_eV = other._tabulate_known_eV(kelvin).min(axis=0)
+            places = np.flatnonzero(np.isfinite(lowest_eV))
+            x = self.fractions[places]
+            if len(x):
+                corners = places[_fit_slopes(x, lowest_eV[places]).blocks] if x[1:].size else places
+                known = self.fractions[corners], lowest_eV[corners]
+                row_eV[:] = np.interp(self.fractions, *known, np.inf, np.inf)
+        return [g - hull_eV[:, own] for g, own in zip(self._energies_eV, self._places, strict=True)]
+
+    @cached_property
+    def rows(self) -> list[list[Field]]:
+        """The stable phases at each of the `kelvins`."""
+        return [self.find_fields(kelvin) for kelvin in self.kelvins]
+
+    def find_fields(self, kelvin: float) -> list[Field]:
+        """Return the stable phases at a temperature, with rising x."""
+        table_eV = self._tabulate_known_eV(kelvin)
         places = np.flatnonzero(np.isfinite(table_eV).any(axis=0))
         lowest = table_eV.argmin(axis=0)[places]
         energies_eV = table_eV.min(axis=0)[places]
         x = self.fractions[places]
         if len(x) < 2:
             return [Field(int(k), float(at), float(at)) for k, at in zip(lowest, x, strict=True)]
-        # the slopes of the lower hull are the rising fit to the slopes between the points
-        hull = isotonic_regression(np.diff(energies_eV) / np.diff(x), weights=np.diff(x))
+        hull = _fit_slopes(x, energies_eV)
         corners = places[hull.blocks].tolist()
         owners = lowest[hull.blocks].tolist()
         ends = [float(x[0])]
@@ -167,5 +219,5 @@ class Hulls:
             middle = self.find_fields(middle_K)
             return bisect(low_K, below, middle_K, middle) + bisect(middle_K, middle, high_K, above)
 
-        rows = [(float(kelvin), self.find_fields(kelvin)) for kelvin in self.kelvins]
+        rows = zip(self.kelvins.tolist(), self.rows, strict=True)
         return [change for low, high in itertools.pairwise(rows) for change in bisect(*low, *high)]

@@ -1,0 +1,175 @@
+"""The free energy of a phase of a T–x diagram beyond its sampled states, with a growing error.
+
+Polynomials of high degree say nothing far from their data. So G leaves the rectangle around those
+states along its tangents, and bends away from them as thermodynamics demands: it is concave in T
+by its heat capacity, and convex in x. The error of the bend along x is half its size, so that two
+standard errors reach down to the tangent, which is the lower bound of a convex function.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, fields, replace
+from functools import cached_property
+
+import numpy as np
+
+from ..._reasons import Kind, Reason
+from ...arrays import Array
+from ...units import BOLTZMANN_EV_K
+from .._bases import Function
+from .._combination import LinearCombination
+from .._correction import Term, make_independent_terms
+from .._free_energy import FreeEnergy
+from .._surface import FRACTION, TEMPERATURE, Stencil, Surface, make_states
+
+EXTRAPOLATION = "extrapolation"  # the name of the term, and of its part of an error budget
+_HEAT_CAPACITY_ERROR_K = 0.5  # per atom, in k
+_STEPS = {TEMPERATURE: 0.01, FRACTION: 1e-5}  # of the slope at an edge
+_AT_END = 0.006  # distance in x within which a solution has reached the end of its fractions
+
+
+@dataclass(frozen=True)
+class _Tangents:
+    """A function within limits along an axis, and its tangents beyond them."""
+
+    function: Function
+    axis: int
+    limits: tuple[float, float]
+
+    def __call__(self, states: Array) -> Array:
+        flat = states.reshape(-1, 3)
+        edges = flat.copy()
+        edges[:, self.axis] = np.clip(flat[:, self.axis], *self.limits)
+        values = np.array(self.function(edges))
+        distances = flat[:, self.axis] - edges[:, self.axis]
+        if (is_beyond := np.abs(distances) > 1e-9).any():
+            step = _STEPS[self.axis]
+            inner = edges[is_beyond]
+            inner[:, self.axis] -= step * np.sign(distances[is_beyond])
+            rises = values[is_beyond] - self.function(inner)
+            values[is_beyond] += (rises.T * np.abs(distances[is_beyond]) / step).T
+        return values.reshape(states.shape[:-1] + values.shape[1:])
+
+
+@dataclass(frozen=True)
+class _Bends:
+    """Three functions in eV that vanish within a rectangle of states.
+
+    They are the bend along T for a heat capacity of k, and those along x of the analytic part and
+    of the rest.
+    """
+
+    analytic: Function
+    limits_K: tuple[float, float]
+    limits: tuple[float, float]
+    curvatures_eV: tuple[float, float]  # of the rest, beyond each of the `limits`
+
+    def __call__(self, states: Array) -> Array:
+        kelvins = states[..., TEMPERATURE]
+        edges_K = np.clip(kelvins, *self.limits_K)
+        thermal_eV = BOLTZMANN_EV_K * (kelvins - edges_K - kelvins * np.log(kelvins / edges_K))
+        ideal_eV = self.analytic(states) - _Tangents(self.analytic, FRACTION, self.limits)(states)
+        distances = states[..., FRACTION] - np.clip(states[..., FRACTION], *self.limits)
+        excess_eV = np.where(distances < 0, *self.curvatures_eV) * distances**2 / 2
+        return np.stack([thermal_eV, ideal_eV, excess_eV], axis=-1)
+
+
+@dataclass(frozen=True, eq=False)
+class ContinuedFreeEnergy(FreeEnergy):
+    """A free energy that equals its `original` wherever that is known, and goes on beyond."""
+
+    original: FreeEnergy | None = None
+
+    @cached_property
+    def terms(self) -> list[Term]:
+        assert self.original is not None
+        phase = self.original
+        terms = [x._replace(surface=_continue_surface(x.surface, phase)) for x in phase.terms]
+        return [*terms, *make_independent_terms(self.name, {EXTRAPOLATION: _fit_bends(phase)})]
+
+    def judge(self, state: Array) -> list[Reason]:
+        """As for any free energy; but no state is invalid, since the error covers the distance."""
+        assert self.original is not None
+        reasons = self.original.judge(state)
+        if self.is_known(state):
+            return reasons
+        advice = advise_on_end(self.original, state[FRACTION])
+        return [
+            x.but(level="doubtful", advice=advice) if x.kind == Kind.EXTRAPOLATED else x
+            for x in reasons
+        ]
+
+
+def continue_phase(phase: FreeEnergy, span: tuple[float, float]) -> ContinuedFreeEnergy:
+    """Return a free energy for all temperatures; that of a solution also for a span of x."""
+    given = {field.name: getattr(phase, field.name) for field in fields(FreeEnergy)}
+    for kind in (x for x in ("shifts", "third") if given[x] is not None):
+        given[kind] = _continue_surface(given[kind], phase)
+    given["fractions"] = span if phase.is_solution else phase.fractions
+    return ContinuedFreeEnergy(**given, original=phase)
+
+
+def find_passed_end(phase: FreeEnergy, fraction: float) -> int | None:
+    """Return 0 or 1 if x is at or beyond that end of the fractions of a solution; else None."""
+    low, high = phase.fractions
+    if phase.is_solution and low > 0 and fraction < low + _AT_END:
+        return 0
+    return 1 if phase.is_solution and high < 1 and fraction > high - _AT_END else None
+
+
+def advise_on_end(phase: FreeEnergy, fraction: float) -> str:
+    """Return the remedy for a phase that is needed at this x, where it is not known."""
+    if find_passed_end(phase, fraction) is None:
+        return f"add the phase that {phase.name} turns into there, or {phase.how_to_keep}"
+    return f"give {phase.name} wider fractions, or widen = true"
+
+
+def _find_limits(phase: FreeEnergy) -> tuple[tuple[float, float], tuple[float, float]]:
+    """Return the least and largest temperature, and the same fractions, at which it is known."""
+    sampled = phase.sampled
+    limits_K = float(np.nanmin(sampled.limits_K)), float(np.nanmax(sampled.limits_K))
+    if not phase.is_solution:
+        return limits_K, (0.0, 1.0)
+    held = np.flatnonzero(np.isfinite(sampled.limits_K[:, 0]))[[0, -1]]
+    low, high = np.interp(held + [-0.5, 0.5], np.arange(len(sampled.places)), sampled.places)
+    # derivatives at a pure element reach a little beyond it
+    return limits_K, (float(low) or -1.0, float(high) if high < 1 else 2.0)
+
+
+def _continue_surface(surface: Surface, phase: FreeEnergy) -> Surface:
+    limits_K, limits = _find_limits(phase)
+    along_T = _Tangents(surface.basis, TEMPERATURE, limits_K)
+    return replace(surface, basis=_Tangents(along_T, FRACTION, limits))
+
+
+def _fit_bends(phase: FreeEnergy) -> Surface:
+    """Return the bends, with the heat capacity and the curvatures that the runs have resolved."""
+    limits_K, limits = _find_limits(phase)
+    held = phase.held_states
+    middle = phase.find_middle_state()
+    column = held[held[:, FRACTION] == min(held[:, FRACTION], key=lambda x: abs(x - middle[2]))]
+    ends = column[column[:, TEMPERATURE].argsort()[[0, -1]]]
+    curvature_eV_K2 = _measure_curvature(phase, ends, TEMPERATURE)
+    heat_capacity_k = -curvature_eV_K2 * ends[:, TEMPERATURE].mean() / BOLTZMANN_EV_K
+    curvatures_eV = []
+    for end in (held[:, FRACTION].min(), held[:, FRACTION].max()):
+        kelvin = np.median(held[held[:, FRACTION] == end, TEMPERATURE])
+        inner = end + (np.median(held[:, FRACTION]) - end) / 2
+        states = make_states(kelvin, middle[1], [end, inner])
+        curvatures_eV.append(max(_measure_curvature(phase, states, FRACTION), 0.0))
+    bends = _Bends(phase.analytic, limits_K, limits, (curvatures_eV[0], curvatures_eV[1]))
+    root = np.array([[_HEAT_CAPACITY_ERROR_K, 0], [0, 0.5], [0, 0.5]])
+    return Surface(bends, np.array([heat_capacity_k, 0.0, 1.0]), root)
+
+
+def _measure_curvature(phase: FreeEnergy, ends: Array, axis: int) -> float:
+    """Return the mean second derivative of the terms between two states, less its error."""
+    first, second = ends
+    half = (second - first)[axis] / 2
+    if not half:
+        return 0.0
+    states = np.array([[first, (first + second) / 2, second]])
+    stencil = Stencil(states, np.array([[1, -2, 1]]) / half**2)
+    whole = LinearCombination([(phase, stencil)])
+    (value,) = whole.value - stencil.apply(phase.analytic)
+    return float(np.sign(value) * max(abs(value) - whole.sampling_error[0], 0.0))

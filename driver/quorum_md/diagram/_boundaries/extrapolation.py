@@ -1,0 +1,227 @@
+"""What the hull of the sampled states may lack: phases that would be stable beyond these states.
+
+A phase is followed away from its sampled states as long as it approaches that hull or lies below
+it. If it came down again elsewhere, that would be another phase, which the diagram does not name.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+from typing import Any, NamedTuple
+
+import numpy as np
+from scipy import ndimage
+
+from ..._reasons import Kind, Problem, Reason
+from ...arrays import Array
+from .._combination import LinearCombination
+from .._free_energy import FreeEnergy
+from .._results import UnknownField
+from .._surface import FRACTION, TEMPERATURE, make_states
+from .compositions import SMALLER_ERROR
+from .continuation import advise_on_end, continue_phase
+from .hull import Hulls
+
+_MARGIN = 0.015  # in x, around the followed states, so that a tangent can be found at their edge
+_ROUNDING_EV = 1e-6
+_N_FRACTIONS = 401  # of the map on which unknown fields are told apart
+
+
+class Need(NamedTuple):
+    """A stretch of x at one temperature that depends on a state at which a phase is not known."""
+
+    low: float
+    high: float
+    phase: int  # its number
+    fraction: float  # of that state
+
+
+class Threat(NamedTuple):
+    """The state of a phase that is most likely to lie below an equilibrium of others."""
+
+    phase: FreeEnergy
+    state: Array
+    height_eV: float
+    error_eV: float
+
+    @property
+    def reason(self) -> Reason:
+        name = self.phase.name
+        side = "below" if self.height_eV < 0 else "above"
+        height = f"{1e3 * abs(self.height_eV):.1f} ± {1e3 * self.error_eV:.1f} meV per atom {side}"
+        if self.phase.is_known(self.state):
+            fact = f"{name} lies only {height} this equilibrium, and may replace it"
+            return Reason(Kind.UNRESOLVED_CROSSING, fact, SMALLER_ERROR)
+        fact = (
+            f"{name} was not sampled as (meta)stable at {self.phase.describe(self.state)}, but by "
+            f"extrapolation lies {height} this equilibrium, and may replace it"
+        )
+        return Reason(Kind.EXTRAPOLATED, fact, advise_on_end(self.phase, self.state[FRACTION]))
+
+
+def measure_height(
+    phase: FreeEnergy, tried: Array, ends: Sequence[FreeEnergy], states: Array
+) -> LinearCombination:
+    """Return g of a phase at states (m, 3) above the line between two phases at states (2, 3)."""
+    low, high = states[:, FRACTION]
+    shares = (tried[:, FRACTION] - low) / (high - low or 1.0)
+    height = LinearCombination.at(phase, tried)
+    for end, state, weights in zip(ends, states, (shares - 1, -shares), strict=True):
+        height = height.plus(LinearCombination.at(end, [state] * len(tried)).times(weights))
+    return height
+
+
+class Extrapolation:
+    """The continued phases of a diagram, beside the `sampled` hulls.
+
+    Attributes:
+        span: the least and the largest x of any phase.
+        heights_eV: of each phase above the sampled hulls, on its grid (temperatures, fractions);
+            −∞ where no phase is known.
+    """
+
+    def __init__(self, sampled: Hulls) -> None:
+        self.sampled = sampled
+        ends = [x for phase in sampled.phases for x in phase.fractions]
+        self.span = min(ends), max(ends)
+        self.phases = [continue_phase(phase, self.span) for phase in sampled.phases]
+        self._whole = whole = Hulls(sampled.phases[0].domain, self.phases, sampled.fractions)
+        self._grids = [whole.make_grid(k, whole.kelvins) for k in range(len(self.phases))]
+        self.heights_eV = whole.measure_heights_eV(sampled)
+        self._known = [x.is_known(grid) for x, grid in zip(self.phases, self._grids, strict=True)]
+        self._followed = [*map(_follow, self.heights_eV, self._known)]
+
+    @cached_property
+    def hulls(self) -> Hulls:
+        """The hulls with the followed states; the sampled ones if these change nothing."""
+        pairs = zip(self.heights_eV, self._followed, strict=True)
+        if not any((height_eV[followed] < -_ROUNDING_EV).any() for height_eV, followed in pairs):
+            return self.sampled
+        tables = []
+        for grid, followed in zip(self._grids, self._followed, strict=True):
+            x = grid[0, :, FRACTION]
+            is_beside = np.abs(x[:, None] - x) < _MARGIN
+            tables.append(ndimage.maximum_filter1d(followed @ is_beside, 3, axis=0))
+        return self._whole.admit(tables)
+
+    @cached_property
+    def stable_nowhere(self) -> list[int]:
+        """The numbers of the phases that are on neither of the hulls at any temperature."""
+        rows = (row for hulls in {self.sampled, self.hulls} for row in hulls.rows)
+        stable = {field.phase for row in rows for field in row}
+        return [k for k, known in enumerate(self._known) if k not in stable and known.any()]
+
+    def find_nearest_state(self, number: int) -> Array:
+        """Return the known state at which a phase is nearest to the hull; a held one, if any."""
+        grid = self._grids[number]
+        is_held = self.phases[number].has_held(grid)
+        is_tried = is_held if is_held.any() else self._known[number]
+        return np.asarray(grid[is_tried][self.heights_eV[number][is_tried].argmin()])
+
+    def find_threats(self, numbers: Sequence[int], states: Array) -> Iterator[Threat]:
+        """Yield the phases that may lie below an equilibrium, within two standard errors.
+
+        These are extrapolated ones, and those that are stable nowhere.
+
+        Args:
+            numbers: the phases at both ends of the equilibrium.
+            states: (2, 3) their states.
+        """
+        kelvin = states[0, TEMPERATURE]
+        kelvins = self.sampled.kelvins
+        rows = np.abs(kelvins - kelvin) < 0.999 * (kelvins[1] - kelvins[0])
+        ends = [self.phases[k] for k in numbers]
+        for number, phase in enumerate(self.phases):
+            tried = self._whole.make_grid(number, np.array(kelvin))
+            is_rival = number in self.stable_nowhere and number not in numbers
+            is_followed = self._followed[number][rows].any(axis=0)
+            is_tried = np.where(phase.is_known(tried), is_rival, is_followed)
+            if not np.ptp(states[:, FRACTION]):  # one composition has no common tangent
+                is_tried &= np.abs(tried[:, FRACTION] - states[0, FRACTION]) < 1e-9
+            if not is_tried.any():
+                continue
+            height = measure_height(phase, tried[is_tried], ends, states)
+            heights_eV = height.value
+            errors_eV = height.sampling_error + _ROUNDING_EV
+            k = (heights_eV / errors_eV).argmin()
+            if heights_eV[k] < 2 * errors_eV[k]:
+                original = self.sampled.phases[number]
+                yield Threat(original, tried[is_tried][k], heights_eV[k], errors_eV[k])
+
+    def find_needs(self, kelvin: float) -> Iterator[Need]:
+        """Yield the stretches of x in which the stable phases at a temperature are not known."""
+        for hulls in {self.sampled: None, self.hulls: None}:
+            fields = hulls.find_fields(kelvin)
+            for left, right in itertools.pairwise(fields):
+                for number, x in (left.phase, left.high), (right.phase, right.low):
+                    is_known = self.phases[number].is_known(self._make_states(kelvin, x))
+                    if not is_known or self.sampled.is_open(kelvin, number, x):
+                        yield Need(left.high, right.low, number, x)
+            for number, low, high in () if hulls is self.sampled else fields:
+                own = np.linspace(low, high, 2 + int((high - low) * _N_FRACTIONS))
+                is_unknown = ~self.phases[number].is_known(self._make_states(kelvin, own))
+                for (part,) in ndimage.find_objects(ndimage.label(is_unknown)[0]):
+                    yield Need(own[part][0], own[part][-1], number, own[part].mean())
+
+    def _make_states(self, kelvin: float, fractions: Any) -> Array:
+        return make_states(kelvin, self.sampled.pressure_GPa, fractions)
+
+    def mark_unknown(self, kelvins: Array, fractions: Array) -> Any:
+        """Return True (temperatures, fractions) where the stable phases are not known."""
+        is_unknown = np.ones((len(kelvins), len(fractions)), dtype=bool)
+        for row, kelvin in zip(is_unknown, kelvins, strict=True):
+            if fields := self.sampled.find_fields(kelvin):
+                row[:] = (fractions < fields[0].low - 1e-9) | (fractions > fields[-1].high + 1e-9)
+            for need in self.find_needs(kelvin):
+                row |= (fractions >= need.low) & (fractions <= need.high)
+        return is_unknown
+
+    def find_unknown_fields(self) -> list[UnknownField]:
+        """Return the connected parts of the `span` in which the stable phases are not known."""
+        kelvins = self.sampled.kelvins
+        fractions = np.linspace(*self.span, _N_FRACTIONS)
+        labels, _ = ndimage.label(self.mark_unknown(kelvins, fractions), np.ones((3, 3)))
+        fields = []
+        for label, (rows, columns) in enumerate(ndimage.find_objects(labels), 1):
+            advice: dict[str, dict[str, None]] = {}  # by the name of the phase
+            for kelvin, row in zip(kelvins[rows], labels[rows], strict=True):
+                own = fractions[row == label]
+                for low, high, number, x in self.find_needs(kelvin):
+                    if ((own >= low) & (own <= high)).any():
+                        phase = self.sampled.phases[number]
+                        advice.setdefault(phase.name, {})[advise_on_end(phase, x)] = None
+            limits_K = float(kelvins[rows][0]), float(kelvins[rows][-1])
+            limits = float(fractions[columns][0]), float(fractions[columns][-1])
+            sentence = _describe_unknown(limits_K, limits, advice)
+            fields.append(UnknownField(limits_K, limits, tuple(advice), str(sentence)))
+        return fields
+
+
+def _describe_unknown(
+    limits_K: Sequence[float], limits: Sequence[float], advice: dict[str, dict[str, None]]
+) -> Problem:
+    kelvins = " to ".join(dict.fromkeys(f"{kelvin:.0f}" for kelvin in limits_K))
+    fractions = " to ".join(dict.fromkeys(f"{x:.2f}" for x in limits))
+    fact = f"the stable phases at {kelvins} K and x = {fractions} are not known, as "
+    if not advice:
+        return Problem(f"{fact}no phase was sampled as (meta)stable there", "add one that is")
+    fact += f"{' and '.join(advice)} would be stable beyond the states that were sampled"
+    return Problem(fact, "; ".join(text for texts in advice.values() for text in texts))
+
+
+def _follow(heights_eV: Array, is_known: Any) -> Any:
+    """Return True for the unknown states that are reached from known ones downhill or below 0."""
+    back, forth, every = slice(None, -1), slice(1, None), slice(None)
+    pairs = [(back, forth), (forth, back)]
+    moves = [((a, every), (b, every)) for a, b in pairs] + [
+        ((every, a), (every, b)) for a, b in pairs
+    ]
+    are_allowed = [heights_eV[to] < np.maximum(heights_eV[at], _ROUNDING_EV) for at, to in moves]
+    is_reached = is_known.copy()
+    n_reached = -1
+    while n_reached < (n_reached := is_reached.sum()):
+        for (at, to), is_allowed in zip(moves, are_allowed, strict=True):
+            is_reached[to] |= is_reached[at] & is_allowed
+    return is_reached & ~is_known
