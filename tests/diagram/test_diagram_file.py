@@ -91,7 +91,7 @@ def test_the_records_of_the_format_keep_their_fields():
 def test_damage_is_refused(diagram):
     content = json.loads(Path("saved.json").read_text())
     data = content["diagram"]["data"]
-    faults = [({"version": 2}, "update quorum-md"), ({"data": None}, "is damaged")]
+    faults = [({"version": FORMAT.version + 1}, "update quorum-md"), ({"data": None}, "is damaged")]
     for place in np.random.default_rng(0).integers(len(data) - 4, size=20):
         other = "A" if data[place] != "A" else "B"
         faults += [({"data": data[:place] + other + data[place + 1 :]}, "is damaged")]

@@ -28,6 +28,7 @@ class Domain:
     elements: tuple[str, ...] = ()  # of a T–x diagram; x is the fraction of the second
     atoms_per_unit: int = 1  # results are per molecule of this size
     has_fixed_volume: bool = False
+    components: tuple[str, ...] = ()  # of a pseudo-binary, as NaCl and KCl; its `elements` mix
 
     @property
     def ranges(self) -> Array:

@@ -17,6 +17,7 @@ from ..errors import QuorumError
 from ._boundaries.binary import Binary
 from ._boundaries.compositions import add_compositions
 from ._boundaries.corrected import CorrectedBoundaries
+from ._boundaries.lines import judge_point, judge_tie_line
 from ._boundaries.transitions import find_transitions, find_triple_points
 from ._combination import LinearCombination
 from ._correction import Correction
@@ -143,6 +144,7 @@ class Equilibria:
             points = self._corrected.pair_transitions(points, self.of_model.transitions)
         if self._is_rough or not self.binary:
             return points
+        points = [judge_point(point, self.free_energies) for point in points]
         # a point beyond the range has the fractions of the model, which have no errors here
         in_range = [point._balance for point in self.transitions_in_range]
         return [add_compositions(x) if x._balance in in_range else x for x in points]
@@ -189,6 +191,8 @@ class Equilibria:
             lines = self.binary.find_tie_lines(kelvin) if self.binary else []
             if self.reference:
                 lines = [*map(self._corrected.judge_tie_line, lines)]
+            if not self._is_rough:
+                lines = [judge_tie_line(line, self.free_energies) for line in lines]
             self._tie_lines[kelvin] = lines
         return [*self._tie_lines[kelvin]]
 

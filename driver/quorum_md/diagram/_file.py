@@ -26,6 +26,7 @@ from ..averages._origin import Origin
 from ..averages._result import PlainResult
 from ..errors import QuorumError
 from ..tables import PathLike
+from ._antisites import Antisites, AntisiteSeries
 from ._bases import Constant, Joined, Polynomials, Scaled, ThermalEnergy
 from ._correction import Correction, Term
 from ._domain import Domain, JudgedState, SampledRange
@@ -34,11 +35,13 @@ from ._free_energy import AnalyticPart, ElementFractions, FreeEnergy
 from ._nuclei import FirstOrderNuclei, Oscillators, PathIntegralNuclei
 from ._reference import MeasuredCell, MissingElectrons, ReferenceCorrection
 from ._results import MeltingRange
+from ._solubility import Solute
 from ._surface import Surface
 from ._vacancy import VacancyEnergy
 
 KEY = "diagram"  # of that part
-FORMAT = Format("quorum-md diagram", 1)
+# The fields that version 1 lacks have defaults.
+FORMAT = Format("quorum-md diagram", 2)
 _ADVICE = "write it with `quorum phases phases.toml --analyse --json`"
 _MOST_BYTES = 2**29  # of the unpacked data
 
@@ -53,6 +56,8 @@ class Remarks(NamedTuple):
 
 _RECORDS: dict[str, Any] = {
     "analytic part": AnalyticPart,
+    "antisite series": AntisiteSeries,
+    "antisites": Antisites,
     "constant": Constant,
     "correction": Correction,
     "diagram": DiagramData,
@@ -74,6 +79,7 @@ _RECORDS: dict[str, Any] = {
     "result": PlainResult,
     "sampled range": SampledRange,
     "scaled": Scaled,
+    "solute": Solute,
     "surface": Surface,
     "term": Term,
     "thermal energy": ThermalEnergy,

@@ -13,11 +13,14 @@ from scipy.special import xlogy
 from .._reasons import Kind, Reason
 from ..arrays import Array
 from ..units import BOHR_A, BOLTZMANN_EV_K, DALTON_ELECTRON_MASSES, HARTREE_EV
+from ._antisites import Antisites
 from ._correction import Correction, Term
 from ._domain import HELD, NEAR, OUTSIDE, RUNG, Domain, JudgedState, SampledRange
+from ._solubility import Solute
 from ._surface import FRACTION, TEMPERATURE, Surface
 
 HBAR2_EV_DA_A2 = HARTREE_EV * BOHR_A**2 / DALTON_ELECTRON_MASSES  # ħ²
+_BESIDE_KINK = np.geomspace(1e-5, 0.02, 30)  # distances in x from the stoichiometry
 
 
 def compute_momentum_term_eV(mass_Da: float, kT_eV: Any) -> Any:
@@ -31,11 +34,20 @@ class ElementFractions:
 
     elements: tuple[str, ...]
     fixed: tuple[float, ...]  # of each element; empty for a solution, whose second element has x
+    # of a solution in a pseudo-binary: the elements that do not mix, with their fractions
+    shared: tuple[tuple[str, float], ...] = ()
+
+    @property
+    def mixing_share(self) -> float:
+        """The fraction of the atoms that x refers to."""
+        return 1.0 - sum(fraction for _, fraction in self.shared)
 
     def __call__(self, x: Array) -> dict[str, Array]:
         """Return the fraction of each element at the places x of the composition axis."""
-        fractions = [np.full_like(x, fraction) for fraction in self.fixed] or [1 - x, x]
-        return dict(zip(self.elements, fractions, strict=True))
+        fractions = [np.full_like(x, fraction) for fraction in self.fixed]
+        fractions = fractions or [self.mixing_share * (1 - x), self.mixing_share * x]
+        shared = {name: np.full_like(x, fraction) for name, fraction in self.shared}
+        return dict(zip(self.elements, fractions, strict=True)) | shared
 
 
 @dataclass(frozen=True)
@@ -48,18 +60,25 @@ class AnalyticPart:
     middle_K: float  # at which the term of a harmonic crystal vanishes
     mixes: bool  # it has the entropy of ideal mixing
     residual_entropy_k: float
+    mixes_on_sublattice: bool = False  # the shared elements of a pseudo-binary keep their sites
+    antisites: Antisites | None = None  # of an ordered phase with a range, in place of the mixing
 
     def compute_mixing_eV(self, states: Array) -> Array:
-        """Return kT Σ c ln c for a melt or a solution, and 0 for other phases."""
+        """Return kT Σ c ln c for a melt or the mixed sites of a solution, and 0 for others."""
         kT_eV = BOLTZMANN_EV_K * states[..., TEMPERATURE]
-        fractions = self.composition(np.clip(states[..., FRACTION], 0, 1)).values()
+        x = np.clip(states[..., FRACTION], 0, 1)
+        fractions = [*self.composition(x).values()]
+        if self.mixes_on_sublattice:
+            kT_eV = kT_eV * self.composition.mixing_share
+            fractions = [1 - x, x]
         return np.asarray(kT_eV * (sum(xlogy(c, c) for c in fractions) if self.mixes else 0))
 
     def compute_configurational_eV(self, states: Array) -> Array:
         """Return the part that belongs to the positions: ideal mixing, and a harmonic crystal."""
         kelvins = states[..., TEMPERATURE]
         harmonic_eV = -1.5 * BOLTZMANN_EV_K * kelvins * np.log(kelvins / self.middle_K)
-        return np.asarray(self.offset_eV + harmonic_eV + self.compute_mixing_eV(states))
+        mixing_eV = self.antisites(states) if self.antisites else self.compute_mixing_eV(states)
+        return np.asarray(self.offset_eV + harmonic_eV + mixing_eV)
 
     def compute_momenta_eV(self, states: Array) -> Array:
         """Return the part that belongs to the momenta."""
@@ -97,11 +116,31 @@ class FreeEnergy:
     local_reasons: tuple[JudgedState, ...]  # against it near some states
     how_to_keep: str  # advice for a phase that changes too soon
     corrections: tuple[Correction, ...] = ()
+    solutes: tuple[Solute, ...] = ()  # of a line in a T–x diagram
 
     @property
     def is_solution(self) -> bool:
         """True for a phase with a range of compositions."""
         return not self.analytic.composition.fixed
+
+    @property
+    def stoichiometry(self) -> float | None:
+        """x of the perfect crystal of an ordered phase with a range; None for other phases."""
+        return self.analytic.antisites.stoichiometry if self.analytic.antisites else None
+
+    @property
+    def nodes(self) -> Array:
+        """The x that a grid needs: both ends, and those that resolve a kink at stoichiometry."""
+        if self.stoichiometry is None:
+            return np.array(self.fractions)
+        near = self.stoichiometry + np.r_[-_BESIDE_KINK, 0, _BESIDE_KINK]
+        return np.unique(np.r_[self.fractions, np.clip(near, *self.fractions)])
+
+    def find_smoothness(self, state: Array) -> float:
+        """Return the factor on the step of a derivative along x; below 1 near a kink."""
+        if self.analytic.antisites is None:
+            return 1.0
+        return float(np.clip(10 * self.analytic.antisites.compute_concentration(state), 1e-3, 1))
 
     @property
     def fit(self) -> Surface:

@@ -34,8 +34,9 @@ def make_end_response(phases: Sequence[FreeEnergy], states: Array, side: int) ->
     fractions = states[:, FRACTION]
     if not phases[side].is_solution or fractions[side] in (0, 1):
         return rise.times(0)
-    slope = ends[side].differentiate(FRACTION, FRACTION_STEP)
-    (curvature_eV,) = slope.differentiate(FRACTION, FRACTION_STEP).value
+    step = FRACTION_STEP * phases[side].find_smoothness(states[side])
+    slope = ends[side].differentiate(FRACTION, step)
+    (curvature_eV,) = slope.differentiate(FRACTION, step).value
     mismatch = rise.times(1 / np.ptp(fractions)).plus(slope.times(-1))
     return mismatch.times(1 / max(curvature_eV, 1e-6))
 

@@ -83,7 +83,7 @@ class Hulls:
         self.phases = phases
         self.kelvins = np.linspace(*domain.temperatures_K, _N_KELVINS)
         self.pressure_GPa = domain.pressures_GPa[0]
-        ends = [x for phase in phases for x in phase.fractions]
+        ends = [x for phase in phases for x in phase.nodes]
         own = np.unique(np.r_[_make_fraction_grid(), ends].round(12))
         self.fractions = own if fractions is None else fractions
         self._places = []  # of each phase in `fractions`

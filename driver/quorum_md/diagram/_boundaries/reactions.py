@@ -59,7 +59,7 @@ def _classify(hulls: Hulls, change: Change) -> Reaction | None:
     longer = change.above if is_above else change.below
     shorter = change.below if is_above else change.above
     n_new = len(longer) - len(shorter)
-    if n_new == 0 and len(below) == 1 and below[0].low == below[0].high:
+    if n_new == 0 and len(below) == 1 and below[0].high - below[0].low < _NARROW:
         pair = below[0].phase, above[0].phase
         return _react_two(hulls, "transition", kelvin, pair, below[0].low)
     if not shorter or len(above if is_above else below) != n_new:
