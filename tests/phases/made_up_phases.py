@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import numpy as np
 from scipy.special import xlogy
 
-from quorum_md.phases import _workflow, analyse, run
+from quorum_md.phases import _additions, _workflow, analyse, run
 from quorum_md.phases._fit.reference import of_fluid_eV, of_springs_eV
 from quorum_md.phases._runs.store import Store
 from quorum_md.phases._runs.swaps import KAPPA_KT
@@ -46,6 +46,7 @@ class Model:
     anchor_offset: Callable = lambda T, P, x: 0.0  # a fault of the anchors
     change_in_box: Callable = lambda phase, T: ""  # the same, if that depends on its box
     bias: float = 0.0  # of the mean of two legs, over their squared dissipation in kT
+    solute_eV: float = 5.0  # of a line: μ of its antisites, without their ideal mixing
 
     def g(self, phase, T, P, x):
         parts = phase.composition_at(np.asarray(x, dtype=float)).values()
@@ -116,6 +117,16 @@ def anchor_block(model, bench, state, number, leg_steps):
     }
 
 
+def solute_block(model, bench, state, kind):
+    """The test of a line, in which no swap was accepted."""
+    phase = bench.store.phase
+    reach = phase.axis.index(kind.partition("-")[2]) - phase.stoichiometry
+    x, mu_eV = phase.stoichiometry + 0.05 * reach, model.solute_eV - K * state[0] * np.log(19)
+    block = {"change": "", "steps": 0, "target": x, "fraction": np.full(2, x), "loss_eV": 0.0}
+    block |= {"guessed_mu_eV": np.sign(reach) * mu_eV, "occupancies": np.array([[0.0, 1.0]])}
+    return block | {"gaps_eV": np.zeros((2, 0))}
+
+
 def use(monkeypatch, models):
     """Let the jobs draw their blocks from the models, by the name of the phase."""
 
@@ -125,6 +136,13 @@ def use(monkeypatch, models):
     facts = {"masses_Da": MASSES, "n_members": 0, "volume_at_rest_A3": 12.0, "bulk_energy_eV": 10.0}
     monkeypatch.setattr(_workflow, "run_state", drawn(state_block))
     monkeypatch.setattr(_workflow, "run_anchor", drawn(anchor_block))
+    monkeypatch.setattr(
+        _additions,
+        "run_with_solute",
+        lambda bench, state, *_, kind: solute_block(
+            models[bench.store.phase.name], bench, state, kind
+        ),
+    )
     monkeypatch.setattr(_workflow, "anchor_start", lambda *_: None)
     monkeypatch.setattr(_workflow, "checked_facts", lambda _: facts)
     monkeypatch.setattr("os.fsync", lambda _: None)

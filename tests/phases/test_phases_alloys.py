@@ -102,7 +102,7 @@ ORDERED, ASKED = ', order = "equilibrium"', "[goal]\nmelting_range = true"
         (alloy("fcc", "CoCrNi", ', order = "ordered"'), "", "equilibrium"),
         (alloy("fcc", "CoCrNi", ", vacancy = true"), "", "none for an alloy"),
         (alloy("fcc", "CoCrNi", ", residual_entropy_k = 0"), "", "follows from its formula"),
-        (alloy("fcc", "Co0.5Ni0.5", ", fractions = [0, 1]"), "", "whole numbers"),
+        (alloy("fcc", "Co0.5Ni0.5", ", fractions = [0, 1]"), "", "expected two elements"),
         (alloy("fcc", "CoNi") + 'm = { melt = "Ni" }', "", "ordered or random"),
         (alloy("fcc", "Co2CrNi") + MELT, "", "got Co2CrNi and CoCrNi"),
         ('m = { melt = "Ba(OC)2" }', "", "write out"),

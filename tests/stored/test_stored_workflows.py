@@ -21,6 +21,7 @@ from quorum_md.lammps.plugin import build
 from quorum_md.learning._inner import diagram_report
 from quorum_md.models import load_potential
 from quorum_md.models.load import output_named
+from quorum_md.phases._fit import free_energy
 from quorum_md.phases._inner import Survey
 from quorum_md.units import thermal_energy_eV
 
@@ -173,7 +174,11 @@ def continued(kind):
     ids=lambda path: f"{path.parents[1].name}-{kind_of(path)}",
 )
 def stored(request, tmp_path, monkeypatch):
-    """The kind of a folder, which becomes the working one, and its expected results."""
+    """The kind of a folder, which becomes the working one, and its expected results.
+
+    Releases up to 0.3.0 fitted narrow fractions with the prior of the whole axis.
+    """
+    monkeypatch.setattr(free_energy, "_shrink_with_fractions", lambda _: 1.0)
     monkeypatch.chdir(unpacked(request.param, tmp_path))
     kind = kind_of(request.param)
     return kind, json.loads(request.param.with_name(f"{kind}.json").read_text())
@@ -187,6 +192,13 @@ def test_a_mixed_melt_gets_the_term_of_its_composition(tmp_path, monkeypatch):
     name = f"{PHASES[0]}: 0: /phases/melt/free_energy"
     shift_eV = results_of(PHASES[0])[name]["mean"][0] - stored[name]["mean"][0]
     assert 0.01 < abs(64 * shift_eV / thermal_energy_eV(1390)) < 0.5
+
+
+def test_narrow_fractions_get_no_false_miscibility_gap(tmp_path, monkeypatch):
+    """Nb-Mo mixes with a gain of 0.1 eV, but 0.3.0 had tie lines from 0.04 to 0.16."""
+    archive = Path(__file__).parent / "0.3.0/workflows/phases_solution.tar.xz"
+    monkeypatch.chdir(unpacked(archive, tmp_path))
+    assert [*results_of(PHASES[0])] == [f"{PHASES[0]}: 0: /phases/bcc/free_energy"]
 
 
 def test_a_folder_gives_the_results_of_its_release(stored, monkeypatch):

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from ase import Atoms
 
-from ..arrays import Array
+from ..arrays import Array, Integers
 
 # The degrees of freedom of a box, from the fewest to the most, each with its number of variables.
 # "axis" has one for the edges along x and y, and one for that along z.
@@ -69,6 +69,17 @@ def primitive_of(unit: Atoms) -> Atoms:
     with _quiet_spglib():
         given = spglib.standardize_cell(given, True, no_idealize=True, symprec=1e-3) or given
     return Atoms(given[2], scaled_positions=given[1], cell=given[0], pbc=True)
+
+
+def find_equivalent_sites(unit: Atoms) -> Integers:
+    """Return a number for each atom of a cell, which is the same for atoms that symmetry joins."""
+    import spglib
+
+    given: Any = unit.cell.array, unit.get_scaled_positions(), unit.numbers
+    with _quiet_spglib():
+        if data := spglib.get_symmetry_dataset(given, _ALIKE_SITES_A):
+            return np.asarray(data.crystallographic_orbits)
+    return np.arange(len(unit))
 
 
 @contextmanager

@@ -16,7 +16,7 @@ import numpy as np
 from .._reasons import OF_REFERENCE, Kind, Reason
 from ..arrays import Array
 from ..errors import few
-from ._bases import Polynomials
+from ._bases import Function
 from ._correction import Correction
 from ._surface import Stencil, Surface
 
@@ -93,7 +93,7 @@ class ReferenceCorrection(Correction):
     """
 
     cells: tuple[MeasuredCell, ...]
-    basis: Polynomials
+    basis: Function
     gains: Mapping[str, Array]  # by phase, (p, cells): derivatives of its coefficients
     method: str = "DFT"  # name of the reference method
     is_automatic: bool = False  # made by a loop that fits the model and chooses the cells itself

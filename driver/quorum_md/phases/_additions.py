@@ -1,4 +1,4 @@
-"""The jobs that quantum nuclei, vacancies and a melting range add to those of the plain phases."""
+"""The jobs that quantum nuclei, vacancies, a melting range and the test of a line add."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ from ._defects.run import run_vacancy, steps_of_block
 from ._defects.vacancy import COUPLINGS, Vacancy, good_blocks, wanted_states
 from ._defects.vacancy import KIND as VACANCY
 from ._fit.smooth import Datum, factors_for
+from ._fit.solutes import find_lacking_tests
 from ._fit.survey import Survey
 from ._grid import State
 from ._landscape import Landscape
@@ -26,11 +27,18 @@ from ._nuclei.term import Nuclei
 from ._plan import Aim, Job, slower_jobs
 from ._runs.anchor_run import anchor_start
 from ._runs.box import Bench
-from ._runs.state_run import COMPOSITION, run_at_composition
+from ._runs.state_run import (
+    COMPOSITION,
+    SOLUTE,
+    run_at_composition,
+    run_with_solute,
+    settling_steps,
+)
 from ._runs.store import Block
 
 _PATH_STEPS, _STAGE_STEPS = 600, 200  # of the first block of a node; of a stage of a vacancy's
 _MOST_EVALUATIONS, _STATE_STEPS = 20_000, 3000  # of a block; of one of a classical state
+_SOLUTE_STEPS = 1000
 _GROWTH = 3.0  # most steps of a round, over those so far
 _NUCLEI_PART, _TERMS_PART = 0.5, 0.8  # of a goal's variance: see `_of_nuclei`
 _GOAL_KT, _GOAL_PART = 0.1, 0.005  # default goal of a vacancy: the larger of these, of kT and G_f
@@ -38,6 +46,8 @@ _GOAL_KT, _GOAL_PART = 0.1, 0.005  # default goal of a vacancy: the larger of th
 
 def runner(kind: str) -> Callable[..., Block]:
     """The function that runs a block of an added job, with the arguments of `run_state`."""
+    if kind.startswith(SOLUTE):
+        return partial(run_with_solute, kind=kind)
     own: dict[str, Callable[..., Block]] = {VACANCY: run_vacancy, COMPOSITION: run_at_composition}
     return own.get(kind) or partial(run_paths, kind=kind)
 
@@ -48,11 +58,15 @@ def failure(kind: str) -> str:
         return "is unstable with a vacancy"
     if kind == COMPOSITION:
         return "is unstable with swaps of its composition"
+    if kind.startswith(SOLUTE):
+        return f"is unstable with dissolved {kind.removeprefix(SOLUTE)}"
     return "is unstable with quantum nuclei"
 
 
 def start_of(bench: Bench, job: Job, masses_Da: Mapping[str, float]) -> Block:
     """The start of the first block of an added job."""
+    if job.kind.startswith(SOLUTE):
+        return {}
     if job.kind == COMPOSITION:
         return composition_start(bench, job)
     if job.kind == VACANCY:
@@ -73,6 +87,9 @@ def first_additions(nuclei: Nuclei) -> list[Job]:
         number = survey.store.next_number(VACANCY, state)
         numbers = [k for k in (number, number + 1) if k % 2 not in has_run]
         jobs += [_vacancy_job(survey, state, k, _STAGE_STEPS) for k in numbers]
+    steps = _SOLUTE_STEPS + settling_steps(survey.phase)
+    for kind, state in find_lacking_tests(survey):
+        jobs.append(Job(survey.phase.name, kind, state, 0, (_SOLUTE_STEPS,), steps))
     return jobs
 
 
@@ -99,6 +116,7 @@ def added_steps(nuclei: Nuclei) -> int:
     jobs = [(kind, state) for state, x in nuclei.integrals.items() for kind in x.kinds]
     jobs += [(VACANCY, state) for state in survey.states if survey.phase.table.vacancy]
     blocks = [block for job in jobs for block in survey.store.blocks(*job)]
+    blocks += survey.store.all_blocks(SOLUTE.rstrip("-"))
     return sum(int(block["steps"]) for block in (*blocks, *survey.store.all_blocks(COMPOSITION)))
 
 

@@ -13,9 +13,10 @@ from ase.build import bulk
 from ase.geometry import minkowski_reduce
 
 from .. import _limits
-from .._material.cells import named_cell, nearest_distance, read_cell, with_loose_bonds
+from .._material.cells import COMPOUNDS, named_cell, nearest_distance, read_cell, with_loose_bonds
 from .._material.symmetry import freedom_of, has_one_kind_of_site, is_disordered
 from .._remedies import Remedy, worded
+from ..checks import expect
 from ..elements import _counts_of
 from ..errors import QuorumError, warn
 from ..structures import _ice
@@ -23,6 +24,7 @@ from ..structures._sublattices import find_sublattices
 from ..structures._supercells import barely_repeated, repeated
 from ._alloy.formula import is_plain, merged, sites_in, whole_counts
 from ._alloy.sites import Alloy, arrangements, occupied, on_cell, on_lattice, symbols_of
+from ._alloy.solution import Shared, find_mixing_pair, find_shared, list_components
 from ._input import ICES, PhasesFile, PhaseTable
 from ._molecular.molecules import (
     Molecule,
@@ -55,12 +57,38 @@ def crystal_of(file: PhasesFile, name: str, table: PhaseTable) -> Phase:
         if alloy:
             atoms = next(arrangements(occupied(atoms, alloy), alloy, file.settings.run.seed))
             counts = whole_counts(alloy.sites)
+        phase = Phase(name, table, atoms, unit, "volume", counts, (), molecule, of_file, alloy)
+        if table.fractions:
+            phase = _give_range(phase)
     except QuorumError as error:
         raise file.error("phases", f"{name}: {error}") from error
-    phase = Phase(name, table, atoms, unit, "volume", counts, (), molecule, of_file, alloy)
     if not table.hold_shape:
         phase = replace(phase, freedom=freedom_of(phase.lattice))
     return _at_its_volume(file, phase)
+
+
+def _give_range(crystal: Phase) -> Phase:
+    """Return a crystal with fractions, which mixes on all sites, on one sublattice, or is ordered.
+
+    Raises `QuorumError` if its fractions lack the composition of its reference states.
+    """
+    table, pair = crystal.table, find_mixing_pair(crystal.table.formula)
+    if list_components(table.formula):
+        crystal = replace(crystal, counts=whole_counts(sites_in(table.formula)))
+    elif len(in_cell := Counter(crystal.unit.symbols)) > 1:
+        crystal = replace(crystal, counts={x: in_cell[x] for x in pair}, is_ordered=True)
+    crystal = replace(crystal, axis=pair)
+    (low, high), (least, most) = table.fractions, crystal.widest_fractions
+    if not crystal.is_ordered:
+        expected = "0 or 1 among them: the reference state is a pure crystal"
+        expect(low == 0 or high == 1, "fractions", table.fractions, expected)
+    elif not least <= low <= crystal.stoichiometry <= high <= most:
+        raise QuorumError(
+            f"fractions: got [{low:g}, {high:g}], expected a range around x = "
+            f"{crystal.stoichiometry:.4g} of the ordered cell, within {least:.4g} and {most:.4g}; "
+            "for a solution on all sites, give a cell of one element"
+        )
+    return crystal
 
 
 def tight_box(crystal: Phase, n_atoms: int) -> Atoms:
@@ -71,8 +99,10 @@ def tight_box(crystal: Phase, n_atoms: int) -> Atoms:
 
 def _unit_of(table: PhaseTable, of_file: Atoms | None) -> tuple[Atoms, Alloy | None]:
     """The cell that a crystal repeats, and the alloy on its sites if it is one."""
+    if table.fractions:
+        return _build_unit_with_range(table, of_file), None
     if not table.is_alloy:
-        return _unit_of_file(of_file, table) if of_file else _named_unit(table), None
+        return _unit_of_file(of_file, table) if of_file else _named_unit(table, table.formula), None
     is_quenched = table.order != "equilibrium"
     if of_file:
         cell = _unit_of_file(of_file, table)
@@ -86,6 +116,36 @@ def _unit_of(table: PhaseTable, of_file: Atoms | None) -> tuple[Atoms, Alloy | N
             "parentheses, or give an ordered cell without a formula"
         )
     return unit, alloy
+
+
+def _build_unit_with_range(table: PhaseTable, of_file: Atoms | None) -> Atoms:
+    """Return the cell of a crystal with fractions, with one element on each sublattice."""
+    pair = find_mixing_pair(table.formula)
+    is_pseudo_binary = bool(list_components(table.formula))
+    if not of_file:
+        if is_pseudo_binary:
+            return on_lattice(table.structure, table.formula, table.lattice_A, table.c_A)[0]
+        return _named_unit(table, table.formula if table.structure in COMPOUNDS else pair[0])
+    unit, sublattices = _unit_of_file(of_file, table), find_sublattices(of_file)
+    if is_pseudo_binary:
+        unit, alloy = on_cell(unit, sublattices, table.formula, is_quenched=True)
+        if [{*x} for x in alloy.groups] == [{*pair}] and not alloy.sites_of_cell:
+            return unit
+        advice = f"give the cell of {list_components(table.formula)[0]}"
+    elif len(sublattices.occupancies) == 1:
+        unit.numbers[:] = unit.numbers[0]  # of equal occupancies, ASE takes either element
+        if [*_counts_of(table.formula).values()] == [1, 1]:
+            return unit
+        advice = f'write "{"".join(pair)}" for a solution on all its sites'
+    else:
+        counts = _counts_of(table.formula)
+        has_numbers = max(counts.values()) > 1
+        fits = sublattices.has_composition(counts) if has_numbers else {*unit.symbols} == {*pair}
+        if fits and sublattices.is_ordered and not is_disordered(unit):
+            return unit
+        advice = "give an ordered cell of that formula, or a cell of one element"
+    fact = f'got {sublattices}, which does not fit "{table.formula}" with fractions'
+    raise QuorumError(f"file: {table.file}: {fact}; {advice}")
 
 
 def _at_its_volume(file: PhasesFile, phase: Phase) -> Phase:
@@ -120,8 +180,7 @@ def _check_vacancy(unit: Atoms) -> None:
         )
 
 
-def _named_unit(table: PhaseTable) -> Atoms:
-    formula = next(iter(_counts_of(table.formula))) if table.fractions else table.formula
+def _named_unit(table: PhaseTable, formula: str) -> Atoms:
     return named_cell(
         table.structure, formula, table.lattice_A, table.c_A, ("cubic", "orthorhombic")
     )
@@ -140,13 +199,7 @@ def _unit_of_file(atoms: Atoms, table: PhaseTable) -> Atoms:
     if atoms.cell.lengths().sum() < (1 + 1e-6) * np.linalg.norm(cell, axis=1).sum():
         cell = atoms.cell.array  # with the user's order of the axes
     unit = Atoms(atoms.symbols, atoms.positions, cell=cell * np.sign(np.linalg.det(cell)), pbc=True)
-    if table.fractions:
-        sublattices = find_sublattices(atoms)
-        if len(sublattices.occupancies) > 1:
-            text = f"{where}: got {sublattices}, but a solution mixes on all sites"
-            raise QuorumError(f"{text}; give a cell of one element, or no formula and fractions")
-        unit.numbers[:] = unit.numbers[0]  # of equal occupancies, ASE takes either element
-    elif table.residual_entropy_k is None and not table.is_alloy and is_disordered(unit):
+    if table.residual_entropy_k is None and not table.formula and is_disordered(unit):
         raise QuorumError(
             f"{where}: is disordered, and the dynamics keep this one arrangement; for the random "
             "alloy give structure and formula in place of the file, or else add "
@@ -169,6 +222,9 @@ def melt_of(file: PhasesFile, name: str, table: PhaseTable, crystals: list[Phase
     alike = (x for x in crystals if x.composition == melt.composition and not x.is_solution)
     # like ions must not begin side by side; one element needs no crystal
     crystal = next(alike, None) if len(counts) > 1 and not table.fractions else None
+    if table.fractions and (shared := find_shared(table.melt)):
+        alike = (x for x in crystals if not x.alloy and has_shared(x, shared))
+        crystal = next(alike, None)
     try:
         atoms, alloy = _box_of_melt(melt, crystal, n_atoms)
     except QuorumError as error:
@@ -176,6 +232,11 @@ def melt_of(file: PhasesFile, name: str, table: PhaseTable, crystals: list[Phase
     atoms.set_cell(atoms.cell * _MELT_EDGES, scale_atoms=True)
     melt = replace(melt, atoms=atoms, alloy=alloy)
     return melt if melt.transmutations else replace(melt, alloy=None)
+
+
+def has_shared(phase: Phase, shared: Shared) -> bool:
+    """Return whether a phase has these elements, at these fractions."""
+    return all(abs(phase.composition.get(x, 0.0) - fraction) < 1e-9 for x, fraction in shared)
 
 
 def _box_of_melt(melt: Phase, crystal: Phase | None, n_atoms: int) -> tuple[Atoms, Alloy | None]:
@@ -187,12 +248,12 @@ def _box_of_melt(melt: Phase, crystal: Phase | None, n_atoms: int) -> tuple[Atom
         box = occupied(repeated(crystal.unit, n_atoms), alloy)
         sites = (merged(alloy.sites),) if alloy.sites_of_cell else alloy.sites
         return next(arrangements(box, alloy, 0)), Alloy(sites)
-    if "(" in melt.table.melt and not crystal:
+    if "(" in melt.table.melt and not crystal and not melt.is_solution:
         raise QuorumError(
             f'melt: "{melt.table.melt}" has parentheses, but no crystal has this composition; give '
             "the formula of the alloy, or write out the number of each element"
         )
-    if is_plain(melt.table.melt) or sum(melt.counts.values()) <= n_atoms:
+    if is_plain(melt.table.melt) or melt.is_solution or sum(melt.counts.values()) <= n_atoms:
         return _random_alloy(melt.counts, n_atoms), None
     site = {element: Fraction(n) for element, n in melt.counts.items()}
     return _random_alloy(Counter(symbols_of(site, n_atoms)), n_atoms), Alloy((site,))

@@ -54,7 +54,7 @@ def carry_free_energies(earlier: Landscape, diagram: Landscape, compute_gaps_eV:
 def _can_carry(before: Survey, survey: Survey, state: State) -> bool:
     """Return whether two runs have sampled the same atoms at a state that has inherited nothing."""
     phase = survey.phase
-    is_variable = phase.is_quenched or (phase.is_solution and 0 < state.fraction < 1)
+    is_variable = phase.is_quenched or phase.has_swaps_at(state.fraction)
     if is_variable or phase.identity() != before.phase.identity():
         return False
     if state not in survey.states or state in survey.carried:

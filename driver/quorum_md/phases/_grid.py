@@ -15,6 +15,7 @@ from ._phase import Phase
 from ._system import System
 
 _FRACTIONS = (0.0, 0.03, 0.1, 0.2, 0.35, 0.5, 0.65, 0.8, 0.9, 0.97, 1.0)
+_EXCESSES = (0.03, 0.06, 0.1, 0.15, 0.21, 0.28, 0.36)  # of an ordered phase, on either side
 
 
 class State(NamedTuple):
@@ -54,6 +55,23 @@ def temperatures(low_K: float, high_K: float) -> list[float]:
     return [_rung_K(n) for n, stride in strides.items() if n == first or n % stride == 0]
 
 
+def find_dilute_fraction(phase: Phase, side: int) -> float:
+    """Return x of a line or an ordered phase with a few antisites of the element 0 or 1."""
+    reach = side - phase.stoichiometry
+    excess = min(max(_EXCESSES[0], 1 / phase.n_mixing), abs(reach) / 4)
+    return round(phase.stoichiometry + math.copysign(excess, reach), 6)
+
+
+def _list_ordered_fractions(phase: Phase) -> list[float]:
+    """Return the x with antisites. Both kinds are needed for their numbers at stoichiometry."""
+    middle, fractions = phase.stoichiometry, []
+    for side, end in enumerate(phase.fractions):
+        last = max(end, find_dilute_fraction(phase, side), key=lambda x: abs(x - middle))
+        excesses = [x for x in _EXCESSES if x < abs(last - middle) - 0.015]
+        fractions += [*(round(middle + (2 * side - 1) * x, 6) for x in excesses), last]
+    return sorted(fractions)
+
+
 def first_columns(phase: Phase, system: System) -> dict[tuple[float, float], list[float]]:
     """The rising temperatures at each pressure and fraction, before anything has run.
 
@@ -64,6 +82,9 @@ def first_columns(phase: Phase, system: System) -> dict[tuple[float, float], lis
     inner = [x for x in _FRACTIONS if low + 0.015 < x < high - 0.015]
     if phase.is_solution and len(inner) < 2:
         inner = np.linspace(low, high, 4)[1:-1].round(4).tolist()
+    if phase.is_ordered:
+        inner = _list_ordered_fractions(phase)
+        low = high = phase.stoichiometry
     columns: dict[tuple[float, float], list[float]] = {}
     for pressure in np.unique(np.linspace(*system.pressures_GPa, 3)).tolist():
         columns |= {(pressure, x): kelvins for x in (low, high)}

@@ -17,6 +17,7 @@ from ..errors import QuorumError
 from ..toml_input import InputFile, _has_teacher, read_file
 from ..values import FilePath, either
 from ._alloy.formula import is_plain, sites_in
+from ._alloy.solution import NOT_COVERED, list_components
 
 ICES = {"ice-ih": "Ih", "ice-ic": "Ic"}
 ORDERS = ("random", "equilibrium")
@@ -39,7 +40,8 @@ class PhaseTable:
     # the atoms of the melt or the file stay in molecules of two or three atoms; true for ice
     molecular: bool = False
     molecule: FilePath = ""  # file of one molecule of such a melt, if ASE's G2 set lacks it
-    # makes a solution of the two elements of the formula: least and largest fraction of the second
+    # gives it a range: least and largest fraction of the second element of "CuAg", of an ordered
+    # "Ni3Al", or of the two that share a sublattice in "(NaK)Cl"
     fractions: tuple[float, ...] = ()
     # chemical order of an alloy: "random" (the default), or "equilibrium" for short-range order
     order: Annotated[str, str.lower] = ""
@@ -66,7 +68,9 @@ class PhaseTable:
         needs_formula = bool(self.structure or (self.file and self.fractions))
         good = not self.melt if self.formula else not needs_formula
         expect(good, "formula", self.formula, _FORMULA)
-        if self.melt or self.formula:
+        if self.fractions:
+            self._check_mixture("melt" if self.melt else "formula")
+        elif self.melt or self.formula:
             self._check_formula("melt" if self.melt else "formula")
         self._check_alloy()
         for key in ("lattice_A", "c_A"):
@@ -108,8 +112,7 @@ class PhaseTable:
             if not is_plain(text):
                 object.__setattr__(self, key, text)
                 sites_in(text)
-                good = not (self.fractions or self.molecular)
-                expect(good, "fractions and molecular", text, "a formula of whole numbers")
+                expect(not self.molecular, "molecular", text, "a formula of whole numbers")
                 return
             # "CO" on a lattice of one element is cobalt, but "CuAg" is an alloy
             text = formula(text, is_single and len(text) <= 2 and not self.fractions)
@@ -117,6 +120,26 @@ class PhaseTable:
             raise QuorumError(f"{key}: {error}") from None
         expect(re.fullmatch(r"([A-Z][a-z]?([1-9]\d?)?)+", text), key, text, "numbers from 1 to 99")
         object.__setattr__(self, key, text)
+
+    def _check_mixture(self, key: str) -> None:
+        """Check the formula of a phase with fractions."""
+        text = getattr(self, key)
+        is_on_one_site = bool(self.structure) and self.structure not in COMPOUNDS
+        if list_components(text):
+            try:
+                sites_in(text)
+            except QuorumError as error:
+                raise QuorumError(f"{key}: {error}") from None
+            expected = 'a lattice of two sites such as "rocksalt", or a file'
+            expect(not is_on_one_site, "structure", self.structure, f"for {text} {expected}")
+            return
+        if text.isalnum():
+            self._check_formula(key)
+        counts = [*_counts_of(getattr(self, key)).values()]
+        if not text.isalnum() or len(counts) != 2:
+            raise QuorumError(f'fractions: got them with "{text}", {NOT_COVERED}')
+        good = counts == [1, 1] or not (self.melt or is_on_one_site)
+        expect(good, key, text, 'two elements without numbers beside fractions, such as "CuAg"')
 
     @property
     def is_alloy(self) -> bool:
@@ -132,7 +155,7 @@ class PhaseTable:
             expected = 'it for a crystal with a formula such as "CoCrFeNi", without fractions'
             expect(self.is_alloy, "order", self.order, expected)
         if not self.is_alloy:
-            good = is_plain(self.formula)
+            good = is_plain(self.formula) or bool(self.fractions)
             expect(good, "formula", self.formula, "whole numbers, as no elements share a site")
             return
         for key in ("vacancy", "molecular", "residual_entropy_k"):
@@ -144,16 +167,6 @@ class PhaseTable:
         fractions = self.fractions
         good = len(fractions) == 2 and 0 <= fractions[0] < fractions[1] <= 1
         expect(good, "fractions", fractions, "the least and the largest, such as [0, 1]")
-        text = self.melt or self.formula
-        good = [*_counts_of(text).values()] == [1, 1] and self.structure not in COMPOUNDS
-        expected = (
-            'them with a melt, a file or a lattice of one site, and two elements such as "CuAg"'
-        )
-        expect(good, "fractions", fractions, expected)
-        good = bool(self.melt) or fractions[0] == 0 or fractions[1] == 1
-        expect(
-            good, "fractions", fractions, "0 or 1 among them: the reference state is a pure crystal"
-        )
 
 
 _FORMULA = "one with structure, or with file and fractions; none with melt"

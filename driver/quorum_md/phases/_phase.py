@@ -12,10 +12,12 @@ from ase import Atoms
 
 from .._material.cells import FORMER_ANTIFLUORITE, on_grid
 from .._material.symmetry import is_disordered
+from ..arrays import Integers
 from ..diagram._free_energy import ElementFractions
 from ..files import _fingerprint
 from ..structures import _ice
 from ._alloy.sites import Alloy, Transmutation, transmutations
+from ._alloy.solution import Shared
 from ._input import ICES, PhaseTable
 from ._molecular.molecules import Molecule
 
@@ -39,6 +41,8 @@ class Phase:
     alloy: Alloy | None = None  # of an alloy by formula, and of a melt whose box is rounded
     suffix: str = ""  # of the name of its folder, if the run has chosen another box
     is_metastable: bool = False  # a random alloy that is also there with its order in equilibrium
+    is_ordered: bool = False  # a compound with fractions, whose antisites give it that range
+    shared: Shared = ()  # the elements of a pseudo-binary that are not in `axis`
 
     @property
     def is_melt(self) -> bool:
@@ -110,8 +114,61 @@ class Phase:
         """Least and largest x; 0 without a composition axis."""
         if self.is_solution:
             return self.table.fractions[0], self.table.fractions[1]
-        x = self.composition.get(self.axis[1], 0.0) if self.axis else 0.0
-        return x, x
+        return self.stoichiometry, self.stoichiometry
+
+    @property
+    def stoichiometry(self) -> float:
+        """x of a line, or of the perfect crystal of an ordered phase."""
+        amounts = [self.counts.get(element, 0) for element in self.axis]
+        return amounts[1] / sum(amounts) if amounts else 0.0
+
+    @property
+    def has_own_sites(self) -> bool:
+        """True for a line or an ordered phase, in which swaps make antisites."""
+        return self.is_ordered or not self.is_solution
+
+    @property
+    def reference_fractions(self) -> tuple[float, ...]:
+        """The x at which it runs without swaps; a crystal has its reference states there."""
+        return (self.stoichiometry,) if self.has_own_sites else (0.0, 1.0)
+
+    def has_swaps_at(self, fraction: float) -> bool:
+        """Return whether the runs at this x change the elements of atoms."""
+        return all(abs(fraction - x) > 1e-9 for x in self.reference_fractions)
+
+    @property
+    def widest_fractions(self) -> tuple[float, float]:
+        """The limits of `fractions`; antisites may take half of a sublattice."""
+        x = self.stoichiometry
+        return (x / 2, (1 + x) / 2) if self.is_ordered else (0.0, 1.0)
+
+    @property
+    def mixing_share(self) -> float:
+        """The fraction of the atoms that x refers to."""
+        return ElementFractions(self.axis, (), self.shared).mixing_share
+
+    @property
+    def n_mixing(self) -> int:
+        """The atoms of its box that x refers to."""
+        return round(self.mixing_share * self.n_atoms)
+
+    def find_mixing_sites(self, box: Atoms) -> Integers:
+        """Return the indices of the atoms that x refers to, in any box of this phase."""
+        return np.flatnonzero(~np.isin(box.get_chemical_symbols(), [*dict(self.shared)]))
+
+    def occupy(self, box: Atoms, fraction: float, ranks: Integers | None = None) -> Atoms:
+        """Return a copy of a box of this phase with the composition that is nearest to x.
+
+        The mixing sites with the lowest `ranks` get the second element, or the antisites.
+        """
+        sites = self.find_mixing_sites(box)
+        order = np.arange(len(sites)) if ranks is None else np.argsort(ranks)
+        is_second = (box.symbols == self.axis[1])[sites] & self.has_own_sites
+        n_more = round(fraction * len(sites)) - is_second.sum()
+        is_second[order[is_second[order] == (n_more < 0)][: abs(n_more)]] = n_more > 0
+        occupied = box.copy()
+        occupied.numbers[sites] = Atoms(self.axis).numbers[is_second.astype(int)]
+        return occupied
 
     @property
     def residual_entropy_k(self) -> float:
@@ -150,7 +207,7 @@ class Phase:
     def composition_at(self) -> ElementFractions:
         """A function that gives the fraction of each element at the fractions x."""
         if self.is_solution:
-            return ElementFractions(self.axis, ())
+            return ElementFractions(self.axis, (), self.shared)
         return ElementFractions(tuple(self.composition), tuple(self.composition.values()))
 
     def identity(self) -> str:
@@ -160,6 +217,8 @@ class Phase:
         held = np.round(shape + 1e-6, 3).tolist() if self.freedom in ("fixed", "volume") else None
         symbols = self.axis if self.is_solution else self.atoms.get_chemical_symbols()
         alloy: list[object] = [self.finds_order, sorted(self.counts.items())] if self.alloy else []
+        if self.is_ordered or (self.is_solution and self.shared):
+            alloy.append(self.occupy(self.atoms, self.reference_fractions[0]).numbers.tolist())
         if self.alloy and self.alloy.sites_of_cell:
             alloy.append(
                 [(x, str(n)) for site in self.alloy.sites for x, n in sorted(site.items())]

@@ -80,7 +80,7 @@ def cost_of_step(survey: Survey, kind: str, state: State) -> float:
         return phase.n_atoms * _SWAP_COST
     if kind == "anchor":
         return phase.n_atoms * (_MELT_COST if phase.is_melt else 1.0)
-    return phase.n_atoms * (_SWAP_COST if phase.is_solution and 0 < state.fraction < 1 else 1.0)
+    return phase.n_atoms * (_SWAP_COST if phase.has_swaps_at(state.fraction) else 1.0)
 
 
 def first_jobs(survey: Survey) -> list[Job]:

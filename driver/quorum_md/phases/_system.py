@@ -14,14 +14,15 @@ from .._material.symmetry import FREEDOMS, freedom_of
 from ..diagram._domain import Domain
 from ..files import _fingerprint
 from ..units import LAMMPS_UNITS
-from ._boxes import crystal_of, melt_of
+from ._alloy.solution import NOT_COVERED, Shared, find_mixing_pair, find_shared, list_components
+from ._boxes import crystal_of, has_shared, melt_of
 from ._choices import BoxChoice, Choices, read_choices
 from ._input import PhasesFile, read_phases
 from ._phase import Phase
 
 # Blocks of version 1 lack the kind of their change, and the fraction of steps outside the data.
-# Version 2 keeps no frames of its states, and has no pair potentials.
-FACTS, FORMAT = "phase.json", Format("quorum-md phases", 3)
+# Version 2 keeps no frames of its states, and has no pair potentials. Version 3 has no antisites.
+FACTS, FORMAT = "phase.json", Format("quorum-md phases", 4)
 _LOOSEST_A = 0.1  # tolerance that finds all symmetry which 0.2.0 found
 _RESTORE = "put it back from a copy, or give another [output] folder"
 _ANY_RANGE_K = (1000.0, 1300.0)  # stands for a range until one is chosen
@@ -40,6 +41,12 @@ class System:
     def axis(self) -> tuple[str, ...]:
         """The two elements of a T–x diagram; empty if all phases have one composition."""
         return self.phases[0].axis
+
+    @property
+    def components(self) -> tuple[str, ...]:
+        """The ends of the axis: its elements, or the two compounds of a pseudo-binary."""
+        formulas = (x.table.formula or x.table.melt for x in self.phases if x.is_solution)
+        return list_components(next(formulas, "")) or self.axis
 
     @property
     def size(self) -> int:
@@ -69,15 +76,15 @@ class System:
     def domain(self) -> Domain:
         """The ranges and axes of its diagram."""
         has_fixed_volume = bool(self.file.settings.state.volume_A3)
-        return Domain(
-            self.temperatures_K, self.pressures_GPa, self.axis, self.size, has_fixed_volume
-        )
+        components = self.components if self.phases[0].shared else ()
+        ranges = self.temperatures_K, self.pressures_GPa
+        return Domain(*ranges, self.axis, self.size, has_fixed_volume, components)
 
     @property
     def formula(self) -> str:
         """The material: "Cu", or "Ag–Cu" for a T–x diagram."""
         named = (x.table.formula or x.table.melt for x in self.phases)
-        return "–".join(self.axis) or next(filter(None, named), self.phases[0].formula)
+        return "–".join(self.components) or next(filter(None, named), self.phases[0].formula)
 
     def fixed(self, potential: ForceField, phase: Phase) -> dict[str, Any]:
         """The input that must stay the same in all runs of a phase."""
@@ -174,12 +181,13 @@ def system_of(file: PhasesFile, finds_range: bool = False) -> System:
     structures = [phase.of_file for phase in phases if phase.of_file]
     potential = with_isotopes(file, file.settings.potential, elements, structures)
     file = replace(file, settings=replace(file.settings, potential=potential))
-    axis = _axis(file, phases, elements, finds_range)
+    axis, shared = _axis(file, phases, elements, finds_range)
+    phases = [replace(x, axis=axis, shared=shared) for x in phases]
     for phase in phases:
         _check_alloy(file, phase, bool(axis))
     annealed = {x.lattice_and_formula for x in phases if x.finds_order}
     phases = [
-        replace(x, axis=axis, is_metastable=x.is_quenched and x.lattice_and_formula in annealed)
+        replace(x, is_metastable=x.is_quenched and x.lattice_and_formula in annealed)
         for x in phases
     ]
     return System(file, tuple(phases))
@@ -221,19 +229,31 @@ def _check_molecules(file: PhasesFile, phases: list[Phase]) -> None:
 
 def _axis(
     file: PhasesFile, phases: list[Phase], elements: list[str], finds_range: bool
-) -> tuple[str, ...]:
-    solutions = {tuple(phase.counts) for phase in phases if phase.is_solution}
+) -> tuple[tuple[str, ...], Shared]:
+    """Return the two elements of a T–x diagram, and those that all its phases share."""
+    texts = [x.table.formula or x.table.melt for x in phases if x.is_solution]
+    solutions = {(find_mixing_pair(text), find_shared(text)): text for text in texts}
     if not solutions and all(phase.composition == phases[0].composition for phase in phases):
-        return ()
-    if len(elements) != 2:
+        return (), ()
+    axis, shared = next(iter(solutions), (tuple(elements), ()))
+    for phase in phases if shared else ():
+        if not has_shared(phase, shared) or phase.counts.keys() - {*axis, *dict(shared)}:
+            section = "–".join(list_components(texts[0]))
+            text = f"{phase.name}: got {phase.formula}, expected a phase of the section {section}"
+            raise file.error("phases", f"{text}; leave it out")
+    if len(elements) - len(shared) != 2 and solutions:
+        raise file.error("phases", f"got fractions among {', '.join(elements)}, {NOT_COVERED}")
+    if len(elements) - len(shared) != 2:
         formulas = " and ".join(dict.fromkeys(x.formula for x in phases))
         text = f"got {formulas}, expected one composition or only two elements"
         advice = "give all phases one formula, or each composition a file of its own"
+        if len(elements) > 2 and len({len(x.counts) for x in phases}) == 1:
+            advice += ', or a pseudo-binary its solution with fractions, as "(NaK)Cl"'
         if any("." in x.table.formula + x.table.melt for x in phases):
             advice += " (wt% must stand in the formula of each phase)"
         raise file.error("phases", f"{text}; {advice}")
     if len(solutions) > 1:
-        first, second = ("".join(pair) for pair in sorted(solutions))
+        first, second = sorted(solutions.values())[:2]
         raise file.error("phases", f"got solutions of {first} and {second}; write both alike")
     state = file.settings.state
     if (
@@ -244,6 +264,9 @@ def _axis(
     ):
         text = "phases of different composition need a range of temperatures_K at one pressure_GPa"
         raise file.error("state", f"{text}; give that")
-    if solutions and file.settings.potential.atom_style != "atomic":
-        raise file.error("potential", "atom_style: swaps leave charges behind; give no fractions")
-    return solutions.pop() if solutions else tuple(elements)
+    if solutions and not shared and file.settings.potential.atom_style != "atomic":
+        text = (
+            'swaps leave charges behind; give fractions only to ions of equal charge, as "(NaK)Cl"'
+        )
+        raise file.error("potential", f"atom_style: {text}")
+    return axis, shared

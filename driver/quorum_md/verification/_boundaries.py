@@ -60,7 +60,7 @@ class Boundary:
         response = point._balance if isinstance(point, Transition) else point._responses[0]
         weights: dict[Place, float] = defaultdict(float)
         for phase, stencil in response.parts:
-            n_atoms = len(cells.starts[phase.name].atoms)
+            n_atoms = cells.count_mixing_sites(phase.name)
             for x, weight in zip(stencil.states[0, :, FRACTION], stencil.weights[0], strict=True):
                 count = round(x * n_atoms, 9) if phase.is_solution else 0
                 for n in {math.floor(count), math.ceil(count)}:

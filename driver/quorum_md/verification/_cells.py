@@ -14,10 +14,12 @@ from ase import Atoms
 from .. import _limits
 from .._formats import Format
 from .._material.npt import PlainRun
+from .._material.order import judge_order
 from .._material.potential import ForceField
 from .._material.stability import change_in_trajectory, change_of_enthalpy
 from .._reasons import Problem
 from ..analysis import load_runs
+from ..arrays import Integers
 from ..checks import at_least
 from ..errors import QuorumError
 from ..files import CONTINUE, _fingerprint, write_json, writing
@@ -54,10 +56,11 @@ class Cell(NamedTuple):
     pressure_GPa: float
     melt_K: float  # temperature at which a melt is made; 0 for a crystal
     limit_eV: float  # enthalpy per atom, less the kinetic energy: least of a melt, else largest
-    is_solution: bool = False  # its two elements begin at random, and swap
+    swapped: Sequence[str] = ()  # the two elements of a solution, which begin at random
     mixed: Sequence[Sequence[str]] = ()  # elements of an alloy that each run arranges anew
     seed_offset: int = 0
     may_flip: bool = False  # LAMMPS may flip its box, which can be skew
+    sublattices: Integers | None = None  # of an ordered phase: the elements of its perfect crystal
 
 
 def folder_of_cells(folder: PathLike, n_atoms: int) -> Path:
@@ -144,27 +147,40 @@ def _has_ended(stem: Path) -> bool:
     return log.exists() and "Total wall time" in log.read_text(errors="replace")[-300:]
 
 
-def shuffled(atoms: Atoms, groups: Sequence[Sequence[str]], rng: np.random.Generator) -> Atoms:
-    """A copy in which the elements of each group have changed their places at random."""
+def shuffled(
+    atoms: Atoms,
+    groups: Sequence[Sequence[str]],
+    rng: np.random.Generator,
+    sublattices: Integers | None = None,
+) -> Atoms:
+    """A copy in which atoms have changed places at random within each group of elements.
+
+    If `sublattices` (N,) are given, they take the place of the groups.
+    """
     atoms = atoms.copy()
-    for group in groups:
-        own = np.isin(atoms.get_chemical_symbols(), group)
+    parts = [np.isin(atoms.get_chemical_symbols(), group) for group in groups]
+    if sublattices is not None:
+        parts = [sublattices == k for k in np.unique(sublattices)]
+    for own in parts:
         atoms.numbers[own] = rng.permutation(atoms.numbers[own])
     return atoms
 
 
-def swaps_of(potential: ForceField, atoms: Atoms, kelvin: float, seed: int) -> str:
-    """The command that swaps the two elements of a solution; "" if it has only one."""
-    types = [str(k) for k, x in enumerate(potential.table.elements, 1) if x in atoms.symbols]
+def swaps_of(
+    potential: ForceField, atoms: Atoms, pair: Sequence[str], kelvin: float, seed: int
+) -> str:
+    """The command that swaps the two elements of a solution; "" unless it has both."""
+    present = {*pair} & {*atoms.symbols}
+    types = [str(k) for k, x in enumerate(potential.table.elements, 1) if x in present]
     command = f"fix swaps all atom/swap 20 3 {seed} {kelvin:.10g} ke no types {' '.join(types)}"
     return command if len(types) > 1 else ""
 
 
 def _run_of(potential: ForceField, cell: Cell, stem: Path, seed: int) -> PlainRun:
     """One run of a cell. A solution begins in a random arrangement, and swaps its atoms."""
-    kelvin, mixed = cell.temperature_K, [[*cell.atoms.symbols]] if cell.is_solution else cell.mixed
-    atoms = shuffled(cell.atoms, mixed, np.random.default_rng(seed))
-    swaps = swaps_of(potential, atoms, kelvin, seed) if cell.is_solution else ""
+    kelvin, mixed = cell.temperature_K, [cell.swapped] if cell.swapped else cell.mixed
+    atoms = shuffled(cell.atoms, mixed, np.random.default_rng(seed), cell.sublattices)
+    swaps = swaps_of(potential, atoms, cell.swapped, kelvin, seed)
     return PlainRun(
         potential,
         stem,
@@ -190,6 +206,11 @@ def _has_held(cell: Cell, run: Run, dump: Path) -> bool:
     sampled_eV, is_melt = enthalpies_eV[-(_STEPS // _STRIDE) :] / len(cell.atoms), bool(cell.melt_K)
     if change_of_enthalpy(sampled_eV, cell.limit_eV, is_melt):
         return False
+    if cell.sublattices is not None:
+        frames, element = Trajectory(dump).read(), cell.sublattices[0]
+        numbers = np.concatenate([frames.atoms(row).numbers for row in range(len(frames))])
+        if judge_order(np.resize(cell.sublattices, len(numbers)) == element, numbers == element):
+            return False
     return is_melt or not change_in_trajectory(dump, cell.atoms, is_melt=False, by_motion=False)
 
 

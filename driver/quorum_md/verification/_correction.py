@@ -14,7 +14,8 @@ from typing import Any
 import numpy as np
 
 from ..arrays import Array
-from ..diagram._bases import Polynomials
+from ..diagram._antisites import AntisiteSeries
+from ..diagram._bases import Constant, Function, Joined, Polynomials
 from ..diagram._correction import Term
 from ..diagram._free_energy import FreeEnergy
 from ..diagram._reference import (
@@ -64,6 +65,8 @@ _OWN_VOLUME_PART = 0.03
 # cannot tell entropy from volume.
 _SLOPE_FACTORS = 1.0, 3.0, 10.0, 30.0
 _SLOPE_MARGIN = 2.0  # further factor in that case
+# The pair energy of antisites is off by this, plus the part ε of it. Only its phase has this kink.
+_PAIR_KT, _NO_DEGREE = 1.0, 12
 _NODE_KT = 0.1  # of what all phases share at one pressure, beyond any polynomial
 _ELECTRONIC_RIDGE = 0.01
 _UNLIKE_WEIGHT = 0.01  # of a melt in the correction of a crystal without cells, and vice versa
@@ -130,13 +133,23 @@ class _CorrectionFit:
         lows, highs = np.vstack([domain.ranges, [0.0, 1.0]]).T
         has_range = [TEMPERATURE in domain.axes, PRESSURE in domain.axes, bool(domain.elements)]
         degrees = np.multiply(_DEGREES, has_range).tolist()
-        self.basis = Polynomials(tuple(lows), tuple(highs), tuple(degrees))
+        self.polynomials = Polynomials(tuple(lows), tuple(highs), tuple(degrees))
+        self.basis: Function = self.polynomials
+        self.orders = self.polynomials.orders
+        self.kinks: dict[str, tuple[int, float]] = {}  # by phase: its column, and its pair energy
+        for phase in self.diagram.free_energies:
+            if antisites := phase.analytic.antisites:
+                self.basis = Joined(self.basis, AntisiteSeries(antisites, Constant(), 1))
+                self.orders = np.vstack([self.orders, np.full((2, 3), _NO_DEGREE)])
+                pair_eV = float(antisites.compute_pair_energy_eV(highs[TEMPERATURE]))
+                self.kinks[phase.name] = len(self.orders) - 1, pair_eV
         self.grid = make_states(*np.meshgrid(*np.linspace(lows, highs, 7).T)).reshape(-1, 3)
         self.electronic = {x.name: self._fit_electrons(x) for x in self.diagram.free_energies}
 
     def _project(self, on_grid: Array) -> Array:
-        """Return the coefficients (p, …) of polynomials that are given on the `grid`."""
-        return np.asarray(np.linalg.lstsq(self.basis(self.grid), on_grid, rcond=None)[0])
+        """Return the coefficients (p,) of a polynomial that is given on the `grid`."""
+        coefficients = np.linalg.lstsq(self.polynomials(self.grid), on_grid, rcond=None)[0]
+        return np.pad(coefficients, (0, len(self.orders) - len(coefficients)))
 
     def _mark_alike(self, phase: FreeEnergy) -> Any:
         """Return True for the cells that are molten if a phase is, or crystalline if it is."""
@@ -147,7 +160,7 @@ class _CorrectionFit:
         choices = self.names == phase.name, self._mark_alike(phase), self.names != phase.name
         rows = np.flatnonzero(next(filter(np.any, choices)))
         measured = [sum_electronic_coefficients([(self.samples[k], 1.0)]) for k in rows]
-        orders = self.basis.orders
+        orders = self.orders
         is_used = (orders[:, TEMPERATURE] == 0) & (orders.sum(axis=1) <= 2)
         # the ridge keeps c constant along what the cells do not span
         ridge = np.diag(_ELECTRONIC_RIDGE * orders[is_used].sum(axis=1) ** 2)
@@ -177,7 +190,7 @@ class _CorrectionFit:
     def _select_block(self, phase: str | None) -> Array:
         """Return the matrix that picks the coefficients of a phase, or the shared ones for None."""
         is_block = [name == phase for name in (None, *self.diagram.phases)]
-        blocks = np.kron(is_block, np.eye(len(self.basis.orders)))
+        blocks = np.kron(is_block, np.eye(len(self.orders)))
         return np.pad(blocks, [(0, 0), (0, self.nodes.shape[1])])
 
     @cached_property
@@ -205,7 +218,7 @@ class _CorrectionFit:
         """Return the prior widths of all coefficients."""
         kT_eV = BOLTZMANN_EV_K * np.mean(self.diagram.domain.temperatures_K)
         half_K, half_GPa = np.ptp(self.diagram.domain.ranges, axis=1) / 2
-        in_T, in_P, in_x = self.basis.orders.T
+        in_T, in_P, in_x = self.orders.T
         falls = _FALL ** (np.maximum(in_T + in_P - 1, 0) + np.maximum(in_x - 1, 0))
         static_eV = kT_eV * np.where(in_x > 1, curvature_kT / _FALL, _FREE_KT)
 
@@ -227,6 +240,9 @@ class _CorrectionFit:
             block = compute_block(*(self.force_error * scales * slope_factor))
             if name not in self.names:  # it may differ from the others as they do
                 block[(in_T + in_P == 0) & (in_x <= 1)] = self.values_eV.std()
+            if name in self.kinks:
+                column, pair_eV = self.kinks[name]
+                block[column] = _PAIR_KT * kT_eV + self.force_error * pair_eV
             blocks.append(block)
         return np.r_[np.ravel(blocks), np.full(self.nodes.shape[1], _NODE_KT * kT_eV)]
 
@@ -238,7 +254,7 @@ class _CorrectionFit:
         selection = self._select_block(None) + self._select_block(phase.name)
         if phase.name in self.names:
             return selection
-        orders = self.basis.orders
+        orders = self.orders
         is_line = ~orders[:, :2].any(axis=1) & (orders[:, FRACTION] <= 1)
         weights = np.where(self._mark_alike(phase), 1.0, _UNLIKE_WEIGHT)[:, None]
         line = weights * self.basis(self.states)[:, is_line]
@@ -293,7 +309,8 @@ class _CorrectionFit:
             selection = self._select_phase(phase)
             coefficients = selection @ surface.coefficients + self.electronic[phase.name]
             roots = {name: selection @ root for name, root in shared_roots.items()}
-            mixing = self._estimate_mixing_error(coefficients) * phase.is_solution
+            mixing = self._estimate_mixing_error(coefficients) * phase.analytic.mixes
+            mixing *= phase.is_solution
             roots[SMALL_CELLS] = np.column_stack([roots[SMALL_CELLS], mixing])
             terms[phase.name] = tuple(
                 Term(name, name, Surface(self.basis, coefficients * (name == SINGLE_POINTS), root))

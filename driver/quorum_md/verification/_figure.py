@@ -95,7 +95,7 @@ def _draw_binary(ax: Axes, verification: Verification) -> None:
     mark_verdicts(ax, across, up, [x.verdict for x, _ in ends], BLUE)
     for x in diagram.transitions:
         ax.errorbar(np.median(x.fractions), x.mean, x.sampling_error, color=BLUE, clip_on=False)
-    second = diagram.domain.elements[1]
+    second = (diagram.domain.components or diagram.domain.elements)[1]
     ax.set(
         xlabel=f"fraction of {second}", ylabel="temperature / K", xlim=(0, 1), ylim=kelvins[[0, -1]]
     )

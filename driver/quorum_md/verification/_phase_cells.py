@@ -122,6 +122,10 @@ class SmallCells:
             place.state if phase.is_solution else place.state._replace(fraction=phase.fractions[0])
         )
 
+    def count_mixing_sites(self, name: str) -> int:
+        """Return the atoms that x refers to in the cell of a phase."""
+        return len(self.diagram.get_survey(name).phase.find_mixing_sites(self.starts[name].atoms))
+
     def folder_of(self, place: Place) -> Path:
         """The folder of the runs of a place, whether it is there or not."""
         phase, (kelvin, pressure_GPa, x) = (
@@ -172,7 +176,8 @@ class SmallCells:
             pressure_GPa,
             melt_K=(_WARM if start.is_molten else HOT) * kelvin if phase.is_melt else 0.0,
             limit_eV=self.enthalpy_eV(place) - gap_eV if phase.is_melt else np.inf,
-            is_solution=phase.is_solution,
+            swapped=phase.axis if phase.is_solution else (),
+            sublattices=start.atoms.numbers if phase.is_ordered else None,
             mixed=start.mixed,
             seed_offset=100
             * (zlib.crc32(f"{folder.parent.name}/{folder.name}".encode()) % 100_000),
@@ -199,11 +204,7 @@ def _nearest_block(survey: Survey, state: State) -> Block:
 
 def filled(phase: Phase, start: Start, fraction: float) -> Atoms:
     """The sites of a small cell; those of a solution get this fraction of its second element."""
-    atoms = start.atoms.copy()
-    if phase.is_solution:
-        is_second = np.arange(len(atoms)) < round(fraction * len(atoms))
-        atoms.set_chemical_symbols([phase.axis[int(k)] for k in is_second])
-    return atoms
+    return phase.occupy(start.atoms, fraction) if phase.is_solution else start.atoms.copy()
 
 
 def _like_block(phase: Phase, start: Start, block: Block, fraction: float) -> Atoms:

@@ -72,12 +72,15 @@ def _of_tie_line(line: TieLine, cells: SmallCells) -> Iterator[Place]:
         tried = np.clip(end.mean + side * _BESIDE * np.array([1, 0.5]), *phase.fractions)
         held = tried[phase.has_held(make_states(*node, tried))]
         yield _place(name, node, [*held, end.mean][0], cells)
+        if phase.stoichiometry is not None:  # the slope jumps there
+            yield _place(name, node, phase.stoichiometry, cells)
 
 
 def _place(name: str, node: tuple[float, float], fraction: float, cells: SmallCells) -> Place:
     """A phase's cell with the composition nearest to a fraction, or an earlier one beside it."""
-    phase, n_atoms = cells.diagram.phase(name), len(cells.starts[name].atoms)
+    phase, n_atoms = cells.diagram.phase(name), cells.count_mixing_sites(name)
     count = round(float(np.clip(fraction, *phase.fractions)) * n_atoms) if phase.is_solution else 0
     counts = [n for n in (count, count - 1, count + 1) if 0 <= n <= n_atoms]
+    counts = counts if phase.stoichiometry is None else [count]  # each antisite matters
     places = [Place(name, State(*node, n / n_atoms)) for n in counts]
     return next((x for x in places if cells.folder_of(x).exists()), places[0])

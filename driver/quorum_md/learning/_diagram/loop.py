@@ -74,7 +74,15 @@ from .state import (
     find_changed_dft,
     ignores_file_moments,
 )
-from .statics import PERFECT, USUAL_ATOMS, Static, check_shapes, static_crystals, submit_volumes
+from .statics import (
+    PERFECT,
+    USUAL_ATOMS,
+    Static,
+    check_shapes,
+    list_static_fractions,
+    static_crystals,
+    submit_volumes,
+)
 from .verified import VerifiedDiagram
 from .words import lines_of, sentence_on, value_lines
 
@@ -167,7 +175,9 @@ class DiagramLoop(Loop):
         n_finer = 0
         for phase in system.phases:
             n_cells = _CELLS_OF_SOLUTION if phase.is_solution else 2 * n_pressures - 1
-            n_static += 0 if phase.is_melt else _OF_STATIC * len({*phase.fractions}) * n_pressures
+            n_static += (
+                0 if phase.is_melt else _OF_STATIC * len(list_static_fractions(phase)) * n_pressures
+            )
             n_small += n_first_of(phase) + n_cells * (
                 self.settings.dft.single_points + plan.n_spare
             )
@@ -370,7 +380,7 @@ class DiagramLoop(Loop):
         guesses_K = runs.melting_guesses_K(before_K, self._rng(number, 1))
         highest_K: dict[float, float] = {}  # of the crystals of each composition
         for static, kelvin in zip(self.statics, guesses_K, strict=True):
-            if not static.phase.is_solution or static.fraction in (0, 1):
+            if not static.phase.has_swaps_at(static.fraction):
                 highest_K[static.fraction] = max(kelvin, highest_K.get(static.fraction, 0.0))
         ends_K = min(highest_K.values()), max(highest_K.values())
         if self.system.axis:

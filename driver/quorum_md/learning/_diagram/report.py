@@ -151,7 +151,7 @@ def _shortfalls(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
 def notes_on(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
     """Remarks on the results that change no verdict."""
     diagram = verified.diagram
-    notes = [f"x is the fraction of {diagram.system.axis[1]}"] if diagram.system.axis else []
+    notes = [f"x is the fraction of {diagram.system.components[1]}"] if diagram.system.axis else []
     notes += describe_compositions(diagram.system)
     if loop.is_done and (number := loop.state.n_verified) < len(loop.state.rounds):
         notes.append(f"the values are of round {number}, as later fits gave no valid result")

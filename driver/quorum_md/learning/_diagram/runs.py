@@ -91,7 +91,7 @@ class ShortRuns:
             start_K=kelvin if phase.is_melt else 2 * kelvin,
             row_steps=_STRIDE,
             may_flip=False,
-            swaps=swaps_of(potential, atoms, kelvin, seed) if phase.is_solution else "",
+            swaps=swaps_of(potential, atoms, phase.axis, kelvin, seed) if phase.is_solution else "",
             limits=Limits(self.n_members, spread_eV, _SWELLING),
         )
         is_halted, dump = bool(run.run(phase.name)), run.stem.with_suffix(".dump")

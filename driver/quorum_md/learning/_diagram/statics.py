@@ -55,13 +55,18 @@ def static_crystals(system: System, labels: Labels) -> list[Static]:
     return [_static(*crystal, system, labels) for crystal in _list_crystals(system)]
 
 
+def list_static_fractions(phase: Phase) -> list[float]:
+    """Return both ends of a solution, or the x of a perfect crystal."""
+    return [phase.stoichiometry] if phase.has_own_sites else [*phase.fractions]
+
+
 def _list_crystals(system: System) -> list[tuple[Phase, float, Atoms]]:
     """Return phase, fraction and first cell of each static crystal."""
     starts = small_starts(system, USUAL_ATOMS, is_tight=True)
     crystals = []
     for phase in (x for x in system.phases if not x.is_melt):
-        for fraction in sorted({*phase.fractions}):
-            is_mixed = phase.alloy or (phase.is_solution and 0 < fraction < 1)
+        for fraction in list_static_fractions(phase):
+            is_mixed = phase.alloy or phase.has_swaps_at(fraction)
             sites = starts[phase.name] if is_mixed else Start(phase.unit, "")
             cell = arranged(phase, sites, fraction, np.random.default_rng(0))
             crystals.append((phase, fraction, cell))
@@ -100,7 +105,7 @@ def _build_two_shapes(system: System, reference: Reference) -> list[Atoms]:
     if phase.alloy or phase.is_solution:  # the one element of its cell may not be magnetic alone
         reference = replace(reference, magnetic_moments={})
     # between two steps, since a result with the usual mesh would have the same name
-    cell = scaled(filled(phase, Start(phase.unit, ""), 0.0), _STEP**-0.5)
+    cell = scaled(filled(phase, Start(phase.unit, ""), phase.reference_fractions[0]), _STEP**-0.5)
     repeats = np.ones(3, int)
     repeats[cell.cell.lengths().argmin()] = 2
     single, double = (prepare_static(reference, x, x, phase.name) for x in (cell, cell * repeats))
@@ -112,7 +117,8 @@ def _build_two_shapes(system: System, reference: Reference) -> list[Atoms]:
 def arranged(phase: Phase, start: Start, fraction: float, rng: Generator) -> Atoms:
     """The sites of a small cell, which the elements of a solution or an alloy take at random."""
     atoms = filled(phase, start, fraction)
-    return shuffled(atoms, [phase.axis] if phase.is_solution else start.mixed, rng)
+    sublattices = start.atoms.numbers if phase.is_ordered else None
+    return shuffled(atoms, [phase.axis] if phase.is_solution else start.mixed, rng, sublattices)
 
 
 def _static(phase: Phase, fraction: float, cell: Atoms, system: System, labels: Labels) -> Static:

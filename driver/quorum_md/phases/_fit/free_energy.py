@@ -11,6 +11,7 @@ import numpy as np
 
 from ..._reasons import Kind, Reason, kind_of
 from ...arrays import Array
+from ...diagram._antisites import Antisites
 from ...diagram._bases import Constant, Function, Joined, Polynomials, ThermalEnergy
 from ...diagram._correction import RUNS, SIZE, TIMESTEP, make_independent_terms
 from ...diagram._domain import RUNG, JudgedState
@@ -23,7 +24,9 @@ from .._nuclei.term import Nuclei
 from .._runs.anchor_run import AGAINST_STICKING, STICKS
 from .._runs.store import CARRIED
 from .measurements import Cumulant, error_of
+from .ordered import fit_ordered, fit_ordered_values
 from .reference import PAIR_TIMESTEP_PART, SIZE_ERROR_KT, TIMESTEP_ERROR_KT
+from .solutes import measure_solutes
 from .survey import Survey
 
 _FLAT_EV = 1e4  # expected size of what the data alone decide
@@ -72,8 +75,9 @@ def fit_phase(survey: Survey, masses_Da: Mapping[str, float]) -> PhaseFit | None
         masses_Da,
         offset_eV=next(iter(survey.anchors.values())).value_eV,
         middle_K=float(np.mean(survey.system.temperatures_K)),
-        mixes=(phase.is_melt and not phase.molecule) or phase.is_solution,
+        mixes=(phase.is_melt and not phase.molecule) or not phase.has_own_sites,
         residual_entropy_k=phase.residual_entropy_k,
+        mixes_on_sublattice=bool(phase.shared) and phase.is_solution and not phase.is_melt,
     )
     start = analytic.compute_configurational_eV
     basis, data = _basis(survey), _data(survey, analytic)
@@ -87,7 +91,13 @@ def fit_phase(survey: Survey, masses_Da: Mapping[str, float]) -> PhaseFit | None
     widths: Callable[..., Array] = partial(_widths, survey, basis)
     if phase.is_quenched:
         functions, widths, rows = _with_own_energy(survey.scatter_eV, basis, widths, data, rows)
-    fit = fit_surface(functions, np.vstack(rows), np.ravel(values), widths, rates)
+    if phase.is_ordered:
+        rest = [(x, y - x.apply(start)[0], z) for *_, parts in data for x, y, z in parts]
+        antisites, design, fit = fit_ordered(survey, basis, widths, rates, rest)
+        analytic = replace(analytic, antisites=antisites)
+        rows = np.split(design, np.cumsum([len(x) for x in rows])[:-1])
+    else:
+        fit = fit_surface(functions, np.vstack(rows), np.ravel(values), widths, rates)
     widening, doubts = _judged(survey, fit)
     sources = [Source(*job[:3], x / widening) for job, x in zip(data, rows, strict=True)]
     sources = [source for source in sources if source.kind != CARRIED]
@@ -113,8 +123,8 @@ def _make_free_energy(
         survey.system.domain,
         analytic,
         make_independent_terms(phase.name, surfaces),
-        shifts=fit_members(places, [means.shifts for means in states]),
-        third=fit_members(places, [means.third for means in states]),
+        shifts=fit_members(places, [means.shifts for means in states], analytic.antisites),
+        third=fit_members(places, [means.third for means in states], analytic.antisites),
         sampled=survey.sampled_range,
         held_states=np.array([*survey.states], dtype=float),
         fractions=phase.fractions,
@@ -126,6 +136,7 @@ def _make_free_energy(
         reasons=tuple(reasons),
         local_reasons=tuple(local_reasons),
         how_to_keep="resume the run" if survey.lacking_states else phase.how_to_keep,
+        solutes=measure_solutes(survey, analytic),
     )
 
 
@@ -145,7 +156,7 @@ def _basis(survey: Survey) -> Polynomials:
     every = np.array([state for column in survey.columns.values() for state in column.states])
     held_K = [state.temperature_K for state in survey.states]
     lows, highs = every.min(axis=0), every.max(axis=0)
-    has_range = highs > lows
+    has_range = (highs > lows) & [True, True, not survey.phase.is_ordered]
     lows[0], highs[0] = min(held_K) / RUNG, max(held_K) * RUNG
     degrees = np.where(has_range, (7 if has_range.sum() == 1 else 5, 8, 10), 0)
     return Polynomials(tuple(lows), tuple(highs), tuple(degrees.tolist()), of_enthalpy=True)
@@ -157,10 +168,20 @@ def _widths(survey: Survey, basis: Polynomials, *rates: float) -> Array:
     kT_eV = BOLTZMANN_EV_K * (basis.lows[0] + halves[0])
     volume_A3 = np.mean([means.volume_A3 for means in survey.states.values()])
     falls = np.prod(np.array(rates) ** np.maximum(orders - 1, 0), axis=1)
+    falls *= _shrink_with_fractions(basis)
     of_enthalpy = np.where(orders[:, 1], volume_A3 * halves[1] / EV_A3_GPA, 10 * kT_eV)
     of_heat_capacity = 2 * BOLTZMANN_EV_K * halves[0] * np.where(orders[:, 1:].any(axis=1), 0.5, 1)
     sizes = falls * np.where(orders[:, 0], of_heat_capacity, of_enthalpy)
     return np.where((orders[:, 0] == 0) & (orders.sum(axis=1) <= 1), _FLAT_EV, sizes)
+
+
+def _shrink_with_fractions(basis: Polynomials) -> Array:
+    """Return factors on the expected sizes: a term of degree n in x goes as its range to the n.
+
+    A wider prior lets the fit explain the noise of the mean x of each state by a false curvature.
+    """
+    width = basis.highs[2] - basis.lows[2] or 1.0
+    return np.asarray(width ** np.maximum(basis.orders[:, 2] - 1, 0))
 
 
 _Datum = tuple[Stencil, float, float]  # with its value and its error
@@ -304,10 +325,14 @@ def _make_systematic_errors(survey: Survey) -> dict[str, Surface]:
     }
 
 
-def fit_members(states: Array, terms: list[Cumulant | None]) -> Surface | None:
+def fit_members(
+    states: Array, terms: list[Cumulant | None], antisites: Antisites | None = None
+) -> Surface | None:
     """Fit a cumulant of the members at some states; None without a committee."""
     known = [term for term in terms if term is not None]
     if not known:
         return None
     values, noises = (np.array(column) for column in zip(*known, strict=True))
+    if antisites:
+        return fit_ordered_values(antisites, states, values, noises)
     return fit_values(states, values, noises)

@@ -113,7 +113,7 @@ def state_means(
     if "fraction" in blocks[0]:
         fractions = [rows_of(blocks, "fraction")]
         state = planned._replace(fraction=float(fractions[0].mean()))
-        means.append(_of_swaps(planned, fractions[0], float(blocks[0]["mu_eV"]), n))
+        means.append(measure_slope(phase, planned, blocks))
     if not phase.is_melt:
         # the box lacks the three modes of its centre of mass, and has those of its cell
         enthalpies_eV += (3 - FREEDOMS[phase.freedom]) * kT_eV / (2 * n)
@@ -145,13 +145,35 @@ def state_means(
                       outside, has_strays, float(np.ptp(pressures_GPa)))  # fmt: skip
 
 
-def _of_swaps(planned: State, fractions: Array, mu_eV: float, n_atoms: int) -> Mean:
-    """∂g/∂x at the mean fraction of the swaps."""
+def measure_slope(phase: Phase, planned: State, blocks: Sequence[Block]) -> Mean:
+    """Return ∂g/∂x per atom from blocks with swaps."""
+    sublattices = None
+    if "occupancies" in blocks[0]:
+        shares = [1 - phase.stoichiometry, phase.stoichiometry]
+        sublattices = np.array([shares, rows_of(blocks, "occupancies").mean(axis=0)])
+    fractions, mu_eV = rows_of(blocks, "fraction"), float(blocks[0]["mu_eV"])
+    mean, share = (
+        _of_swaps(planned, fractions, mu_eV, phase.n_mixing, sublattices),
+        phase.mixing_share,
+    )
+    return mean._replace(value_eV=share * mean.value_eV, variance_eV2=share**2 * mean.variance_eV2)
+
+
+def _of_swaps(
+    planned: State, fractions: Array, mu_eV: float, n_atoms: int, sublattices: Array | None = None
+) -> Mean:
+    """∂g/∂x per atom that swaps, at the mean fraction.
+
+    `sublattices` (2, 2) are the shares of two, and the fraction of the second element on each.
+    """
     kT_eV, x = thermal_energy_eV(planned.temperature_K), float(fractions.mean())
-    stiffness = 2 * KAPPA_KT + 1 / (x * (1 - x))  # of an ideal solution with the constraint, in kT
+    shares, y = np.array([[1.0], [x]]) if sublattices is None else sublattices
+    # the second and third cumulant of ideal mixing on each
+    second, third = shares @ (y * (1 - y)) + 1e-12, shares @ (y * (1 - y) * (1 - 2 * y))
+    stiffness = 2 * KAPPA_KT + 1 / second  # with the constraint, in kT
     slope_eV = mu_eV - 2 * KAPPA_KT * kT_eV * (x - planned.fraction)
     # the constraint takes away fluctuations, which the infinite solution has
-    slope_eV -= kT_eV * (1 - 2 * x) / (2 * n_atoms * x * (1 - x)) * 2 * KAPPA_KT / stiffness
+    slope_eV -= kT_eV * third / (2 * n_atoms * second**2) * 2 * KAPPA_KT / stiffness
     # Rare swaps may still be on their way. Those up and down are then as exp(force / kT) to 1.
     steps = n_atoms * np.diff(fractions)
     n_swaps = float(steps @ steps) + 1

@@ -189,7 +189,7 @@ class Survey:
         """States for each anchor, the best first: the corners of the range, and then inwards."""
         columns = [column for column in self.columns.values() if column.held]
         if self.phase.is_solution and not self.phase.is_melt:
-            columns = [column for column in columns if column.held[0].fraction in (0, 1)]
+            columns = [x for x in columns if not self.phase.has_swaps_at(x.held[0].fraction)]
         if not columns:
             return []
         corners = [(columns[0], 0), (columns[-1], -1)]

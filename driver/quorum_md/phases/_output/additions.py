@@ -21,15 +21,22 @@ from .._grid import State
 from .._landscape import Landscape
 from .._nuclei.term import BIAS
 from .._plan import Aim
+from .._runs.state_run import SOLUTE
 
 _MATTERS = 0.5  # shift of a transition by the nuclei, over its sampling error
 _MOST_NAMED = 5  # transitions whose shifts are all told
 
 
+def _name_jobs(kind: str) -> str:
+    if kind.startswith(SOLUTE):
+        return "tests of solubility"
+    return "vacancies" if kind == _vacancy.KIND else "path integrals"
+
+
 def left_to_add(diagram: Landscape, aims: Sequence[Aim]) -> str:
     """A line on the added jobs that are still to run, or ""."""
     if jobs := [job for phase in diagram.fits for job in first_additions(phase.nuclei)]:
-        names = ("vacancies" if job.kind == _vacancy.KIND else "path integrals" for job in jobs)
+        names = (_name_jobs(job.kind) for job in jobs)
         return f"Some {' and '.join(dict.fromkeys(names))} have not run"
     return further_additions(diagram, aims)[1]
 

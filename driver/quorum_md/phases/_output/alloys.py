@@ -8,6 +8,7 @@ from typing import Any
 import numpy as np
 
 from ..._material.composition import Composition
+from ...elements import _counts_of, mass_Da
 from .._landscape import Landscape
 from .._phase import Phase
 from .._system import System
@@ -44,12 +45,30 @@ def describe_compositions(system: System) -> Iterator[str]:
             shown.append(phase.composition)
             yield composition.describe(phase.name)
     if system.axis:
-        first, second = system.axis
-        percents = (Composition([{first: 1 - x, second: x}]).weight_percent for x in _CONVERTED)
-        weights = ", ".join(f"{x[second]:.3g}" for x in percents)
-        note = f"x counts atoms: {', '.join(map(str, _CONVERTED))} are {weights} wt% of {second}"
-        solutions = ", ".join(x.name for x in system.phases if x.is_solution and not x.is_melt)
-        yield f"{note}; both elements share all sites of {solutions}" if solutions else note
+        yield _describe_axis(system)
+
+
+def _describe_axis(system: System) -> str:
+    """Write what x means, in weight per cent too, and on which sites the elements mix."""
+    first_Da, second_Da = (
+        sum(n * mass_Da(element) for element, n in _counts_of(x).items()) for x in system.components
+    )
+    percents = (100 * x * second_Da / (x * second_Da + (1 - x) * first_Da) for x in _CONVERTED)
+    is_pseudo_binary = system.components != system.axis
+    clauses = [
+        f"x counts {'formula units' if is_pseudo_binary else 'atoms'}: "
+        f"{', '.join(map(str, _CONVERTED))} are {', '.join(f'{x:.3g}' for x in percents)} wt% of "
+        f"{system.components[1]}"
+    ]
+    crystals = [x for x in system.phases if x.is_solution and not x.is_melt]
+    if names := ", ".join(x.name for x in crystals if not x.is_ordered):
+        shares = f"{' and '.join(system.axis)} share one sublattice"
+        clauses.append(
+            f"{shares if is_pseudo_binary else 'both elements share all sites'} of {names}"
+        )
+    if names := ", ".join(x.name for x in crystals if x.is_ordered):
+        clauses.append(f"antisites give the range of {names}; structural vacancies are not covered")
+    return "; ".join(clauses)
 
 
 def _describe_order(phase: Phase) -> str:

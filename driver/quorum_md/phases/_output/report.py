@@ -75,7 +75,7 @@ def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str
         )
     n_members = next(iter(facts.values()))["n_members"]
     committee = f"{n_members} members" if n_members > 1 else "no committee, so no model error"
-    axis = f"; x is the fraction of {system.axis[1]}" if system.axis else ""
+    axis = f"; x is the fraction of {system.components[1]}" if system.axis else ""
     molecules = "; volumes are per molecule, and first guesses" if system.size > 1 else ""
     return [
         *aligned(rows),
@@ -292,7 +292,7 @@ def notes_on(diagram: Landscape) -> list[str]:
     if system.size > 1 and diagram.phases:
         notes.append("energies, entropies and volumes are per molecule")
     if system.axis:
-        notes.append(f"x is the fraction of {system.axis[1]}")
+        notes.append(f"x is the fraction of {system.components[1]}")
     return [*notes, *chosen_notes(system), *alloy_notes(diagram), *added_notes(diagram)]
 
 

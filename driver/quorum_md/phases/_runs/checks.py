@@ -17,6 +17,7 @@ from ...lammps.replica import check_masses
 from ...structures._lengths import MOST_GROWTH
 from ...units import EV_A3_GPA, thermal_energy_eV
 from .._alloy.scatter import scatter_eV
+from .._alloy.solution import NOT_COVERED
 from .._grid import State
 from .anchor_run import energy_at, scaled_box
 from .box import Bench, Box
@@ -35,9 +36,10 @@ _SCALING_EV = 1e-4  # largest difference per atom of the scaled potential from t
 def checked_facts(bench: Bench) -> dict[str, Any]:
     """Masses, members and volume of a phase; raises `QuorumError` if it cannot be run."""
     system, phase = bench.system, bench.store.phase
-    state = State(
-        system.temperatures_K[0], system.pressures_GPa[0], float(np.mean(phase.fractions))
-    )
+    fraction = phase.stoichiometry if phase.has_own_sites else float(np.mean(phase.fractions))
+    if phase.is_solution and phase.shared:  # the charges of both ions are needed
+        fraction = float(np.clip(fraction, 0.1, 0.9))
+    state = State(system.temperatures_K[0], system.pressures_GPa[0], fraction)
     generator = np.random.default_rng(0)
     styles = [" ".join(x.words) for x in bench.potential.lines if x.words[0] == "pair_style"]
     crash = (
@@ -117,6 +119,10 @@ def _check_charges(box: Box) -> None:
             f"{phase.name}: its box {phase.atoms.get_chemical_formula()} rounds the formula, which "
             "changes its charge; give fractions or atoms with which all numbers are whole"
         )
+    if phase.is_solution and (potential.has_model or len({own_e.get(x) for x in phase.axis}) > 1):
+        found = " and ".join(f"{x} {own_e.get(x, 0):+g}" for x in phase.axis)
+        found = "a model that sets the charges" if potential.has_model else f"the charges {found}"
+        raise QuorumError(f"{phase.name}: fractions: got them with {found}, {NOT_COVERED}")
     styles = " ".join(x.text for x in potential.lines if x.words[0] == "pair_style")
     if "coul" not in styles or any(own_e.values()):
         return

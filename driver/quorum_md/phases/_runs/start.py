@@ -28,15 +28,15 @@ _SOFTEST_EV_A2 = 1e-3
 def ideal_frame(bench: Bench, state: State, generator: np.random.Generator) -> Frame:
     """The sites of a phase; those of a solution are occupied at random."""
     phase = bench.store.phase
-    types = bench.types_of(phase.atoms.get_chemical_symbols())
-    if phase.is_solution:
-        is_second = generator.permutation(phase.n_atoms) < round(state.fraction * phase.n_atoms)
-        types = bench.types_of(phase.axis)[is_second.astype(int)]
+    atoms = phase.atoms
+    if phase.is_solution or phase.has_swaps_at(state.fraction):
+        atoms = phase.occupy(atoms, state.fraction, generator.permutation(phase.n_mixing))
+    types = bench.types_of(atoms.get_chemical_symbols())
     cell_A = phase.atoms.cell.array
     if volume_A3 := bench.system.file.settings.state.volume_A3:
         cell_A = cell_A * (volume_A3 * phase.n_atoms / phase.atoms.get_volume()) ** (1 / 3)
     scaled = phase.atoms.get_scaled_positions(wrap=False)
-    if phase.is_melt and not (phase.molecule or phase.is_solution):
+    if phase.is_melt and not phase.molecule and (phase.shared or not phase.is_solution):
         scaled = scaled[np.argsort(_separate_like_ions(phase.atoms))]
     return Frame(cell_A, scaled, types)
 

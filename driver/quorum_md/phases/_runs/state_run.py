@@ -14,9 +14,10 @@ from ..._reasons import Kind, kind_of
 from ...arrays import Array
 from ...errors import QuorumError
 from ...units import EV_A3_GPA, thermal_energy_eV
-from .._grid import State
+from .._grid import State, find_dilute_fraction
 from .._molecular.watch import watch_of
 from .._phase import Phase
+from .antisites import Occupancies
 from .box import Bench, Box
 from .start import ANGLE, ideal_frame, relax_volume, square_forces, stiffness_of, warm_up
 from .store import Block, pack_frames
@@ -32,6 +33,8 @@ _LOOSER = 1.11  # factor on the lengths of a melt whose first start has frozen o
 _LEAST_CHANGES = 5  # of the composition, in a block
 _N_CHANGED, _N_CHANGING = 12, 2  # atoms whose element is changed on trial; blocks that end so
 COMPOSITION = "composition"  # the kind of the blocks of `run_at_composition`
+SOLUTE = "solute-"  # begins those of `run_with_solute`, before the element
+_ORDER_STEPS = 700  # with swaps, after the first block of a perfect ordered crystal
 
 
 def settling_steps(phase: Phase) -> int:
@@ -70,6 +73,25 @@ def run_at_composition(
     return {**block, "targets": start["targets"], "state": np.array(state)}
 
 
+def run_with_solute(
+    bench: Bench, state: State, number: int, n_steps: int, _: Block, kind: str
+) -> Block:
+    """Run a block of a line with a few antisites of the element in `kind`, which swaps keep."""
+    phase = bench.store.phase
+    target = find_dilute_fraction(phase, phase.axis.index(kind.removeprefix(SOLUTE)))
+    try:
+        block = _attempt(bench, state._replace(fraction=target), number, n_steps, None, kind=kind)
+    except QuorumError as error:  # the line itself needs no swaps
+        block = {"change": change_by(error), "steps": 0}
+    return {**block, "target": target}
+
+
+def has_swapped(fractions: Array, factor: int = 1) -> bool:
+    """Return whether fractions (rows, all elements but one) have changed in every direction."""
+    steps = np.sign(np.diff(fractions, axis=0))
+    return bool(np.linalg.eigvalsh(steps.T @ steps)[0] >= factor * _LEAST_CHANGES)
+
+
 def _attempt(
     bench: Bench,
     state: State,
@@ -94,7 +116,7 @@ def _attempt(
         run = _Run(box, state, generator, start)
         try:
             run.begin(start)
-            if is_first:
+            if is_first or start is None:
                 run.settle(True)
             elif kind != "state" and start:
                 run.settle("mu_eV" not in start)
@@ -106,6 +128,8 @@ def _attempt(
             block |= box.outside(box.step - block["recorded_steps"])
             if kind == "state" and number < _N_CHANGING and phase.transmutations:
                 block["transmutations_eV"] = _transmutations_eV(box)
+            if is_first and phase.is_ordered and not run.swaps:
+                run.test_order()
         except (PhaseChanged, QuorumError) as error:
             block = {"change": change_by(error)}
         block |= {"steps": box.step}
@@ -134,21 +158,49 @@ class _Run:
     ) -> None:
         self.box, self.state, self.generator = box, state, generator
         self.phase, self.is_settled = box.bench.store.phase, False
-        targets: dict[str, float] = {}
-        if self.phase.is_solution and 0 < state.fraction < 1:
-            targets = dict(zip(self.phase.axis, (1 - state.fraction, state.fraction), strict=True))
+        self.swaps: Swaps | None = None
+        self.occupancies: Occupancies | None = None
+        self.guess: dict[str, float] = {}  # of μ, as keys of a block
+        if self.phase.has_swaps_at(state.fraction):
+            self._add_swaps()
         elif start and "targets" in start:
             targets = dict(zip(sorted(self.phase.counts), start["targets"], strict=True))
-        self.swaps = Swaps(box, state.temperature_K, targets, generator) if targets else None
-        self.exchanges = Exchanges(box) if self.phase.finds_order and not targets else None
+            self.swaps = Swaps(box, state.temperature_K, targets, generator)
+        self.exchanges = Exchanges(box) if self.phase.finds_order and not self.swaps else None
         self.has_swaps = bool(self.swaps or self.exchanges)
         self.frames: list[Frame] = []  # of the rows; those of a crystal lie around its sites
+
+    def _add_swaps(self) -> Swaps:
+        """Prepare the swaps that keep x near that of the state."""
+        kelvin, _, x = self.state
+        targets = dict(zip(self.phase.axis, (1 - x, x), strict=True))
+        self.swaps = Swaps(self.box, kelvin, targets, self.generator)
+        if self.phase.has_own_sites:
+            self.occupancies = Occupancies(self.box, self.state)
+        return self.swaps
+
+    def _guess_mu_eV(self, swaps: Swaps) -> Array:
+        if not self.occupancies:
+            return swaps.guess_mu_eV()
+        mu_eV = self.occupancies.guess_mu_eV()
+        self.guess = {"guessed_mu_eV": mu_eV[1], "loss_eV": self.occupancies.loss_eV}
+        return mu_eV
+
+    def test_order(self) -> None:
+        """Go on with swaps in a perfect crystal; raises `PhaseChanged` if it loses its order."""
+        self.box.do("unfix quorum_move", "unfix quorum_bath")
+        self._add_swaps()
+        self.begin({"stiffness_eV_A2": self.stiffness_eV_A2})
+        self.settle(True)
+        for number in range(_ORDER_STEPS // ROW_STEPS):
+            self._row(number)
 
     def begin(self, start: Block | None) -> None:
         """Start thermostat, barostat and swaps."""
         box, state, generator = self.box, self.state, self.generator
         stiffness = warm_up(box, state, generator) if start is None else start["stiffness_eV_A2"]
         self.watch = watch_of(self.phase, box.cell_A)
+        self.stiffness_eV_A2 = stiffness
         box.set_timestep(stiffness, ANGLE)
         # Verlet's positions are those of a temperature that is higher by (ω Δt)²/4
         angle = ANGLE * box.bench.system.file.settings.run.timestep_factor
@@ -156,7 +208,7 @@ class _Run:
         pressure = state.pressure_GPa / box.units.pressure_GPa
         move = integrator(self.phase.freedom, pressure, "$(200*dt)", kelvin, "flip no")
         if self.swaps:
-            mu_eV = start["mu_eV"] if start and "mu_eV" in start else self.swaps.guess_mu_eV()
+            mu_eV = start["mu_eV"] if start and "mu_eV" in start else self._guess_mu_eV(self.swaps)
         box.start_langevin(move, kelvin, generator)
         if self.swaps:
             self.swaps.start(mu_eV if np.ndim(mu_eV) else np.array([0.0, mu_eV]))
@@ -169,10 +221,14 @@ class _Run:
         for _ in range(_MOST_TUNINGS if self.swaps and tunes else 0):
             assert self.swaps is not None
             frames = [self._row(k)[0] for k in range(_TUNING_STEPS // ROW_STEPS)]
-            fractions = np.mean([self.swaps.marks(x.types) for x in frames[5:]], axis=(0, 2))
-            self.swaps.start(self.swaps.slopes_eV(fractions))
+            fractions = np.mean([self.swaps.count(x.types) for x in frames[5:]], axis=0)
+            mu_eV, tolerance = self.swaps.slopes_eV(fractions), 0.015
+            if self.occupancies:
+                mu_eV += self.occupancies.find_step_eV(fractions[1])
+                tolerance = min(tolerance, self.occupancies.tolerance)
+            self.swaps.start(mu_eV)
             self.box.set_up()
-            if np.sqrt(np.mean((fractions - self.swaps.targets) ** 2)) < 0.015:
+            if np.sqrt(np.mean((fractions - self.swaps.targets) ** 2)) < tolerance:
                 break
         for k in range(settling_steps(self.phase) // ROW_STEPS):
             self._row(k)
@@ -186,9 +242,12 @@ class _Run:
         change = change or self.watch.of_bonds(frame.scaled, frame.cell_A)
         if not change and (number + 1) % _LOOK_ROWS == 0:
             marks = self.swaps.marks(frame.types) if self.swaps else None
+            if self.occupancies and marks is not None:
+                marks = self.occupancies.split_marks(marks)
             if self.exchanges and self.phase.alloy:
                 marks = self.phase.alloy.marks(self.box.bench.symbols_of(frame.types))
             change = self.watch.of_frame(frame.scaled, frame.cell_A, marks)
+            change = change or (self.occupancies.judge(frame.types) if self.occupancies else "")
         if change:
             raise PhaseChanged(change)
         order = self.watch.order_of(frame.scaled, frame.cell_A)
@@ -216,7 +275,9 @@ class _Run:
             rows["square_forces"].append(square_forces(forces, frame.types, len(box.masses_Da)))
             rows["pressures"].append([box.thermo(name) for name in ("pxx", "pyy", "pzz")])
             if swaps:
-                rows["fractions"].append(swaps.marks(frame.types).mean(axis=1))
+                rows["fractions"].append(swaps.count(frame.types))
+            if self.occupancies:
+                rows["occupancies"].append(self.occupancies.count(frame.types))
             if phase.molecule and (number + 1) % (n_steps // ROW_STEPS // _KEPT_FRAMES) == 0:
                 rows["kept_scaled"].append(frame.scaled)
                 rows["kept_cells_A"].append(frame.cell_A)
@@ -232,8 +293,13 @@ class _Run:
                 rows["square_A2"].append((steps_A**2).sum(axis=1).mean())
                 rows["virial_eV"].append((forces * steps_A).sum())
             last = frame
+            if (number + 1) * ROW_STEPS % n_steps:
+                continue
             is_slow = phase.is_melt and watch.of_flow(moved, frame.cell_A)
-            if (number + 1) * ROW_STEPS % n_steps == 0 and not is_slow:
+            # few antisites, and ions of other sizes, are rarely swapped
+            is_patient = swaps and phase.is_solution and (phase.is_ordered or phase.shared)
+            is_rare = is_patient and not has_swapped(np.array(rows["fractions"])[:, 1:], 2)
+            if not (is_slow or is_rare):
                 break
         n_steps = len(rows["volume_A3"]) * ROW_STEPS
         block: dict[str, Any] = {key: np.array(values) for key, values in rows.items()}
@@ -244,14 +310,14 @@ class _Run:
         block["stiffness_eV_A2"] = stiffness_of(squares, last.types, kelvin)
         if swaps:
             block["mu_eV"] = swaps.mu_eV
-        if swaps and phase.is_solution:  # it keeps those of its second element alone
+        if swaps and phase.axis:  # it keeps those of its second element alone
             block |= {"fraction": block.pop("fractions")[:, 1], "mu_eV": swaps.mu_eV[1]}
         if not phase.is_melt:
             by_site = moved.reshape(-1, len(phase.unit), 3).mean(axis=0)
             block |= {"offsets": by_site / len(block["volume_A3"]), "has_strays": watch.has_strays}
             # ⟨F·u⟩ = −kT for each degree of freedom, so that this has the mean 0
             block["virial_eV"] += 3 * (phase.n_atoms - 1) * thermal_energy_eV(kelvin)
-        return block | last._asdict() | {"change": "", "recorded_steps": n_steps}
+        return block | self.guess | last._asdict() | {"change": "", "recorded_steps": n_steps}
 
     def _check_end(self, block: Block, moved: np.ndarray, last: Frame) -> None:
         change = self.watch.of_mean_density()
@@ -259,10 +325,9 @@ class _Run:
             change = self.watch.of_drift(block["volume_A3"]) or self.watch.of_flow(
                 moved, last.cell_A
             )
-        if self.swaps:  # the composition must change in every direction
-            steps = np.sign(np.diff(block["fractions"][:, 1:], axis=0))
-            if np.linalg.eigvalsh(steps.T @ steps)[0] < _LEAST_CHANGES:
-                change = change or NO_SWAPS
+        is_line = self.occupancies and not self.phase.is_solution  # the guess of μ serves its test
+        if self.swaps and not is_line and not has_swapped(block["fractions"][:, 1:]):
+            change = change or NO_SWAPS
         if self.exchanges and not self.exchanges.has_forgotten(last.types):
             change = change or NO_SWAPS
         if change:

@@ -143,6 +143,7 @@ class Swaps:
         self._kappa_eV = KAPPA_KT * thermal_energy_eV(kelvin)
         self._is_native = box.bench.potential.is_model_alone
         self._is_on = False
+        self._share = box.bench.store.phase.mixing_share
         self.mu_eV = np.zeros(len(targets))
         renew_lists_at_swaps(box, self._types.tolist())
 
@@ -194,18 +195,22 @@ class Swaps:
         if self._is_on:
             return
         for k in others:
-            box.do(f"variable quorum_is{k} atom type=={k}")
+            box.do(f"variable quorum_is{k} atom (type=={k})/{self._share!r}")
             box.do(f"compute quorum_x{k} all reduce ave v_quorum_is{k}")
         box.do(
-            "variable quorum_term atom v_quorum_bias",
+            f"variable quorum_term atom {self._share!r}*v_quorum_bias",
             "variable quorum_zero equal 0",
             "fix quorum_term all addforce v_quorum_zero 0 0 energy v_quorum_term",
             "fix_modify quorum_term energy yes",
         )
 
     def marks(self, types: Integers) -> Array:
-        """(elements, N) 1 for the atoms of each element, else 0."""
-        return np.asarray(self._types[:, None] == types, dtype=float)
+        """(elements, N) 1 for the atoms of each element, 0 for others that swap, else NaN."""
+        return np.where(np.isin(types, self._types), self._types[:, None] == types, np.nan)
+
+    def count(self, types: Integers) -> Array:
+        """Return (elements,) the fractions among the atoms that swap."""
+        return np.asarray(np.nanmean(self.marks(types), axis=1))
 
     def own_energy_eV(self) -> float:
         """The part of LAMMPS's potential energy that is of the swaps, not of the potential."""

@@ -1,0 +1,118 @@
+"""The test of a phase that a T–x diagram has as a line: short runs with a few antisites.
+
+Swaps keep their number, and so measure their chemical potential. That gives the solubility at
+any tie line, also where swaps at its own chemical potential would be too rare to show it.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+from scipy.special import logit
+
+from ..._reasons import Kind, Reason
+from ...diagram._free_energy import AnalyticPart, compute_momentum_term_eV
+from ...diagram._solubility import Solute
+from ...units import thermal_energy_eV
+from .._grid import State
+from .._phase import Phase
+from .._runs.state_run import SOLUTE, has_swapped
+from .._runs.store import Block
+from .._system import System
+from .measurements import error_of, measure_slope, rows_of
+from .smooth import spread_states
+from .survey import Survey
+
+_MOST_FAILURES = 4
+_LOSS_PART = 0.2  # of the energy that a change of element loses: the bias of the guess of μ
+_MARGIN = 2.0  # standard errors, in favour of a solubility
+
+
+def list_solutes(system: System, phase: Phase) -> list[str]:
+    """Return the elements that swaps can put on the sites of the other one, in a line."""
+    is_charged = system.file.settings.potential.atom_style != "atomic" and not phase.shared
+    if phase.is_solution or is_charged or _is_mixed(phase):
+        return []
+    hosts = zip(phase.axis, phase.axis[::-1], strict=True)
+    return [solute for solute, host in hosts if host in phase.counts]
+
+
+def _is_mixed(phase: Phase) -> bool:
+    """Return whether a phase has both elements of its diagram on the same sites."""
+    has_both = bool(phase.axis) and all(x in phase.counts for x in phase.axis)
+    return has_both and bool(phase.is_melt or phase.alloy or phase.is_one_arrangement)
+
+
+def _read_tests(survey: Survey, element: str) -> dict[State, Block]:
+    blocks = {x: survey.store.blocks(SOLUTE + element, x) for x in sorted(survey.states)}
+    return {state: own[0] for state, own in blocks.items() if own}
+
+
+def find_lacking_tests(survey: Survey) -> list[tuple[str, State]]:
+    """Return kind and state of the runs that a line lacks, near both ends of its range."""
+    lacking = []
+    for element in list_solutes(survey.system, survey.phase):
+        tests = _read_tests(survey, element)
+        failed = [state for state, block in tests.items() if block["change"]]
+        if len(failed) < _MOST_FAILURES:
+            wanted = spread_states(survey, 2, lambda state, failed=failed: state not in failed)  # type: ignore[misc]
+            lacking += [(SOLUTE + element, state) for state in wanted if state not in tests]
+    return lacking
+
+
+def measure_solutes(survey: Survey, analytic: AnalyticPart) -> tuple[Solute, ...]:
+    """Return what a line dissolves; nothing for any other phase."""
+    phase = survey.phase
+    if _is_mixed(phase) and not phase.is_solution:
+        fact = f"{phase.name} is a mixture, but is given at one composition"
+        reason = Reason(Kind.HOMOGENEITY_RANGE, fact, "give it fractions, under a new name")
+        return (Solute("", 0.0, 1.0, np.empty(0), np.empty(0), reason),)
+    return tuple(_measure(survey, analytic, x) for x in list_solutes(survey.system, phase))
+
+
+def _measure(survey: Survey, analytic: AnalyticPart, element: str) -> Solute:
+    phase, tests = survey.phase, _read_tests(survey, element)
+    reach = phase.axis.index(element) - phase.stoichiometry
+    good = [state for state, block in tests.items() if not block["change"]]
+    kelvins = np.array([state.temperature_K for state in good])
+    first_eV, second_eV = (
+        compute_momentum_term_eV(analytic.masses_Da[x], thermal_energy_eV(1.0) * kelvins)
+        for x in phase.axis
+    )
+    energies_eV = np.array([_estimate_energy_eV(survey, x, tests[x], reach) for x in good])
+    energies_eV += np.sign(reach) * (second_eV - first_eV)
+    solute = Solute(element, reach, phase.mixing_share, kelvins, energies_eV)
+    if not tests:
+        fact = f"{phase.name} is given as a line, and its solubility is not tested yet"
+        advice = f"resume with `quorum phases {survey.system.file.path}`"
+        return solute._replace(failure=Reason(Kind.HOMOGENEITY_RANGE, fact, advice))
+    # a crystal may change above the states that have passed, and a melt only freezes below them
+    failed = [x for x in tests if x not in good and x.temperature_K > kelvins.max(initial=0.0)]
+    if not failed:
+        return solute
+    change = tests[failed[0]]["change"]
+    fact = f"{phase.name} is given as a line, but with some {element} on other sites {change}"
+    reason = Reason(Kind.HOMOGENEITY_RANGE, fact, "give it fractions, under a new name")
+    return solute._replace(failure=reason, failed_K=kelvins.max(initial=0.0))
+
+
+def _estimate_energy_eV(survey: Survey, state: State, block: Block, reach: float) -> float:
+    """Return a lower bound on the free energy of a solute's positions, without ideal mixing."""
+    phase, kT_eV = survey.phase, thermal_energy_eV(state.temperature_K)
+    x, mu_eV = float(block["target"]), float(block["guessed_mu_eV"])
+    error_eV = _LOSS_PART * abs(block["loss_eV"]) + kT_eV / 2
+    if has_swapped(block["fraction"][:, None]):
+        slope = measure_slope(phase, state._replace(fraction=x), [block])
+        x, mu_eV = float(block["fraction"].mean()), slope.value_eV / phase.mixing_share
+        error_eV = error_of(slope, [slope]) / phase.mixing_share
+    excess = (x - phase.stoichiometry) / reach
+    # thermal antisites of both kinds add to those of the excess
+    counted = block["occupancies"].mean(axis=0)
+    y = max(counted[0] if reach > 0 else 1 - counted[1], excess, 1e-4)
+    energy_eV = np.sign(reach) * mu_eV - kT_eV * logit(y)
+    # members may differ by this much for one atom, which a model has often not been fitted to
+    if block["gaps_eV"].shape[1] > 1:
+        perfect_eV = rows_of(survey.store.blocks("state", state), "gaps_eV").mean(axis=0)
+        n_solutes = max(abs(excess * reach) * phase.n_mixing, 1.0)
+        spread_eV = np.std(block["gaps_eV"].mean(axis=0) - perfect_eV, ddof=1) / n_solutes
+        error_eV = np.hypot(error_eV, spread_eV)
+    return float(energy_eV - _MARGIN * error_eV)
