@@ -2,14 +2,22 @@
 
 from collections.abc import Iterator
 
+from ..diagram._equilibria import Equilibria
 from ..diagram._output.figure import make_figure, shows_boundaries
-from ..diagram._output.selection import list_table_temperatures_K, name_compositions, rank_phases
+from ..diagram._output.mixing import make_mixing_figure, name_enthalpies
+from ..diagram._output.names import name_reaction
+from ..diagram._output.selection import (
+    list_remarks,
+    name_compositions,
+    name_melting_range,
+    rank_phases,
+)
+from ..diagram._output.text import tabulate_tie_lines
 from ..phases import Diagram
 from ..phases._inner import (
     Landscape,
 )
-from ..verification._inner import ends_of_tie_lines
-from .content import Page, Picture, Table
+from .content import Page, Picture, Row, Table
 from .free_energies import (
     digests_of_potential,
     evidence_of_diagram,
@@ -29,9 +37,11 @@ def phases_page(result: Diagram) -> Page:
         f"Free energies and phase stability of {diagram.formula}",
         _tables(diagram),
         [*methods_of_diagram(diagram)],
-        pictures=[Picture(make_figure(diagram), caption)] if diagram.phases else [],
+        pictures=[Picture(make_figure(diagram), caption), *draw_mixing(diagram)]
+        if diagram.phases
+        else [],
         shortfalls=result.shortfalls,
-        notes=result.notes,
+        notes=[*list_remarks(diagram), *result.notes],
         evidence=evidence_of_diagram(diagram),
         inputs=text_of(diagram.system.file.path)
         | (text_of(str(diagram.system.file.place(script))) if script else {}),
@@ -47,12 +57,43 @@ def subject_of(diagram: Landscape) -> str:
     )
 
 
+def draw_mixing(diagram: Equilibria) -> list[Picture]:
+    """The figure of G(x) and of the enthalpies, if the diagram has a composition axis."""
+    caption = (
+        "Gibbs energies per mole of atoms, relative to the stable phases at both ends of the axis. "
+        "A curve ends where its phase is no longer (meta)stable. Enthalpies are drawn where both "
+        "pure components are known, at the temperatures of their table."
+    )
+    return [Picture(make_mixing_figure(diagram), caption)] if diagram.binary else []
+
+
+def tabulate_stability(diagram: Equilibria) -> list[Table]:
+    """The phases of a T–x diagram that are stable nowhere, and the enthalpies of all."""
+    distances = (
+        (
+            f"{x.phase} above the hull at {x.temperature_K:.4g} K and x = {x.fraction:.3g}",
+            x.distance,
+        )
+        for x in diagram.metastable_phases
+    )
+    enthalpies = results_table("Enthalpies of mixing and formation", name_enthalpies(diagram))
+    explanation = (
+        "They are per mole of atoms. That of mixing refers to the pure components in the same "
+        "phase, and that of formation to their stable crystals at the same temperature."
+    )
+    return [
+        results_table("Phases that are stable nowhere", distances),
+        enthalpies._replace(explanation=explanation),
+    ]
+
+
 def _tables(diagram: Landscape) -> list[Table]:
     return [
         results_table("Transitions", _transitions(diagram)),
         results_table("Triple points", _triple_points(diagram)),
         results_table("Melting ranges", _melting_ranges(diagram)),
-        results_table("Tie lines", _tie_lines(diagram)),
+        _tie_lines(diagram),
+        *tabulate_stability(diagram),
         results_table("The most stable phase", _leads(diagram)),
         results_table("Vacancies", _vacancies(diagram)),
         results_table(f"Free energies per {diagram.system.per}", _free_energies(diagram)),
@@ -61,7 +102,7 @@ def _tables(diagram: Landscape) -> list[Table]:
 
 def _transitions(diagram: Landscape) -> Iterator[Titled]:
     for point in diagram.transitions:
-        yield diagram.name_transition(point), point
+        yield name_reaction(point) if diagram.binary else diagram.name_transition(point), point
         yield from name_compositions(point, point.compositions)
 
 
@@ -73,15 +114,16 @@ def _triple_points(diagram: Landscape) -> Iterator[Titled]:
 
 def _melting_ranges(diagram: Landscape) -> Iterator[Titled]:
     for x in diagram.melting_ranges:
-        yield f"solidus of {x.phases[0]}", x.solidus
-        yield f"liquidus of {x.phases[0]}", x.liquidus
+        for name, result in name_melting_range(x).items():
+            yield f"{name} of {x.phases[0]}", result
         yield "partition coefficients at the solidus", x.partition_at_solidus
         yield "partition coefficients at the liquidus", x.partition_at_liquidus
 
 
-def _tie_lines(diagram: Landscape) -> Iterator[Titled]:
-    for kelvin in list_table_temperatures_K(diagram.domain):
-        yield from ends_of_tie_lines(diagram.tie_lines(kelvin))
+def _tie_lines(diagram: Landscape) -> Table:
+    (head, *rows), reasons = tabulate_tie_lines(diagram)
+    judged = [Row(row[:-1], row[-1], own) for row, own in zip(rows, reasons, strict=True)]
+    return Table("Tie lines", head[:-1], judged)
 
 
 def _leads(diagram: Landscape) -> Iterator[Titled]:

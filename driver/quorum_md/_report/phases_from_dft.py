@@ -1,11 +1,12 @@
 """The report of `quorum phases` for a run file with [dft]."""
 
 from ..diagram._output.figure import make_figure
+from ..diagram._output.selection import list_remarks
 from ..learning._inner import DiagramLoop, VerifiedDiagram, diagram_report, model_of
 from ..verification._inner import shifts_in_model_errors
 from .content import Page, Picture, Row, Sentence, Table, count, listed
 from .free_energies import evidence_of_diagram, members_of, methods_of_diagram
-from .phases import subject_of
+from .phases import draw_mixing, subject_of, tabulate_stability
 from .provenance import files_of
 from .single_points import (
     evidence_of_verification,
@@ -30,16 +31,26 @@ def verified_phases_page(loop: DiagramLoop, verified: VerifiedDiagram) -> Page:
     caption += " The orange band is the committee before the correction." * bool(diagram.binary)
     return Page(
         f"Phase stability of {diagram.formula} from {_reference_of(loop)}",
-        tables_of_verification(verification, _reference_of(loop)),
+        [
+            *tables_of_verification(verification, _reference_of(loop)),
+            *tabulate_stability(verified.corrected),
+        ],
         [
             *_methods_of_search(loop),
             *methods_of_training(file, model, members_of(diagram), number, n_calculations),
             *methods_of_diagram(diagram, "the mean of this committee"),
             *methods_of_verification(verification, where),
         ],
-        pictures=[Picture(make_figure(verified.corrected), caption)],
+        pictures=[
+            Picture(make_figure(verified.corrected), caption),
+            *draw_mixing(verified.corrected),
+        ],
         shortfalls=numbers["shortfalls"],
-        notes=[*shifts_in_model_errors(verification), *diagram_report.notes_on(loop, verified)],
+        notes=[
+            *list_remarks(verified.corrected),
+            *shifts_in_model_errors(verification),
+            *diagram_report.notes_on(loop, verified),
+        ],
         evidence=[
             _candidates(loop),
             _rounds(loop),

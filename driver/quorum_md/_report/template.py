@@ -127,8 +127,15 @@ def _summary(page: Page) -> Iterator[_Markup]:
 
 def _results(page: Page, path: str) -> Iterator[_Markup]:
     yield from (_figure(picture, path) for picture in page.pictures)
-    yield from _tables(page.results, n_open=1)
+    counts = Counter(
+        x for table in page.results for row in table.rows for x in dict.fromkeys(row.reasons)
+    )
+    shared = [reason for reason, n in counts.items() if n > 1]
+    yield from _tables(page.results, n_open=1, shared=shared)
     yield _element("p", _OF_VERDICTS, class_="aside")
+    if shared:
+        items = (_element("li", x, id=f"reason-{n}") for n, x in enumerate(shared, 1))
+        yield from (_element("h3", "Reasons that several results share"), _element("ol", *items))
     if page.notes:
         yield from (_element("h3", "Notes"), _list(page.notes))
 
@@ -171,11 +178,13 @@ def _figure(picture: Picture, path: str) -> _Markup:
     return _element("figure", image, _element("figcaption", picture.caption))
 
 
-def _tables(tables: Iterable[Table], n_open: int = 0) -> Iterator[_Markup]:
+def _tables(
+    tables: Iterable[Table], n_open: int = 0, shared: Sequence[str] = ()
+) -> Iterator[_Markup]:
     """The tables that have rows. An explanation that several share is given once."""
     explained = {""}
     for number, table in enumerate(x for x in tables if x.rows):
-        parts = [_element("div", _table(table), class_="scroll")]
+        parts = [_element("div", _table(table, shared), class_="scroll")]
         if table.explanation not in explained:
             parts.append(_element("p", table.explanation, class_="aside"))
         if number < n_open or len(table.rows) <= _MOST_OPEN:
@@ -186,24 +195,28 @@ def _tables(tables: Iterable[Table], n_open: int = 0) -> Iterator[_Markup]:
             yield _element("details", _element("summary", title), *parts)
 
 
-def _table(table: Table) -> _Markup:
+def _table(table: Table, shared: Sequence[str]) -> _Markup:
     is_judged = any(row.verdict for row in table.rows)
     titles = [*table.head, *["verdict"] * is_judged]
     head = _element("thead", _element("tr", *(_element("th", x, scope="col") for x in titles)))
-    bodies = (_body(row, table.head, is_judged) for row in table.rows)
+    bodies = (_body(row, table.head, is_judged, shared) for row in table.rows)
     return _element("table", head, *bodies, class_="wide" * (len(titles) > 2))
 
 
-def _body(row: Row, head: Sequence[str], is_judged: bool) -> _Markup:
-    """A row with its reasons below it."""
+def _body(row: Row, head: Sequence[str], is_judged: bool, shared: Sequence[str]) -> _Markup:
+    """A row with its own reasons below it, and links to the `shared` ones beside its verdict."""
+    numbers = [n for n, reason in enumerate(shared, 1) if reason in row.reasons]
+    links = [x for n in numbers for x in (" ", _element("a", f"({n})", href=f"#reason-{n}"))]
     pairs = zip(head[1:], row.cells[1:], strict=True)
     cells = [_element("td", text, data_label=label) for label, text in pairs]
     if is_judged:
-        cells.append(_element("td", row.verdict and _badge(row.verdict), data_label="verdict"))
+        cells.append(
+            _element("td", row.verdict and _badge(row.verdict), *links, data_label="verdict")
+        )
     name = _element("th", row.cells[0], scope="row")
     lines = [_element("tr", name, *cells, class_="part" * (is_judged and not row.verdict))]
-    if row.reasons:
-        reasons = _element("td", _list(row.reasons), colspan=len(cells) + 1)
+    if own := [reason for reason in row.reasons if reason not in shared]:
+        reasons = _element("td", _list(own), colspan=len(cells) + 1)
         lines.append(_element("tr", reasons, class_="reasons"))
     return _element("tbody", *lines)
 

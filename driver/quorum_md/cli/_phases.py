@@ -5,7 +5,9 @@ import time
 from typing import Any
 
 from .._report.phases import phases_page
+from ..diagram._output.binary_figure import check_view
 from ..diagram._output.files import write_tables
+from ..diagram._output.view import View
 from ..errors import QuorumError, warn
 from ..files import STOPPED
 from ..mpi import run_on_all
@@ -20,6 +22,7 @@ from ..phases._inner import (
 from ..toml_input import _has_teacher
 from . import write_report
 from ._page_option import asks_for_page, write_page
+from ._view_option import NAMES, collect_view_options
 from .simulations import tell
 
 
@@ -32,6 +35,9 @@ def run_phases(args: argparse.Namespace) -> int:
         )
     if args.dft and not args.check:
         raise QuorumError("--dft: is a part of --check; give both")
+    view_options = collect_view_options(args)
+    if view_options and not args.plot:
+        raise QuorumError(f"{NAMES}: are for the figure; give --plot too")
 
     if _has_teacher(path):
         from ._phases_from_dft import run_from_dft
@@ -47,6 +53,8 @@ def run_phases(args: argparse.Namespace) -> int:
         return 0
 
     def work(world: Any) -> int:
+        if view_options:
+            check_view(View.from_options(**view_options), read_landscape(path).domain)
         news = tell if args.json != "-" else lambda _: None
         code = run(path, world, only=args.only, report=news, began=began)
         if world.rank == 0 and code == STOPPED:
@@ -70,7 +78,7 @@ def _show(args: argparse.Namespace) -> int:
     if not (args.json and write_report(args.json, numbers(runs) | diagram._pack(args.json))):
         print(*lines(runs), sep="\n", flush=True)
     if args.plot is not None and diagram.phases:
-        diagram.plot(args.plot)
+        diagram.plot(args.plot, **collect_view_options(args))
     elif args.plot is not None:
         warn(f"{args.plot}: is not drawn, as no phase has a free energy")
     if asks_for_page(args):

@@ -12,6 +12,7 @@ from ..learning._inner import diagram_report as report
 from ..learning._inner import opened_and_run
 from . import write_report
 from ._page_option import asks_for_page, write_page
+from ._view_option import NAMES, collect_view_options
 from .learn import _signals_as_ctrl_c
 from .simulations import tell
 
@@ -21,6 +22,10 @@ def run_from_dft(args: argparse.Namespace) -> int:
     path = args.input
     if args.only is not None:
         raise QuorumError("--only: is not for a run file with [dft]; give ranks in [run]")
+    if collect_view_options(args) and not args.analyse:
+        raise QuorumError(
+            f"{NAMES}: with [dft] they need the phases of the run; give --analyse too"
+        )
     if args.status:
         return report.status(path, tell)
     try:
@@ -52,7 +57,7 @@ def run_from_dft(args: argparse.Namespace) -> int:
     if not write_report(args.json, numbers):
         print(*[""] * (not args.analyse), *lines, sep="\n", flush=True)
     if args.plot is not None:
-        diagram.plot(args.plot)
+        diagram.plot(args.plot, **collect_view_options(args))
     if asks_for_page(args):
         write_page(args, verified_phases_page(loop, verified))
     return code or int(is_lacking)

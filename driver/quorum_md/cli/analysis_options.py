@@ -20,6 +20,7 @@ from .options import (
     Elements,
     Parser,
     _add_report_before_inputs,
+    _add_view,
     add_figure,
     add_renamed,
     add_shared,
@@ -229,7 +230,6 @@ def add_plot(parser: Parser, add: Add) -> None:
     Examples:
       quorum plot log.300K log.600K log.900K --observable Volume -o volume.pdf
       quorum plot a.json b.json --label EAM MEAM -o both.pdf
-      quorum plot x0.json x1.json x2.json --at 0 0.1 0.2 --against 'fraction of Ni' -o x.png
       quorum plot remd/records.h5 -o remd.png
     """
     add(
@@ -260,6 +260,7 @@ def add_plot(parser: Parser, add: Add) -> None:
     places = "none, or a place in the first panel such as 'upper left' [above the panels]"
     add("--legend", default="", metavar="PLACE", help=places)
     add("--width", type=float, metavar="MM", help="width [83 for one panel, 170 for several]")
+    _add_view(parser)
 
 
 def add_free_energy(parser: Parser, add: Add) -> None:

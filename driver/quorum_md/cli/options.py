@@ -105,6 +105,15 @@ def add_figure(add: Add, what: str) -> None:
     add_shared(add, "--style")
 
 
+def _add_view(parser: Parser) -> None:
+    """Add the options for the figure of a binary phase diagram."""
+    add = parser.add_argument_group("figure of a T–x diagram").add_argument
+    add("--celsius", action="store_true", help="temperatures in °C")
+    add("--weight-percent", action="store_true", help="compositions in weight per cent")
+    drawn = "draw measured points (CSV) or an assessed database (.tdb) over it; repeatable"
+    add("--overlay", action="append", metavar="FILE", help=drawn)
+
+
 def add_renamed(add: Add, name: str, former: str, **options: Any) -> None:
     """Add an option with a former name, which still works and is not shown.
 
@@ -538,6 +547,7 @@ def _add_phases(parser: Parser, add: Add) -> None:
     add("--json", **_SHARED["--json"], nargs="?", const="-")
     add_figure(add, "draw the free energies or the diagram: .png, .pdf or .svg")
     add_shared(add, "--report")
+    _add_view(parser)
 
 
 def add_pin(parser: Parser, _: Add) -> None:

@@ -32,6 +32,7 @@ from . import write_report
 from ._former_options import with_current_names
 from ._locate import check_options, run_locate
 from ._page_option import asks_for_page, write_page
+from ._view_option import NAMES, collect_view_options
 from .table import columns, footer, table
 
 
@@ -195,13 +196,15 @@ def stated_cell(texts: Sequence[str] | None) -> list[float] | None:
 def _plot_diagram(args: argparse.Namespace) -> None:
     from ..diagram import Diagram
     from ..diagram._output.figure import make_figure
+    from ..diagram._output.view import View
 
     for key in ("at", "part", "atoms", "per_atom", "per_molecule", "label", "ylabel", "legend"):
         if getattr(args, key):
             raise QuorumError(f"--{key.replace('_', '-')}: is not for a diagram; leave it out")
     diagram = Diagram.load(args.files[0])
     diagram._check_has_phases(args.files[0])
-    figure = make_figure(diagram._equilibria, args.width and args.width / 25.4)
+    view = View.from_options(**collect_view_options(args))
+    figure = make_figure(diagram._equilibria, args.width and args.width / 25.4, view)
     figure.axes[0].set_title(args.title)
     save(figure, args.plot)
     print(args.plot)
@@ -212,15 +215,17 @@ def run_plot(args: argparse.Namespace) -> None:
     expect(args.width is None or args.width > 0, "--width", args.width, "a width in mm")
     at_most("--width", args.width or 0, FIGURE_WIDTH_MM, "mm")
     first, alone = args.files[0], len(args.files) == 1 and not args.observable
+    if alone and is_report(first) and is_diagram(read_report(first)):
+        _plot_diagram(args)
+        return
+    if collect_view_options(args):
+        raise QuorumError(f"{NAMES}: are for the JSON file of a T–x diagram; leave them out")
     if alone and (Path(first).is_dir() or kind_of(first) == "record"):
         header, rows = read_exchange(first)
         if not len(rows):
             raise QuorumError(f"{first}: has no attempt yet; wait for the first one")
         save(exchange_figure(header, rows, title=args.title), args.plot)
         print(args.plot)
-        return
-    if alone and is_report(first) and is_diagram(read_report(first)):
-        _plot_diagram(args)
         return
     table = TableFile(f"{args.plot}.dat")
     table.check()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from .. import figures
@@ -18,6 +19,7 @@ from ._output.figure import draw_diagram, fill_figure, make_figure
 from ._output.files import CsvFile, TdbFile, format_csv
 from ._output.selection import collect_numbers
 from ._output.text import format_diagram
+from ._output.view import View
 from ._results import MeltingRange, MetastablePhase, TieLine, Transition, TriplePoint, UnknownField
 
 if TYPE_CHECKING:
@@ -230,7 +232,15 @@ class Diagram:
         self._check_has_phases(path)
         TdbFile(path).write(format_tdb(self._equilibria))
 
-    def plot(self, filename: PathLike | None = None, *, ax: Axes | None = None) -> Axes:
+    def plot(
+        self,
+        filename: PathLike | None = None,
+        *,
+        ax: Axes | None = None,
+        celsius: bool = False,
+        weight_percent: bool = False,
+        overlay: PathLike | Sequence[PathLike] | None = None,
+    ) -> Axes:
         """Draw the diagram with a band for each error, and return the axes of its main panel.
 
         Without arguments it makes a figure of pyplot, which a notebook or `pyplot.show` displays.
@@ -238,7 +248,11 @@ class Diagram:
         Args:
             filename: a PNG, PDF or SVG file to write.
             ax: axes for the main panel alone, without a legend.
+            celsius, weight_percent: units for the axes of a T–x diagram.
+            overlay: files to draw over a T–x diagram. A CSV file has measured points, in columns
+                such as "T_K" and "x_Ag". An assessed database ends in .tdb, and needs pycalphad.
         """
+        view = View.from_options(celsius, weight_percent, overlay)
         self._check_has_phases("plot")
         figures._check_matplotlib("plot")
         if filename is not None:
@@ -248,16 +262,16 @@ class Diagram:
                 )
             figures.check_figure_path(str(filename))
             with figures.style():
-                figure = make_figure(self._equilibria)
+                figure = make_figure(self._equilibria, view=view)
                 figures.save(figure, str(filename))
             return figure.axes[0]
         if ax is not None:
-            draw_diagram(ax, self._equilibria)
+            draw_diagram(ax, self._equilibria, view)
             return ax
         from matplotlib import pyplot
 
         figure = pyplot.figure(layout="constrained")
-        fill_figure(figure, self._equilibria)
+        fill_figure(figure, self._equilibria, view)
         return figure.axes[0]
 
     def _check_has_phases(self, subject: object) -> None:

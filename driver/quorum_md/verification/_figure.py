@@ -84,8 +84,7 @@ def _draw_lines(ax: Axes, verification: Verification) -> None:
 def _draw_binary(ax: Axes, verification: Verification) -> None:
     for diagram, color in zip(verification._binaries, (DARK, BLUE), strict=True):
         assert diagram.binary is not None
-        kelvins = np.linspace(*diagram.domain.temperatures_K, 201)
-        draw_boundaries(ax, diagram.binary.hulls, kelvins, color)
+        draw_boundaries(ax, diagram.binary.hulls, color)
         draw_invariants(ax, diagram.transitions_in_range, color)
     ends = [(x, line.temperature_K) for line in verification.tie_lines for x in line.fractions]
     across, up = [x.mean for x, _ in ends], [kelvin for _, kelvin in ends]
@@ -97,7 +96,10 @@ def _draw_binary(ax: Axes, verification: Verification) -> None:
         ax.errorbar(np.median(x.fractions), x.mean, x.sampling_error, color=BLUE, clip_on=False)
     second = (diagram.domain.components or diagram.domain.elements)[1]
     ax.set(
-        xlabel=f"fraction of {second}", ylabel="temperature / K", xlim=(0, 1), ylim=kelvins[[0, -1]]
+        xlabel=f"fraction of {second}",
+        ylabel="temperature / K",
+        xlim=(0, 1),
+        ylim=diagram.domain.temperatures_K,
     )
 
 

@@ -3,57 +3,218 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Iterator, Sequence
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
 from ...arrays import Array
-from ...figures import DARK
+from ...errors import warn
+from ...figures import DARK, plain
+from ...figures._colors import series_color
 from .._boundaries.hull import Hulls
+from .._domain import Domain
 from .._equilibria import Equilibria
 from .._results import Transition
-from .._surface import TEMPERATURE
-from .marks import AXIS_LABELS, BANDS, Mark, draw_marks, name_bands, name_fields
+from .assessed import read_database, trace_database
+from .canvas import Canvas
+from .labels import write_labels
+from .marks import BANDS, Mark, draw_marks, name_bands, shade_unknown
+from .measured import read_points
+from .names import format_label, typeset
+from .regions import Region, list_boundaries, list_points, outline_bands, trace_regions
 from .selection import list_table_temperatures_K
+from .view import View, name_components
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
-_BEYOND = 0.16  # part of a normal distribution that lies beyond one error, on one side
-_N_DRAWS = 50
+_WIDTH_PT = 0.8  # of a boundary
+_DASHES = (0, (3, 2))
+_TIP = 0.008  # in x; a congruent or a critical point is resolved to this
+_HEADROOM = 0.2  # of the height of the boundaries: the room above them
+_MARKERS = "s^vDP*"  # of measured points; the circle is for "doubtful"
 
 
-class _FieldMap(NamedTuple):
-    """The stable phases on a grid."""
+def check_view(view: View, domain: Domain) -> None:
+    """Raise `QuorumError` if a diagram of this domain cannot be drawn with these options."""
+    view.check_domain(domain)
+    for path in view.overlays:
+        (read_database if _is_database(path) else read_points)(path, domain)
 
-    kelvins: Array
-    fractions: Array
-    labels: Any  # as from `_label_fields`, and −1 where the phases are not known
+
+def _is_database(path: str) -> bool:
+    return ".tdb" in Path(path.lower()).suffixes
 
 
-def draw_binary(ax: Axes, diagram: Equilibria) -> None:
-    """Draw the boundaries and the bands. After a correction to DFT, the model keeps its band."""
-    binary = diagram.binary
-    of_model = diagram.of_model.binary
-    assert binary and of_model
-    field_map = _map_fields(binary.hulls)
-    members = of_model.make_member_hulls(is_centred=True)
-    model_map = _map_fields(of_model.hulls) if members and diagram.reference else field_map
-    _draw_band(ax, model_map, members, "model error")
-    _draw_band(ax, field_map, binary.draw_hulls(_N_DRAWS), "sampling error")
-    draw_boundaries(ax, binary.hulls, field_map.kelvins)
-    draw_invariants(ax, diagram.transitions_in_range)
-    draw_marks(ax, diagram, [*_list_marks(diagram)])
-    pairs = map(" + ".join, itertools.product(diagram.phases, repeat=2))
-    names = dict(enumerate([*pairs, *diagram.phases]))
-    name_fields(ax, field_map.fractions, field_map.kelvins, field_map.labels, names)
-    ax.set_xlabel(f"fraction of {diagram.domain.elements[1]}")
-    ax.set(ylabel=AXIS_LABELS[TEMPERATURE], xlim=(0, 1))
-    name_bands(ax, diagram)
-    if members and diagram.reference:
-        color, alpha = BANDS["model error"]
-        ax.fill_between([], [], [], color=color, alpha=alpha, lw=0, label="committee ± model error")
+class BinaryFigure:
+    """A T–x diagram in some axes. `write_labels` follows `draw`, once the axes have their size."""
+
+    def __init__(self, ax: Axes, diagram: Equilibria, view: View) -> None:
+        assert diagram.binary
+        self._ax = ax
+        self._diagram = diagram
+        self._binary = diagram.binary
+        self._view = view
+        self._convert = partial(view.convert, diagram.domain)
+        self._regions = trace_regions(self._binary.hulls)
+        self._lines: list[Array] = []  # these and the markers are in the units of the axes
+        self._markers: list[Array] = []
+
+    def draw(self) -> None:
+        """Draw all but the labels. After a correction to DFT, the model keeps its band."""
+        hulls = self._binary.hulls
+        self._set_axes()
+        self._draw_unknown()
+        self._draw_bands()
+        if self._binary.extrapolated is not hulls:
+            self._draw_extrapolated()
+        for line in _list_lines(hulls, self._regions):
+            self._plot(line)
+        for point in self._diagram.transitions_in_range:
+            self._plot(list_points(point), **_style_invariant(point))
+            self._markers += [*self._convert(list_points(point))] * (len(point.phases) < 3)
+        marks = [*map(self._convert_mark, _list_marks(self._diagram))]
+        draw_marks(self._ax, self._diagram, marks)
+        self._markers += [np.array(x[:2]) for x in marks if x.verdict != "ok"]
+        self._draw_overlays()
+
+    def _plot(self, points: Any, **style: Any) -> None:
+        self._lines.append(self._convert(points))
+        self._ax.plot(*self._lines[-1].T, color=DARK, lw=_WIDTH_PT, **style)
+
+    def _convert_mark(self, mark: Mark) -> Mark:
+        steps = np.outer([-1, 0, 1], [mark.error_across, 0])
+        left, middle, right = self._convert(np.array(mark[:2]) + steps)
+        return Mark(middle[0], middle[1], (right[0] - left[0]) / 2, mark.error_up, mark.verdict)
+
+    def _choose_temperatures_K(self) -> tuple[float, float]:
+        """Return the range of the axis. It leaves out most of what one phase fills at the top."""
+        low_K, high_K = self._diagram.domain.temperatures_K
+        tops_K = [x.kelvins[-1] for x in self._regions if len(x.phases) == 2]
+        tops_K += [x.mean + x.sampling_error for x in self._diagram.transitions]
+        tops_K += [x.temperatures_K[1] for x in self._diagram.unknown_fields]
+        if not tops_K or self._view.overlays:
+            return low_K, high_K
+        return low_K, min(high_K, max(tops_K) + _HEADROOM * max(max(tops_K) - low_K, 100))
+
+    def _set_axes(self) -> None:
+        ax = self._ax
+        span = self._binary.span
+        across, up = self._convert(np.transpose([span, self._choose_temperatures_K()])).T
+        names = [format_label(typeset(x)) for x in name_components(self._diagram.domain)]
+        label = (
+            f"{'weight per cent' if self._view.weight_percent else 'mole fraction'} of {names[1]}"
+        )
+        if span != (0, 1):
+            label += f" in {'–'.join(names)}"
+        ax.set(xlim=across, ylim=up, xlabel=label, ylabel=f"$T$ / {self._view.temperature_unit}")
+        ax.minorticks_on()
+        for side, name in enumerate(names):
+            if span[side] == side:
+                place: dict[str, Any] = {
+                    "xycoords": "axes fraction",
+                    "textcoords": "offset fontsize",
+                }
+                ax.annotate(name, (side, 0), (0, -2.1), ha="center", va="top", **place)
+
+    def _draw_unknown(self) -> None:
+        kelvins = np.linspace(*self._diagram.domain.temperatures_K, 301)
+        fractions = np.linspace(*self._binary.span, 401)
+        across, up = self._convert(np.stack(np.meshgrid(fractions, kelvins), -1)).transpose(2, 0, 1)
+        shade_unknown(self._ax, across, up, self._binary.mark_unknown(kelvins, fractions))
+
+    def _draw_extrapolated(self) -> None:
+        hulls = self._binary.extrapolated
+        for boundary in list_boundaries(hulls, trace_regions(hulls)):
+            self._plot(boundary.points, ls=_DASHES)
+        self._ax.plot([], [], color=DARK, lw=_WIDTH_PT, ls=_DASHES, label="extrapolated")
+
+    def _draw_bands(self) -> None:
+        from matplotlib.patches import PathPatch
+        from matplotlib.path import Path as Outline
+
+        diagram = self._diagram
+        of_model, of_sampling = _list_bands(diagram, self._regions)
+        name_bands(self._ax, diagram)
+        if diagram.reference and diagram.of_model.free_energies[0].shifts is not None:
+            assert diagram.of_model.binary
+            of_model, _ = _list_bands(
+                diagram.of_model, trace_regions(diagram.of_model.binary.hulls)
+            )
+            color, alpha = BANDS["model error"]
+            label = "committee ± model error"
+            self._ax.fill_between([], [], [], color=color, alpha=alpha, lw=0, label=label)
+        for polygons, (error, (color, alpha)) in zip(
+            (of_model, of_sampling), BANDS.items(), strict=True
+        ):
+            # as parts of one path, bands are no darker where they overlap
+            parts = [Outline(self._convert([*x, x[0]]), closed=True) for x in polygons if len(x)]
+            outline = Outline.make_compound_path(*parts)
+            self._ax.add_artist(PathPatch(outline, color=color, alpha=alpha, lw=0, gid=error))
+
+    def _draw_overlays(self) -> None:
+        domain = self._diagram.domain
+        colors = map(series_color, itertools.cycle((2, 1, 4, 3)))
+        markers = itertools.cycle(_MARKERS)
+        for path in self._view.overlays:
+            if _is_database(path):
+                style: dict[str, Any] = {"color": next(colors), "lw": _WIDTH_PT, "zorder": 1.5}
+                for line in trace_database(path, self._diagram):
+                    self._ax.plot(*self._convert(line).T, **style)
+                self._ax.plot([], [], label=plain(Path(path).name).lstrip("_"), **style)
+                continue
+            lows, highs = np.transpose([self._binary.span, domain.temperatures_K])
+            for label, points in read_points(path, domain).items():
+                if (
+                    n_outside := ((points < lows - 1e-9) | (points > highs + 1e-9))
+                    .any(axis=1)
+                    .sum()
+                ):
+                    warn(f"{path}: {n_outside} of the points of {label} lie outside the axes")
+                style = {"marker": next(markers), "color": next(colors), "ls": "none", "zorder": 4}
+                self._ax.plot(*self._convert(points).T, label=plain(label).lstrip("_"), **style)
+                self._markers += [*self._convert(points)]
+
+    def write_labels(self) -> None:
+        """Name every phase and field, and write T and x of every invariant point."""
+        canvas = Canvas(self._ax)
+        for line in self._lines:
+            canvas.block_line(line)
+        for marker in self._markers:
+            canvas.block_marker(marker)
+        write_labels(canvas, self._diagram, self._view, self._regions)
+
+
+def _style_invariant(point: Transition) -> dict[str, Any]:
+    if len(point.phases) < 3:
+        return {"marker": "o", "ms": 2, "clip_on": False}
+    return {"ls": _DASHES if point.is_extrapolated else "-"}
+
+
+def _list_lines(hulls: Hulls, regions: list[Region]) -> Iterator[Array]:
+    """Yield the boundaries of the solutions, and the phases of one composition."""
+    yield from (boundary.points for boundary in list_boundaries(hulls, regions))
+    for region in regions:
+        if len(region.phases) == 1 and not hulls.phases[region.phases[0]].is_solution:
+            yield region.trace_side(0)[[0, -1]]
+
+
+def _list_bands(diagram: Equilibria, regions: list[Region]) -> tuple[list[Array], list[Array]]:
+    """Return the anticlockwise polygons of the model error, and those of the sampling error."""
+    assert diagram.binary
+    hulls = diagram.binary.hulls
+    pairs = [outline_bands(hulls, boundary) for boundary in list_boundaries(hulls, regions)]
+    for point in (x for x in diagram.transitions_in_range if x.kind != "transition"):
+        across = np.repeat([point.fractions[0], point.fractions[-1]], 2)
+        if len(point.phases) < 3:  # it closes the gap between the bands on its two sides
+            across = across + _TIP * np.array([-1, -1, 1, 1])
+        errors_K = np.nan_to_num([point.model_error, point.sampling_error])
+        ups = (point.mean + error_K * np.array([1, -1, -1, 1]) for error_K in errors_K)
+        pairs.append([np.column_stack([across, up]) for up in ups])
+    return [x for x, _ in pairs], [x for _, x in pairs]
 
 
 def _list_marks(diagram: Equilibria) -> Iterator[Mark]:
@@ -68,63 +229,13 @@ def _list_marks(diagram: Equilibria) -> Iterator[Mark]:
                 yield Mark(end.mean, kelvin, end.sampling_error, 0.0, end.verdict)
 
 
-def _label_fields(hulls: Hulls, kelvins: Array, fractions: Array) -> Any:
-    """Return (temperatures, fractions) n a + b between the phases a and b of n, n² + a within a."""
-    n = len(hulls.phases)
-    labels = np.full((len(kelvins), len(fractions)), -1)
-    for row, kelvin in zip(labels, kelvins, strict=True):
-        fields = hulls.find_fields(kelvin)
-        for left, right in itertools.pairwise(fields):
-            row[(fractions >= left.high) & (fractions <= right.low)] = n * left.phase + right.phase
-        for field in (x for x in fields if x.high > x.low):
-            row[(fractions >= field.low) & (fractions <= field.high)] = n * n + field.phase
-    return labels
-
-
-def _map_fields(hulls: Hulls) -> _FieldMap:
-    kelvins = np.linspace(hulls.kelvins[0], hulls.kelvins[-1], 201)
-    fractions = np.linspace(0.0005, 0.9995, 500)
-    labels = _label_fields(hulls, kelvins, fractions)
-    for row, kelvin in zip(labels, kelvins, strict=True):
-        for left, right in itertools.pairwise(hulls.find_fields(kelvin)):
-            if hulls.is_open_between(kelvin, left, right):
-                row[(fractions >= left.high) & (fractions <= right.low)] = -1
-    return _FieldMap(kelvins, fractions, labels)
-
-
-def _draw_band(ax: Axes, field_map: _FieldMap, others: Iterable[Hulls], error: str) -> None:
-    """Draw the band of an error: where a sixth of the members or draws has other phases."""
-    kelvins, fractions, labels = field_map
-    color, alpha = BANDS[error]
-    differences = [_label_fields(other, kelvins, fractions) != labels for other in others]
-    if differences:
-        order = 1 + [*BANDS].index(error) / 10
-        shares = np.mean(differences, axis=0) * (labels >= 0)
-        ax.contourf(
-            fractions, kelvins, shares, [_BEYOND, 2], colors=[color], alpha=alpha, zorder=order
-        )
-
-
-def draw_invariants(ax: Axes, transitions: Sequence[Transition], color: Any = DARK) -> None:
+def draw_invariants(ax: Axes, transitions: Sequence[Transition], color: Any) -> None:
     """Draw a line for each invariant point of three phases, and a dot for the others."""
-    for transition in transitions:
-        ends = min(transition.fractions), max(transition.fractions)
-        style = "-" if np.ptp(ends) else "o"
-        ax.plot(ends, [transition.mean] * 2, style, color=color, lw=0.8, ms=2, clip_on=False)
+    for point in transitions:
+        ax.plot(*list_points(point).T, color=color, lw=_WIDTH_PT, **_style_invariant(point))
 
 
-def draw_boundaries(ax: Axes, hulls: Hulls, kelvins: Array, color: Any = DARK) -> None:
-    """Draw the ends of the tie lines, joined between two changes of the stable phases."""
-    rows = [(float(kelvin), hulls.find_fields(kelvin)) for kelvin in kelvins]
-    for kelvin, below, above in hulls.find_changes():
-        rows += [(kelvin - 1e-9, below), (kelvin + 1e-9, above)]
-    for _, group in itertools.groupby(sorted(rows), key=lambda row: [x.phase for x in row[1]]):
-        group_K, group_fields = zip(*group, strict=True)
-        ends = np.array([[x for field in row for x in field[1:]][1:-1] for row in group_fields])
-        for row, kelvin, fields in zip(ends, group_K, group_fields, strict=True):
-            for k, pair in enumerate(itertools.pairwise(fields)):
-                if hulls.is_open_between(kelvin, *pair):  # only a compound is known to be there
-                    is_solution = [hulls.phases[field.phase].is_solution for field in pair]
-                    row[2 * k : 2 * k + 2][is_solution] = np.nan
-        if ends.size:
-            ax.plot(ends, group_K, color=color, lw=0.8)
+def draw_boundaries(ax: Axes, hulls: Hulls, color: Any) -> None:
+    """Draw the boundaries alone, in K and mole fractions."""
+    for line in _list_lines(hulls, trace_regions(hulls)):
+        ax.plot(*line.T, color=color, lw=_WIDTH_PT)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import itertools
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -15,10 +17,11 @@ from .._boundaries.transitions import evaluate_where_known
 from .._combination import LinearCombination
 from .._equilibria import Equilibria
 from .._surface import PRESSURE, TEMPERATURE
-from .binary_figure import draw_binary
+from .binary_figure import BinaryFigure, check_view
 from .marks import AXIS_LABELS, BANDS, Mark, draw_marks, name_bands, name_fields
 from .panels import list_further_panels
 from .text import format_result
+from .view import PLAIN_VIEW, View
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -30,39 +33,51 @@ def shows_boundaries(diagram: Equilibria) -> bool:
     return bool(diagram.binary) or (diagram.domain.is_plane and len(diagram.phases) > 1)
 
 
-def make_figure(diagram: Equilibria, width_in: float | None = None) -> Figure:
+def make_figure(
+    diagram: Equilibria, width_in: float | None = None, view: View = PLAIN_VIEW
+) -> Figure:
     """Draw a diagram with a band for each error, in a new figure without a window."""
     n_panels = 1 + len(list_further_panels(diagram))
     if shows_boundaries(diagram) and n_panels == 1:
         width_in = width_in or 0.7 * PAGE_IN
-        height_in = width_in * 0.55 / 0.7
+        height_in = width_in * (0.85 if diagram.binary else 0.55 / 0.7)
     else:
         width_in = width_in or (COLUMN_IN if n_panels == 1 else PAGE_IN)
         height_in = height_of(n_panels, width_in)
     figure = new_figure(width_in, height_in)
-    fill_figure(figure, diagram)
+    fill_figure(figure, diagram, view)
     return figure
 
 
-def fill_figure(figure: Figure, diagram: Equilibria) -> None:
+def fill_figure(figure: Figure, diagram: Equilibria, view: View) -> None:
     """Draw all panels of a diagram and their legend into an empty figure."""
     further = list_further_panels(diagram)
     panels = panels_in(figure, 1 + len(further))
     for draw, panel in zip(further, panels[1:], strict=True):
         draw(panel)
-    draw_diagram(panels[0], diagram)
-    legend(figure, panels)
+    draw_diagram(panels[0], diagram, view, partial(legend, figure, panels))
 
 
-def draw_diagram(ax: Axes, diagram: Equilibria) -> None:
-    """Draw the main panel of a diagram."""
+def draw_diagram(
+    ax: Axes, diagram: Equilibria, view: View, add_legend: Callable[[], None] = lambda: None
+) -> None:
+    """Draw the main panel of a diagram. The legend comes before the labels, as it takes room."""
+    check_view(view, diagram.domain)
+    binary = BinaryFigure(ax, diagram, view) if diagram.binary else None
     if shows_boundaries(diagram):
         ax.spines[:].set_visible(True)
-        draw = draw_binary if diagram.binary else _draw_plane
-        draw(ax, diagram)
+    if binary:
+        binary.draw()
+    elif shows_boundaries(diagram):
+        _draw_plane(ax, diagram)
     else:
         _draw_path(ax, diagram)
         _write_transitions(ax, diagram)
+    add_legend()
+    if binary:
+        if layout := ax.figure.figure.get_layout_engine():
+            layout.execute(ax.figure.figure)
+        binary.write_labels()
 
 
 def _draw_path(ax: Axes, diagram: Equilibria) -> None:

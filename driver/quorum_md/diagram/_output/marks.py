@@ -10,10 +10,11 @@ import numpy as np
 from scipy import ndimage
 
 from ...arrays import Array
-from ...figures import BLUE, DARK, ORANGE, plain
+from ...figures import BLUE, DARK, ORANGE
 from ...figures._colors import MODEL_ALPHA, SAMPLING_ALPHA, model_color
 from ...figures.draw import mark_verdicts
 from .._equilibria import Equilibria
+from .names import format_label, typeset
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -62,11 +63,15 @@ def name_fields(ax: Axes, across: Array, up: Array, labels: Any, names: dict[int
             padded = np.pad(regions == region, 1)
             room = ndimage.distance_transform_edt(padded, spacings)[1:-1, 1:-1]
             row, column = np.unravel_index(room.argmax(), room.shape)
-            # the name of two phases is left out sooner, as their neighbours have it
-            if room.max() > (0.008 if " + " in name else 0.004) * (2 + len(name)):
+            if room.max() > 0.004 * (2 + len(name)):
                 place = float(across[column]), float(up[row])
-                ax.text(*place, plain(name), ha="center", va="center")
-    if (labels < 0).any():
-        ax.contourf(across, up, labels < 0, [0.5, 1.5], colors="0.9")
-        ax.fill_between([], [], [], color="0.9", lw=0, label="not determined")
+                ax.text(*place, format_label(typeset(name)), ha="center", va="center")
+    shade_unknown(ax, across, up, labels < 0)
     ax.set(xlim=(across[0], across[-1]), ylim=(up[0], up[-1]))
+
+
+def shade_unknown(ax: Axes, across: Array, up: Array, is_unknown: Any) -> None:
+    """Shade the points of a grid at which the stable phases are not known."""
+    if is_unknown.any():
+        ax.contourf(across, up, is_unknown, [0.5, 1.5], colors="0.9", zorder=0)
+        ax.fill_between([], [], [], color="0.9", lw=0, label="not determined")

@@ -40,7 +40,7 @@ def _draw_partition(melting: MeltingRange, ax: Axes) -> None:
     both = {"solidus": melting.partition_at_solidus, "liquidus": melting.partition_at_liquidus}
     places = np.arange(len(melting.elements))
     ax.axhline(1, color=DARK, lw=0.5)
-    for (name, x), shift, marker in zip(both.items(), (-0.12, 0.12), "so", strict=True):
+    for (name, x), shift, marker in zip(both.items(), (-0.12, 0.12), "v^", strict=True):
         for error, look in error_bands(x, DARK):
             ax.bar(places + shift, 2 * error, 0.2, x.mean - error, **look)
         label = f"at the {name}"

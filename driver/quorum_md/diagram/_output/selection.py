@@ -7,11 +7,13 @@ from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 
-from ...averages._result import Result
+from ..._reasons import full_reasons
+from ...averages._result import Result, from_members
+from ...averages.verdict import worst
 from .._boundaries.transitions import evaluate_where_known
 from .._domain import Domain
 from .._equilibria import Equilibria
-from .._results import Transition
+from .._results import MeltingRange, Transition
 from .._vacancy import convert_to_log10_concentration
 
 AnyResult = TypeVar("AnyResult", bound=Result)
@@ -35,7 +37,32 @@ def name_compositions(
     for number, result in enumerate(compositions):
         if result.sampling_error and not (point.kind == "congruent" and number):
             names = [f"[{x}]" if k == number else x for k, x in enumerate(point.phases)]
-            yield f"x of {' + '.join(names)}, {point.kind}", result
+            yield f"x of {' + '.join(names)}, {point.reaction}", result
+
+
+def list_remarks(diagram: Equilibria) -> list[str]:
+    """Return the sentences on what a T–x diagram leaves open."""
+    return [*(field.sentence for field in diagram.unknown_fields), *diagram.range_notes]
+
+
+def name_melting_range(melting: MeltingRange) -> dict[str, Result]:
+    """Return its two ends, and its width if both are known.
+
+    The sampling error of the width is an upper bound: the error that both ends share cancels.
+    """
+    low, high = melting.solidus, melting.liquidus
+    named: dict[str, Result] = {"solidus": low, "liquidus": high}
+    if np.isfinite(high.mean - low.mean):
+        named["width"] = from_members(
+            high.mean - low.mean,
+            np.hypot(low.sampling_error, high.sampling_error),
+            high.members - low.members,
+            np.hypot(low.model_error_noise, high.model_error_noise),
+            verdict=worst(low.verdict, high.verdict),
+            reasons=[*dict.fromkeys([*full_reasons(low), *full_reasons(high)])],
+            origin=high.origin,
+        )
+    return named
 
 
 class Ranking(NamedTuple):
@@ -76,6 +103,7 @@ def collect_numbers(diagram: Equilibria) -> dict[str, Any]:
     return {
         "formula": diagram.formula,
         "elements": domain.elements,
+        "components": domain.components,
         "per": domain.per,
         "temperatures_K": domain.temperatures_K,
         "corrections": [correction.name for correction in diagram.corrections],
@@ -89,6 +117,8 @@ def collect_numbers(diagram: Equilibria) -> dict[str, Any]:
         "triple_points": [point.numbers() for point in diagram.triple_points],
         "melting_ranges": [melting.numbers() for melting in diagram.melting_ranges],
         "tie_lines": [line.numbers() for kelvin in kelvins for line in diagram.tie_lines(kelvin)],
+        "metastable_phases": [x.numbers() for x in diagram.metastable_phases],
+        "unknown_fields": [x.numbers() for x in diagram.unknown_fields],
         "stability": [x._asdict() | {"lead": x.lead.numbers()} for x in rank_phases(diagram)],
         "vacancies": {name: _collect_vacancy(diagram, name) for name in diagram.vacancy_energies},
     }

@@ -17,7 +17,14 @@ from ...units import BOLTZMANN_EV_K
 from .._equilibria import Equilibria
 from .._results import MeltingRange
 from .._surface import PRESSURE, TEMPERATURE
-from .selection import list_table_temperatures_K, name_compositions, rank_phases
+from .names import format_fractions, name_reaction
+from .selection import (
+    list_remarks,
+    list_table_temperatures_K,
+    name_compositions,
+    name_melting_range,
+    rank_phases,
+)
 
 Table = tuple[list[list[str]], list[list[str]]]  # rows with their head, and the reasons of each
 _ERRORS = "± sampling", "± model"
@@ -42,7 +49,8 @@ def format_diagram(
         _tabulate_compositions(diagram),
         _tabulate_triple_points(diagram),
         _tabulate_ranking(diagram),
-        _tabulate_tie_lines(diagram),
+        tabulate_tie_lines(diagram),
+        _tabulate_metastable_phases(diagram),
         *(table for x in diagram.melting_ranges for table in _tabulate_melting_range(x)),
         *further,
         _tabulate_vacancies(diagram),
@@ -51,7 +59,7 @@ def format_diagram(
         tables = [(_keep_total_errors(rows), reasons) for rows, reasons in tables]
     blocks = [aligned(rows, reasons) for rows, reasons in tables if reasons]
     wrapper = textwrap.TextWrapper(98, subsequent_indent="  ", break_on_hyphens=False)
-    blocks.append([*map(wrapper.fill, notes)])
+    blocks.append([*map(wrapper.fill, [*list_remarks(diagram), *notes])])
     return [line for block in blocks if block for line in ("", *block)][1:]
 
 
@@ -86,14 +94,16 @@ def _tabulate_transitions(diagram: Equilibria, axis: int) -> Table:
     points = [point for point in diagram.transitions if point._axis == axis]
     headings = "T / K", "P / GPa"
     head = ["transition", headings[1 - axis], headings[axis], *_ERRORS]
-    rows = [[*head, "Δs / k", "Δv / Å³", "members", "verdict"]]
+    rows = [[*head, "x", "Δs / k", "Δv / Å³", "members", "verdict"]]
     for point in points:
-        row = [point.title, f"{point._state[1 - axis]:.4g}", *format_result(point)]
+        row = [name_reaction(point), f"{point._state[1 - axis]:.4g}", *format_result(point)]
+        row.append(format_fractions(point))
         entropy = "" if point.kind == "critical" else f"{point.entropy_k:.3g}"
         members = f"{point.n_crossing} of {len(point.members)}"
         rows.append([*row, entropy, f"{point.volume_A3:.3g}", members, point.verdict])
     optional = {
         headings[1 - axis]: domain.is_plane,
+        "x": bool(domain.elements),
         "Δs / k": TEMPERATURE in domain.axes,
         "Δv / Å³": PRESSURE in domain.axes,
         "members": any(len(point.members) for point in points),
@@ -129,7 +139,16 @@ def _tabulate_ranking(diagram: Equilibria) -> Table:
     return rows, [ranking.lead.reasons for ranking in rankings]
 
 
-def _tabulate_tie_lines(diagram: Equilibria) -> Table:
+def _tabulate_metastable_phases(diagram: Equilibria) -> Table:
+    rows = [["stable nowhere", "nearest at", "above the hull / meV", *_ERRORS, "verdict"]]
+    for x in diagram.metastable_phases:
+        where = diagram.phase(x.phase).describe([x.temperature_K, 0, x.fraction])
+        rows.append([x.phase, where, *format_result(x.distance, 1e3), x.distance.verdict])
+    return rows, [x.distance.reasons for x in diagram.metastable_phases]
+
+
+def tabulate_tie_lines(diagram: Equilibria) -> Table:
+    """Return a row for each tie line at some temperatures, with the verdict last."""
     lines_by_row = defaultdict(list)  # a line between compounds is the same at many temperatures
     for kelvin in list_table_temperatures_K(diagram.domain):
         for line in diagram.tie_lines(kelvin):
@@ -155,7 +174,7 @@ def _format_fraction(result: Result) -> list[str]:
 
 def _tabulate_melting_range(melting: MeltingRange) -> Iterator[Table]:
     """Yield a table of its ends, and one of its partition coefficients."""
-    ends = {"solidus": melting.solidus, "liquidus": melting.liquidus}
+    ends = name_melting_range(melting)
     rows = [[name, *format_result(end), end.verdict] for name, end in ends.items()]
     head = [f"melting range of {melting.phases[0]}", "T / K", *_ERRORS, "verdict"]
     yield [head, *rows], [end.reasons for end in ends.values()]

@@ -1,0 +1,126 @@
+"""The names of the phases and fields of a T–x diagram, and the numbers of its invariant points."""
+
+from __future__ import annotations
+
+import string
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from ...arrays import Array
+from .._equilibria import Equilibria
+from .._results import Transition
+from .canvas import Canvas, Form
+from .names import number_twins, typeset
+from .regions import Region, list_points
+from .view import View, convert_fractions, name_components
+
+_MOST_LEADERS = 2  # two-phase fields that are named from outside; more get letters and a key
+_SPECK = 0.005  # of both axes: a smaller two-phase field cannot be seen
+
+
+class _SmallField(NamedTuple):
+    """A field that has no room for its name."""
+
+    name: str
+    n_phases: int
+    mask: Any
+    middle: Array
+
+
+def write_labels(canvas: Canvas, diagram: Equilibria, view: View, regions: list[Region]) -> None:
+    """Write all labels: first those that are bound to a place."""
+    assert diagram.binary
+    domain = diagram.domain
+    kelvins = canvas.list_centres(1) - view.convert(domain, [0, 0])[1]
+    fractions = canvas.list_centres(0)
+    if view.weight_percent:
+        fractions = convert_fractions(domain, fractions / 100, to_mass=False)
+    is_known = ~diagram.binary.mark_unknown(kelvins, fractions).T
+    for point in diagram.transitions_in_range:
+        _write_numbers(canvas, diagram, view, point)
+    small = []
+    for region in sorted(regions, key=lambda x: len(x.phases)):
+        phases = [diagram.free_energies[k] for k in region.phases]
+        name = " + ".join(number_twins([typeset(phase.name) for phase in phases]))
+        if len(phases) == 1 and not phases[0].is_solution:
+            ends = view.convert(domain, region.trace_side(0)[[0, -1]])
+            if phases[0].name not in name_components(domain):  # which the axis names
+                forms = Form(name, "medium", is_upright=True), Form(name, is_upright=True)
+                canvas.write_beside(canvas.mark_line(ends), ends.mean(axis=0), *forms, Form(name))
+            continue
+        mask = _mark_region(region, fractions, kelvins) & is_known
+        sizes = ("medium", "small")[len(phases) - 1 :]
+        tried = [*(Form(name, size) for size in sizes), Form(name.replace(" + ", " +\n"))]
+        if not canvas.write_within(mask, *tried, Form(name, is_upright=True)):
+            if (middle := _find_middle(diagram, region)) is not None:
+                small.append(_SmallField(name, len(phases), mask, view.convert(domain, middle)))
+    _name_small_fields(canvas, small)
+
+
+def _name_small_fields(canvas: Canvas, fields: list[_SmallField]) -> None:
+    """Name them from outside; many fields of two phases get a letter each, which a key explains."""
+    pairs = sorted((x for x in fields if x.n_phases == 2), key=lambda x: x.middle[0])
+    lettered = dict(zip(string.ascii_lowercase, pairs, strict=False))
+    key = "\n".join(f"{letter}: {field.name}" for letter, field in lettered.items())
+    forms = (Form(key, size, is_flush_left=True) for size in ("small", "x-small"))
+    if len(pairs) <= _MOST_LEADERS or not canvas.write_in_corner(*forms):
+        lettered = {}
+    outside = [(x.name, x) for x in fields if all(x is not y for y in lettered.values())]
+    for letter, field in lettered.items():
+        if not canvas.write_within(field.mask, Form(letter), Form(letter, "x-small")):
+            outside.append((letter, field))
+    for text, field in outside:
+        canvas.write_with_leader(field.middle, Form(text))
+
+
+def _find_middle(diagram: Equilibria, region: Region) -> Array | None:
+    """Return x and T of a point at which a field is wide; None for a grey one, or a mere speck."""
+    widths = np.diff(region.ends)[:, 0] * ~region.is_open
+    height = np.ptp(region.kelvins) / np.ptp(diagram.domain.temperatures_K)
+    if len(region.phases) == 2 and (max(height, widths.max()) < _SPECK or region.is_open.all()):
+        return None
+    low_K, high_K = region.kelvins[~region.is_open][[0, -1]]
+    depths_K = np.minimum(region.kelvins - low_K, high_K - region.kelvins)
+    row = ((widths + 0.01) * depths_K).argmax()
+    return np.array([region.ends[row].mean(), region.kelvins[row]])
+
+
+def _mark_region(region: Region, fractions: Array, kelvins: Array) -> Any:
+    """Return a mask (fractions, temperatures) of a region."""
+    mask = np.zeros((len(fractions), len(kelvins)), dtype=bool)
+    for column, kelvin in zip(mask.T, kelvins, strict=True):
+        if region.kelvins[0] <= kelvin <= region.kelvins[-1]:
+            distances_K = np.abs(region.kelvins - kelvin)
+            for low, high in region.ends[distances_K == distances_K.min()]:
+                column |= (fractions >= low) & (fractions <= high)
+    return mask
+
+
+def _write_numbers(canvas: Canvas, diagram: Equilibria, view: View, point: Transition) -> None:
+    """Write the temperature of an invariant point, and x of its solutions."""
+    places = view.convert(diagram.domain, list_points(point))
+    lift = np.array([0, min(point.sampling_error, canvas.convert_points(1, 4))])  # above its band
+    moving = [k for k, name in enumerate(point.phases) if diagram.phase(name).is_solution]
+    fractions = [_format_fraction(x, view) for x in places[:, 0]]
+    text = f"{places[0, 1]:.0f} {view.temperature_unit}".replace("-", "−")
+    if len(moving) == len(places) < 3 and point.kind != "transition":
+        text += f", {fractions[0]}"
+    wider = int(np.diff(places[:, 0]).argmax()) if len(places) == 3 else 0
+    middle = places[wider : wider + 2].mean(axis=0)
+    if len(places) < 3:
+        lift[1] = min(point.sampling_error, canvas.convert_points(1, 10))
+        places = np.array([middle, middle + lift])
+    canvas.write_beside(canvas.mark_line(places), middle + lift, Form(text, "x-small"))
+    for k in moving if len(places) == 3 else ():
+        inward = [canvas.convert_points(0, 6 * (1 - k)), 0]
+        subject = canvas.mark_line(places[k])
+        form = Form(fractions[k], "x-small")
+        canvas.write_beside(subject, places[k] - lift + inward, form, color="0.35")
+
+
+def _format_fraction(value: float, view: View) -> str:
+    """Return a fraction to 0.001 of the whole, or to 0.0001 near an end."""
+    whole, digits = (100, 1) if view.weight_percent else (1, 3)
+    digits += 0 < min(value, whole - value) < 0.001 * whole
+    return f"{value:.{digits}f}"

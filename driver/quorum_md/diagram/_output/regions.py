@@ -1,0 +1,153 @@
+"""The fields of a T–x diagram as connected regions, and the errors of their boundaries."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+import numpy as np
+from scipy.interpolate import PchipInterpolator
+from scipy.sparse import coo_array
+from scipy.sparse.csgraph import connected_components
+
+from ...arrays import Array
+from .._boundaries.compositions import make_end_response
+from .._boundaries.hull import Field, Hulls
+from .._results import Transition
+from .._surface import TEMPERATURE, make_states
+
+_N_ROWS = 150  # temperatures of the whole range
+_JUMP = 0.02  # in x; the ends of one two-phase field move by less at a change of other phases
+_N_NODES = 13  # of a boundary, at which its errors are computed
+
+
+class Region(NamedTuple):
+    """A field of one phase or of two, as n horizontal cuts with rising temperature."""
+
+    phases: tuple[int, ...]  # their numbers, with rising x
+    kelvins: Array  # (n,)
+    ends: Array  # (n, 2) least and largest x
+    is_open: Any  # (n,) the cut is no tie line, as a solution is not known beyond its end
+
+    def trace_side(self, side: int) -> Array:
+        """Return x and T (n, 2) of its left (0) or right (1) side."""
+        return np.column_stack([self.ends[:, side], self.kelvins])
+
+
+class Boundary(NamedTuple):
+    """The ends of some tie lines on one side."""
+
+    phases: tuple[int, ...]
+    side: int
+    kelvins: Array
+    ends: Array  # (n, 2) of both sides
+
+    @property
+    def points(self) -> Array:
+        """(n, 2) x and T."""
+        return np.column_stack([self.ends[:, self.side], self.kelvins])
+
+
+class _Cut(NamedTuple):
+    phases: tuple[int, ...]
+    low: float
+    high: float
+    is_open: bool
+
+    def continues(self, other: _Cut) -> bool:
+        """Return whether two cuts at one temperature belong to one region."""
+        if len(self.phases) == 1:
+            is_near = max(self.low, other.low) < min(self.high, other.high) + 1e-4
+        else:
+            is_near = max(abs(self.low - other.low), abs(self.high - other.high)) < _JUMP
+        return self.phases == other.phases and is_near
+
+
+def _list_cuts(hulls: Hulls, kelvin: float, fields: list[Field]) -> list[_Cut]:
+    cuts = [_Cut((x.phase,), x.low, x.high, False) for x in fields]
+    for left, right in itertools.pairwise(fields):
+        is_open = hulls.is_open_between(kelvin, left, right)
+        cuts.append(_Cut((left.phase, right.phase), left.high, right.low, is_open))
+    return cuts
+
+
+def trace_regions(hulls: Hulls) -> list[Region]:
+    """Return all fields of a diagram. That of a phase of one composition has no width."""
+    low_K, high_K = hulls.kelvins[[0, -1]]
+    rows = [(low_K, hulls.find_fields(low_K))]
+    changes = hulls.find_changes()
+    for end_K, below, above in [*changes, (high_K, hulls.find_fields(high_K), None)]:
+        start_K = rows[-1][0]
+        n = 8 + round(_N_ROWS * (end_K - start_K) / (high_K - low_K))
+        shares = np.sin(np.linspace(0, np.pi / 2, n)[1:-1]) ** 2  # boundaries bend most at changes
+        rows += [(x, hulls.find_fields(x)) for x in start_K + shares * (end_K - start_K)]
+        rows += [(end_K, x) for x in (below, above) if x is not None]
+    cuts = [_list_cuts(hulls, *row) for row in rows]
+    starts = np.cumsum([0, *map(len, cuts)])
+    links = []
+    for row, (lower, upper) in enumerate(itertools.pairwise(cuts)):
+        is_same = [x.phases for x in lower] == [x.phases for x in upper]
+        for (i, first), (j, second) in itertools.product(enumerate(lower), enumerate(upper)):
+            if i == j if is_same else first.continues(second):
+                links.append((starts[row] + i, starts[row + 1] + j))
+    flat = [(kelvin, *cut) for (kelvin, _), row in zip(rows, cuts, strict=True) for cut in row]
+    if not links:
+        return []
+    graph = coo_array((np.ones(len(links)), np.transpose(links)), shape=(len(flat),) * 2)
+    n_regions, owners = connected_components(graph, directed=False)
+    regions = []
+    for number in range(n_regions):
+        own = [flat[k] for k in np.flatnonzero(owners == number)]
+        kelvins, phases, lows, highs, is_open = zip(*own, strict=True)
+        ends = np.column_stack([lows, highs])
+        regions.append(Region(phases[0], np.array(kelvins), ends, np.array(is_open)))
+    return regions
+
+
+def list_boundaries(hulls: Hulls, regions: list[Region]) -> Iterator[Boundary]:
+    """Yield the boundaries of the solutions, as far as their tie lines are known."""
+    for region in (x for x in regions if len(x.phases) == 2):
+        for is_open, group in itertools.groupby(enumerate(region.is_open), lambda pair: pair[1]):
+            rows = [row for row, _ in group]
+            for side, number in enumerate(region.phases):
+                if not is_open and len(rows) > 1 and hulls.phases[number].is_solution:
+                    yield Boundary(region.phases, side, region.kelvins[rows], region.ends[rows])
+
+
+def list_points(point: Transition) -> Array:
+    """Return x and T (n, 2) of each phase of an invariant point."""
+    return np.column_stack(np.broadcast_arrays(point.fractions, point.mean))
+
+
+def outline_bands(hulls: Hulls, boundary: Boundary) -> list[Array]:
+    """Return polygons (n, 2) in x and T around a boundary: of its model and its sampling error.
+
+    An error is laid off along x where the boundary is steep, and along T where it is flat.
+    Without a committee the first polygon is empty.
+    """
+    scales = np.array([np.ptp([x.fractions for x in hulls.phases]), np.ptp(hulls.kelvins)])
+    points = boundary.points
+    lengths = np.r_[0, np.hypot(*(np.diff(points, axis=0) / scales).T).cumsum()]
+    inner = np.flatnonzero(
+        (np.diff(boundary.ends)[:, 0] > 1e-4) & (np.diff(lengths, prepend=-1) > 0)
+    )
+    if len(inner) < 4:
+        return [np.empty((0, 2))] * 2
+    wanted = np.linspace(lengths[inner[1]], lengths[inner[-2]], _N_NODES)
+    nodes = np.unique(inner[np.abs(lengths[inner] - wanted[:, None]).argmin(axis=1)])
+    phases = [hulls.phases[number] for number in boundary.phases]
+    offsets = []
+    for node in nodes:
+        states = make_states(boundary.kelvins[node], hulls.pressure_GPa, boundary.ends[node])
+        response = make_end_response(phases, states, boundary.side)
+        shifts = response.sum_members()[0]
+        errors = shifts.std(ddof=1) if len(shifts) > 1 else 0.0, response.sampling_error[0]
+        slope = response.slope(TEMPERATURE)[0] * scales[1] / scales[0]
+        offsets.append(np.outer(errors, [1, -(slope**3)] * scales / scales[0]) / (1 + slope**4))
+    along = np.clip(lengths, *lengths[nodes[[0, -1]]])
+    smooth = PchipInterpolator(lengths[nodes], offsets)(along)
+    return [
+        np.vstack([points + x, (points - x)[::-1]]) if x.any() else np.empty((0, 2))
+        for x in smooth.transpose(1, 0, 2)
+    ]

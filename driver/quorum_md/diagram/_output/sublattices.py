@@ -1,0 +1,274 @@
+"""A free energy in the compound energy formalism, in J per mole of atoms.
+
+G = G₀ + Σ [y E + y (1 − y) Σ L_k (1 − 2y)^k + a RT (y ln y + (1 − y) ln(1 − y))], summed over the
+sublattices on which two elements mix. y is the fraction of the second element on one of them, and
+a its share of the atoms. An ordered phase has two, and takes the y that make G least.
+
+Other programs use such a function at all states. So the fit also keeps it above the stable phases
+wherever the diagram does not know the phase.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+import numpy as np
+from scipy.linalg import solve_triangular
+from scipy.optimize import nnls
+from scipy.spatial import KDTree
+from scipy.special import expit, xlogy
+
+from ...arrays import Array
+from ...units import BOLTZMANN_EV_K, KJ_MOL_EV
+from .._boundaries.continuation import EXTRAPOLATION, continue_phase
+from .._boundaries.hull import Hulls
+from .._combination import LinearCombination
+from .._free_energy import FreeEnergy
+from .._surface import FRACTION, TEMPERATURE, make_states
+
+EV_J_MOL = 1000 / KJ_MOL_EV
+TERMS = ("", "*T", "*T*LN(T)", "*T**2", "*T**3")  # of every parameter, as in `_evaluate_terms`
+_GAS_J_MOL_K = BOLTZMANN_EV_K * EV_J_MOL
+_MISFIT = 0.2  # of the sampling error, where a phase is stable; far above the hull it is 1
+_LEAST_J_MOL = 1.0  # a misfit that is always allowed
+_UNSTABLE = 0.03  # weight of states within `fractions` at which the phase is not known
+_BEYOND_J_MOL = 1e4  # how loosely G follows the stable phases beyond `fractions`
+_MARGIN_J_MOL = 500.0  # by which a phase that ends far above the stable ones stays above them
+_N_ITERATIONS = 8  # for the site fractions of an ordered phase
+# numbers of terms of G₀ and E, of orders k, and of terms of each L_k; the shortest series first
+_SIZES = (
+    *((3, 1, 1), (3, 1, 2), (3, 2, 2), (4, 2, 2), (4, 3, 2)),
+    *((4, 4, 2), (4, 4, 3), (5, 5, 3), (5, 7, 3), (5, 9, 4)),
+)
+
+
+class Sublattice(NamedTuple):
+    """Sites of one element, or of two that mix."""
+
+    share: float  # of all atoms
+    elements: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class Series:
+    """The parameters of a phase, each as the coefficients of the first `TERMS`."""
+
+    shares: tuple[float, ...]  # of the m sublattices on which elements mix
+    base: Array  # (terms,) G₀
+    slopes: Array  # (m, terms) E
+    interactions: Array  # (m, orders, terms) L_k
+
+    def evaluate(self, kelvins: Array, sites: Array) -> Array:
+        """Return G (n, …) at temperatures (n,) and site fractions (m, n, …)."""
+        terms = _evaluate_terms(kelvins).reshape(len(kelvins), *[1] * (sites.ndim - 2), -1)
+        total = terms[..., : len(self.base)] @ self.base
+        for y, slope, orders in zip(sites, self.slopes, self.interactions, strict=True):
+            factors = np.moveaxis(terms[..., : orders.shape[1]] @ orders.T, -1, 0)
+            excess = np.polynomial.polynomial.polyval(1 - 2 * y, factors, tensor=False)
+            total = total + y * (terms[..., : len(slope)] @ slope + (1 - y) * excess)
+        return np.asarray(total + _compute_ideal_J_mol(self.shares, terms[..., 1], sites))
+
+    def find_sites(self, states: Array) -> Array:
+        """Return the site fractions (2, n) at which an ordered phase has the least G."""
+        first, second = self.shares
+        x = states[:, FRACTION, None]
+        least = np.maximum((x - second) / first, 0)
+        span = np.minimum(x / first, 1) - least
+        logits = np.zeros_like(x)
+        for reach in (20, 1, 0.05):
+            tried = logits + np.linspace(-reach, reach, 41)
+            y = least + span * expit(tried)
+            sites = np.clip([y, (x - first * y) / second], 0, 1)
+            best = self.evaluate(states[:, TEMPERATURE], sites).argmin(axis=1)[:, None]
+            logits = np.take_along_axis(tried, best, 1)
+        return np.take_along_axis(sites, best[None], 2)[..., 0]
+
+
+class _Data(NamedTuple):
+    """What a series has to meet at n states."""
+
+    states: Array
+    values_J_mol: Array
+    allowed_J_mol: Array
+    is_known: Any  # elsewhere the values only tame the series
+    floors_J_mol: Array  # −∞ where G has no lower bound
+    margins_J_mol: Array  # by which it is to stay above them
+
+
+def list_sublattices(phase: FreeEnergy) -> list[Sublattice]:
+    """Return the sublattices of a phase; those on which elements mix come first."""
+    composition = phase.analytic.composition
+    if not phase.is_solution:
+        pairs = sorted(zip(composition.elements, composition.fixed, strict=True))
+        return [Sublattice(share, (element,)) for element, share in pairs]
+    shares = [composition.mixing_share]
+    if antisites := phase.analytic.antisites:
+        shares = [1 - antisites.stoichiometry, antisites.stoichiometry]
+    mixing = [Sublattice(share, composition.elements) for share in shares]
+    return mixing + [Sublattice(share, (element,)) for element, share in composition.shared]
+
+
+def fit_series(phase: FreeEnergy, hulls: Hulls | None) -> tuple[Series, float]:
+    """Return the shortest series that is near enough to a free energy, or else the nearest.
+
+    The second value is its largest misfit in J/mol, where the phase is known. `hulls` are those of
+    a T–x diagram.
+    """
+    data = _collect_data(phase, hulls)
+    shares = tuple(x.share for x in list_sublattices(phase) if len(x.elements) > 1)
+    start = np.tile(data.states[:, FRACTION], (len(shares), 1))
+    if antisites := phase.analytic.antisites:
+        on_first, on_second = antisites.compute_site_fractions(data.states)
+        start = np.array([on_first, 1 - on_second])
+    tried = []
+    for size in _SIZES:
+        visited = [start]
+        for _ in range(_N_ITERATIONS if antisites else 1):
+            series = _solve(data, shares, visited, size)
+            visited.append(series.find_sites(data.states) if antisites else start)
+            found_J_mol = series.evaluate(data.states[:, TEMPERATURE], visited[-1])
+            gaps_J_mol = np.abs(found_J_mol - data.values_J_mol) * data.is_known
+            lacks = 2 - 2 * (found_J_mol - data.floors_J_mol) / data.margins_J_mol
+            misfit = max((gaps_J_mol / data.allowed_J_mol).max(), lacks.max())
+            tried.append((misfit, series, float(gaps_J_mol.max())))
+            if misfit <= 1:
+                return tried[-1][1:]
+            if np.allclose(visited[-2], visited[-1], rtol=0, atol=1e-4):
+                break
+    return min(tried, key=lambda attempt: attempt[0])[1:]
+
+
+def _evaluate_terms(kelvins: Array) -> Array:
+    return np.column_stack([kelvins**0, kelvins, kelvins * np.log(kelvins), kelvins**2, kelvins**3])
+
+
+def _compute_ideal_J_mol(shares: tuple[float, ...], kelvins: Array, sites: Array) -> Any:
+    mixing = (a * (xlogy(y, y) + xlogy(1 - y, 1 - y)) for a, y in zip(shares, sites, strict=True))
+    return _GAS_J_MOL_K * kelvins * sum(mixing)
+
+
+def _collect_data(phase: FreeEnergy, hulls: Hulls | None) -> _Data:
+    domain = phase.domain
+    kelvins = np.union1d(np.linspace(*domain.temperatures_K, 21), phase.held_states[:, TEMPERATURE])
+    low, high = phase.fractions
+    fractions = np.linspace(low, high, 41)
+    if antisites := phase.analytic.antisites:  # G has nearly a kink there
+        steps = np.outer([-1, 1], np.r_[0, np.geomspace(3e-4, 0.02, 5)])
+        fractions = np.r_[fractions, antisites.stoichiometry + steps.ravel()]
+    if phase.is_solution:
+        fractions = np.r_[fractions, np.linspace(0, 1, 51)]
+    fractions = np.unique(fractions.round(9))
+    grid = make_states(kelvins[:, None], domain.pressures_GPa[0], fractions)
+    floors_J_mol: Array = np.full(grid.shape[:2], -np.inf)
+    is_known = phase.is_known(grid)
+    if hulls:
+        floors_J_mol = EV_J_MOL * np.array([_find_floor_eV(hulls, x, fractions) for x in kelvins])
+        for row, kelvin in zip(is_known, kelvins, strict=True):
+            for number, first, last in hulls.find_fields(kelvin):
+                if hulls.phases[number].name == phase.name:
+                    row |= (fractions > first - 1e-8) & (fractions < last + 1e-8)
+    states = grid.reshape(-1, 3)
+    is_known = is_known.ravel()
+    floors_J_mol = floors_J_mol.ravel()
+    is_inside = is_known | (
+        np.abs(states[:, FRACTION] - (low + high) / 2) < (high - low) / 2 + 1e-8
+    )
+    continued = continue_phase(phase, (0, 1)) if hulls else phase
+    energy = LinearCombination.at(continued, states[is_inside]).times(EV_J_MOL)
+    # the errors of corrections may cancel between the phases, which misfits do not
+    errors_J_mol = np.sqrt(
+        energy.sum_variances(EXTRAPOLATION, *(term.name for term in phase.own_terms))
+    )
+    values_J_mol = np.zeros(len(states))
+    values_J_mol[is_inside] = energy.value
+    allowed_J_mol = np.full(len(states), _BEYOND_J_MOL)
+    heights_J_mol = np.nan_to_num(values_J_mol - floors_J_mol, posinf=0.0).clip(0)
+    loose_J_mol = _MISFIT * (errors_J_mol + heights_J_mol[is_inside])
+    allowed_J_mol[is_inside] = np.maximum(np.minimum(loose_J_mol, errors_J_mol), _LEAST_J_MOL)
+    allowed_J_mol[is_inside & ~is_known] /= _UNSTABLE
+    places = np.column_stack([np.log(states[:, TEMPERATURE]), states[:, FRACTION]])
+    distances, nearest = KDTree(places[is_known]).query(places)
+    heights_J_mol = heights_J_mol[is_known][nearest]
+    margins_J_mol = np.minimum(heights_J_mol / 2, _MARGIN_J_MOL)
+    margins_J_mol += _GAS_J_MOL_K * states[:, TEMPERATURE] * distances**2 + 1e-3
+    beyond_J_mol = floors_J_mol + margins_J_mol + heights_J_mol
+    beyond_J_mol = np.where(
+        np.isfinite(beyond_J_mol), beyond_J_mol, values_J_mol[is_known][nearest]
+    )
+    values_J_mol[~is_inside] = beyond_J_mol[~is_inside]
+    floors_J_mol[is_known] = -np.inf
+    return _Data(states, values_J_mol, allowed_J_mol, is_known, floors_J_mol, margins_J_mol)
+
+
+def _find_floor_eV(hulls: Hulls, kelvin: float, fractions: Array) -> Array:
+    """Return the least g at some fractions that leaves all equilibria of a temperature in place.
+
+    It is the highest of their tangents: the hull itself where that is determined.
+    """
+
+    def evaluate(number: int, x: Any) -> Array:
+        return hulls.phases[number](make_states(kelvin, hulls.pressure_GPa, x))
+
+    fields = hulls.find_fields(kelvin)
+    tangents = [np.full_like(fractions, -np.inf)]
+    for left, right in zip(fields, [*fields[1:], None], strict=True):
+        chords = []
+        if left.high - left.low > 1e-5:
+            x = np.linspace(left.low, left.high - 1e-6, 60)
+            chords.append((x, evaluate(left.phase, x), x + 1e-6, evaluate(left.phase, x + 1e-6)))
+        if right and right.low > left.high and not hulls.is_open_between(kelvin, left, right):
+            x, other = np.array([[left.high], [right.low]])
+            chords.append((x, evaluate(left.phase, x), other, evaluate(right.phase, other)))
+        for x, g, other, other_g in chords:
+            tangents += [*(g + (fractions[:, None] - x) * (other_g - g) / (other - x)).T]
+    return np.asarray(np.max(tangents, axis=0))
+
+
+def _solve(
+    data: _Data, shares: tuple[float, ...], visited: list[Array], size: tuple[int, int, int]
+) -> Series:
+    """Fit the values at the last of some site fractions, and keep the lower bounds at all."""
+    n_end_terms, n_orders, n_terms = size
+    kelvins = data.states[:, TEMPERATURE]
+    terms = _evaluate_terms(kelvins)
+
+    def make_rows(sites: Array) -> Array:
+        ends = [y[:, None] * terms[:, :n_end_terms] for y in (np.ones_like(kelvins), *sites)]
+        factors = (y * (1 - y) * (1 - 2 * y) ** k for y in sites for k in range(n_orders))
+        return np.hstack([*ends, *(x[:, None] * terms[:, :n_terms] for x in factors)])
+
+    ideal_J_mol = [_compute_ideal_J_mol(shares, kelvins, sites) for sites in visited]
+    has_floor = np.isfinite(data.floors_J_mol)
+    least_J_mol = data.floors_J_mol + data.margins_J_mol
+    coefficients = _fit_above_bounds(
+        make_rows(visited[-1]) / data.allowed_J_mol[:, None],
+        (data.values_J_mol - ideal_J_mol[-1]) / data.allowed_J_mol,
+        np.vstack([make_rows(sites)[has_floor] for sites in visited]),
+        np.concatenate([(least_J_mol - ideal)[has_floor] for ideal in ideal_J_mol]),
+    )
+    ends, interactions = np.split(coefficients, [n_end_terms * (1 + len(shares))])
+    ends = ends.reshape(-1, n_end_terms)
+    return Series(shares, ends[0], ends[1:], interactions.reshape(len(shares), n_orders, n_terms))
+
+
+def _fit_above_bounds(rows: Array, values: Array, bound_rows: Array, bounds: Array) -> Array:
+    """Return the c that minimises |rows c − values| with bound_rows c ≥ bounds.
+
+    This is the problem LSI of Lawson and Hanson, Solving Least Squares Problems, chapter 23.
+    """
+    sizes = np.linalg.norm(rows, axis=0)
+    q, r = np.linalg.qr(np.vstack([rows / sizes, 1e-10 * np.eye(len(sizes))]))
+    inverse = solve_triangular(r, np.eye(len(sizes))) / sizes[:, None]
+    best = inverse @ (q[: len(rows)].T @ values)
+    lacks = bounds - bound_rows @ best
+    if not (lacks > 0).any():
+        return np.asarray(best)
+    # the shortest step that meets the bounds, in coordinates in which the misfit is its length
+    normals = bound_rows @ inverse
+    lengths = np.linalg.norm(normals, axis=1)
+    scale = (lacks / lengths).max()
+    dual = np.vstack([normals.T, lacks / scale]) / lengths
+    unit = np.eye(len(dual))[-1]
+    residual = dual @ nnls(dual, unit, maxiter=50 * len(bounds))[0] - unit
+    return np.asarray(best - scale * inverse @ residual[:-1] / residual[-1])

@@ -1,0 +1,203 @@
+"""The figure, the tables and the report of a T–x diagram."""
+
+import itertools
+import re
+import sys
+from pathlib import Path
+
+import numpy as np
+import pytest
+from made_up_binaries import SYSTEMS, make_diagram, write_system
+from matplotlib.path import Path as Outline
+from matplotlib.text import Text
+
+from quorum_md import QuorumError
+from quorum_md.cli import main
+from quorum_md.diagram._domain import Domain
+from quorum_md.diagram._output.measured import read_points
+from quorum_md.diagram._output.mixing import list_enthalpies
+from quorum_md.diagram._output.names import typeset
+from quorum_md.errors import QuorumWarning
+
+CU_AG = Domain((700, 1700), (0, 0), ("Cu", "Ag"))
+KJ_MOL = 96.485332
+
+
+@pytest.fixture(autouse=True)
+def in_new_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def read_labels(ax):
+    """The texts of a figure in one line each, with subscripts as plain digits."""
+    texts = (re.sub(r"\$\\mathregular{_{(\d+)}}\$", r"\1", x.get_text()) for x in ax.texts)
+    return [x.replace("+\n", "+ ") for x in texts]
+
+
+@pytest.fixture(scope="module")
+def plain_axes(tmp_path_factory):
+    return make_diagram("peritectic").plot(tmp_path_factory.mktemp("figure") / "a.png")
+
+
+@pytest.mark.parametrize(
+    ("name", "printed"),
+    [
+        *(("Ni3Al", "Ni₃Al"), ("Al12Mg17", "Al₁₂Mg₁₇"), ("L12", "L1₂"), ("D0_11", "D0₁₁")),
+        *(("alpha2", "α₂"), ("gamma_prime", "γ′"), ("beta-Sn", "β-Sn"), ("theta-Al2Cu", "θ-Al₂Cu")),
+        *((name, name) for name in ("B2", "C14", "sc16", "Pt", "spinel", "metal", "γ′")),
+    ],
+)
+def test_names_get_subscripts_and_greek_letters(name, printed):
+    assert typeset(name) == printed
+
+
+def test_elements_fields_and_invariant_points_are_named(plain_axes):
+    labels = read_labels(plain_axes)
+    fields = "bcc", "fcc", "liquid", "bcc + fcc", "bcc + liquid", "fcc + liquid"
+    assert {"Cu", "Ag", *fields} <= {*labels}
+    point = next(x for x in make_diagram("peritectic").transitions if len(x.phases) == 3)
+    assert {f"{point.mean:.0f} K", *(f"{x:.3f}" for x in point.fractions)} <= {*labels}
+    (row,) = [x for x in str(make_diagram("peritectic")).splitlines() if x.startswith("peritectic")]
+    bcc, fcc, liquid = point.fractions
+    assert "liquid + bcc → fcc" in row and f"{liquid:.3f}, {bcc:.3f}, {fcc:.3f}" in row
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", SYSTEMS)
+def test_every_tie_line_is_in_a_named_field_and_no_labels_overlap(name):
+    diagram = make_diagram(name)
+    ax = diagram.plot("a.png")
+    text = "\n".join(read_labels(ax))
+    plain = str.maketrans("₀₁₂₃₄₅₆₇₈₉", "0123456789")
+    for kelvin in np.linspace(*diagram.temperatures_K, 15):
+        for line in diagram.tie_lines(kelvin):
+            first, second = (typeset(x).translate(plain) for x in line.phases)
+            field = f"{first} + {second}" if first != second else f"{first}1 + {second}2"
+            for label in (field, first, second):
+                assert re.search(rf"^(\w: )?{re.escape(label)}$", text, re.M), label
+    ax.figure.draw_without_rendering()
+    boxes = [Text.get_window_extent(x).padded(-1) for x in ax.texts]
+    assert not any(a.overlaps(b) for a, b in itertools.combinations(boxes, 2))
+    assert ax.get_xlim() == diagram._equilibria.binary.span
+
+
+def test_a_band_is_one_error_wide(plain_axes):
+    (band,) = [x.get_path() for x in plain_axes.patches if x.get_gid() == "sampling error"]
+    polygons = [Outline(x) for x in band.to_polygons()]
+    for kelvin in (1100, 1300, 1450):
+        for end in make_diagram("peritectic").tie_lines(kelvin)[0].fractions:
+            for errors in (-1.2, -0.8, 0.8, 1.2):
+                point = end.mean + errors * end.sampling_error, kelvin
+                assert any(x.contains_point(point) for x in polygons) == (abs(errors) < 1)
+
+
+def test_celsius_weight_percent_and_measured_points():
+    diagram = make_diagram("peritectic")
+    Path("dta.csv").write_text("T_K,x_Ag,source\n1273.15,0.5,DTA\n5000,0.5,DTA\n")
+    with pytest.warns(QuorumWarning, match="1 of the points of DTA"):
+        ax = diagram.plot("a.svg", celsius=True, weight_percent=True, overlay=Path("dta.csv"))
+    (line,) = [x for x in ax.lines if x.get_label() == "DTA"]
+    assert line.get_xydata()[0] == pytest.approx([62.93, 1000], abs=0.01)
+    assert (*ax.get_xlim(), *ax.get_ylim()) == pytest.approx((0, 100, 426.85, 1426.85))
+    point = next(x for x in diagram.transitions if len(x.phases) == 3)
+    percent = 100 / (1 + 63.546 / 107.8682 * (1 / point.fractions[0] - 1))
+    assert {f"{point.mean - 273.15:.0f} °C", f"{percent:.1f}"} <= {*read_labels(ax)}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "x,T_K\n0.25,1000\n",
+        "Liquidus, table 2\n\nT (°C);at% Ag;note\r\n726,85;25;\r\n;;\r\n",
+        "# T / K\tmole fraction of Cu\n1000\t0.75\n",
+        '\ufeff"wt.% Ag", temperature in K, x error\n36.136, 1.0e3, 0.1\n',
+    ],
+)
+def test_measured_points_in_any_spelling(text):
+    Path("a.csv").write_text(text, encoding="utf-8")
+    assert read_points("a.csv", CU_AG)["a"] == pytest.approx(np.array([[0.25, 1000]]), abs=1e-5)
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("T,x\n1000,0.25\n", "no heading with a temperature"),
+        ("T_K,x_Au\n1000,0.25\n", '"x_Ag"'),
+        ("T_K,% Ag\n1000,25\n", '"wt% Ag"'),
+        ("T_K,x\n1000,25\n", "line 2.*0 to 1"),
+        ("T_K,x\n1000,0,25\n", "line 2.*2 cells"),
+        ("T_K;x\n1,000;0,25\n", "line 2.*may be"),
+        ("T_K,x\n1000,\n", "line 2"),
+        ("T_K,x,wt% Ag\n1000,0.25,36\n", "one composition"),
+        ("T_K,x\n", "no row"),
+    ],
+)
+def test_unclear_points_are_refused(text, message):
+    Path("a.csv").write_text(text)
+    with pytest.raises(QuorumError, match=message):
+        read_points("a.csv", CU_AG)
+
+
+@pytest.mark.slow
+def test_the_overlay_of_our_own_database_lies_on_our_boundaries():
+    diagram = make_diagram("peritectic")
+    diagram.to_tdb("own.tdb")
+    ax = diagram.plot("a.png", overlay="own.tdb")
+    (entry,) = [x for x in ax.lines if x.get_label() == "own.tdb"]
+    lines = [x.get_xydata() for x in ax.lines if x.get_color() == entry.get_color()]
+    for end in diagram.tie_lines(1200)[0].fractions:
+        assert min(abs(x - end.mean) for x, T in np.vstack(lines) if T == 1200) < end.sampling_error
+
+
+def test_a_database_that_cannot_serve_is_refused(monkeypatch):
+    diagram = make_diagram("peritectic")
+    for text, message in (("ELEMENT CU FCC 63.5 0 0 !", "lacks Ag"), ("PHASE !", "cannot read")):
+        Path("a.tdb").write_text(text)
+        with pytest.raises(QuorumError, match=message):
+            diagram.plot("a.png", overlay="a.tdb")
+    monkeypatch.setitem(sys.modules, "pycalphad", None)
+    with pytest.raises(QuorumError, match=r"quorum-md\[calphad\]"):
+        diagram.plot("a.png", overlay="a.tdb")
+
+
+def test_the_commands_take_the_options_and_check_them_before_a_run(monkeypatch, capsys):
+    make_diagram("peritectic").save("d.json")
+    assert main(["plot", "d.json", "-o", "d.svg", "--celsius", "--weight-percent"]) == 0
+    assert all(x in Path("d.svg").read_text() for x in ("°C", "weight per cent of Ag"))
+    path = write_system(monkeypatch, Path(), "peritectic")
+    Path("a.csv").write_text("T_K,x_Au\n1000,0.25\n")
+    for words, message in (
+        (["--celsius"], "--plot"),
+        (["--plot=a.png", "--overlay=a.csv"], "x_Ag"),
+    ):
+        assert main(["phases", path, *words]) == 2
+        assert message in capsys.readouterr().err
+    assert not Path("phases").exists()
+
+
+def test_enthalpies_are_those_of_the_models():
+    diagram = make_diagram("peritectic")._equilibria
+    found = {x.phase.name: x for x in list_enthalpies(diagram)}
+    exact_eV = {  # at x; the pure crystals are bcc Cu and fcc Ag
+        ("liquid", "mixing", 0.5): 0.1 / 4,
+        ("bcc", "formation", 0.2): 0.2 * 0.05 + 0.2 * 0.16,
+        ("fcc", "formation", 0.75): 0.25 * 0.06 + 0.1 * 0.1875,
+    }
+    for (name, kind, x), value_eV in exact_eV.items():
+        result = found[name].compute(diagram, x)
+        assert found[name].kind == kind
+        assert abs(result.mean - KJ_MOL * value_eV) < 3 * result.sampling_error < 1
+
+
+@pytest.mark.slow
+def test_the_report_has_curves_and_enthalpies_and_each_reason_once(monkeypatch):
+    path = write_system(monkeypatch, Path(), "eutectoid")
+    assert main(["phases", path, "--report", "a.html", "--plot", "a.svg", "--celsius"]) < 2
+    page = Path("a.html").read_text()
+    assert page.count("<img") == 2 and "°C" in Path("a.svg").read_text()
+    assert "eutectoid: bcc → hcp + Ag" in page and "mixing of liquid at 1700 K" in page
+    assert page.count('href="#reason-1"') > 1
+    reasons = re.findall(
+        r"<li[^>]*>([^<]*)</li>", page.partition("Evidence of convergence</h2>")[0]
+    )
+    assert len(reasons) == len({*reasons})

@@ -1,0 +1,89 @@
+"""pycalphad computes our diagram from our TDB file."""
+
+import re
+import sys
+from pathlib import Path
+
+import numpy as np
+import pytest
+from made_up_binaries import SYSTEMS, make_diagram
+from scipy.optimize import minimize
+from scipy.special import xlogy
+
+from quorum_md.diagram._output.calphad import make_tdb_names
+from quorum_md.diagram._output.sublattices import _fit_above_bounds
+
+sys.path.append(str(Path(__file__).parents[2] / "examples" / "12-validation"))
+from tdb_check import Comparison
+
+EV_J_MOL = 96485.332
+QUICK = ("peritectic",)
+
+
+def compare(diagram, path):
+    equilibria = diagram._equilibria
+    return Comparison(diagram, path, equilibria.domain.elements, equilibria.binary.span)
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(x, marks=() if x in QUICK else pytest.mark.slow) for x in SYSTEMS]
+)
+def test_pycalphad_finds_the_invariant_points_and_no_other_phase(name, tmp_path):
+    diagram = make_diagram(name)
+    diagram.to_tdb(tmp_path / "g.tdb")
+    comparison = compare(diagram, tmp_path / "g.tdb")
+    assert diagram.transitions
+    for point in diagram.transitions:
+        assert abs(comparison.locate(point) - point.mean) < 0.5 * point.sampling_error, point
+    assert not [*comparison.find_differences()]
+
+
+def test_the_comparison_notices_a_phantom_phase(tmp_path):
+    diagram = make_diagram("peritectic")
+    path = tmp_path / "g.tdb"
+    diagram.to_tdb(path)
+    path.write_text(path.read_text().replace("G(BCC,AG;0) 700 ", "G(BCC,AG;0) 700 -30000 "))
+    comparison = compare(diagram, path)
+    assert any("also has" in x for x in comparison.find_differences(3))
+    assert np.isnan(comparison.locate(next(x for x in diagram.transitions if len(x.phases) == 3)))
+
+
+def test_the_database_has_the_free_energies_their_range_and_their_misfit(tmp_path):
+    diagram = make_diagram("peritectic")
+    diagram.to_tdb(tmp_path / "g.tdb")
+    text = (tmp_path / "g.tdb").read_text(encoding="ascii")
+    assert max(map(len, text.splitlines())) <= 78
+    assert "$ peritectic: liquid + bcc -> fcc (x = " in text
+    kelvin = 1200.0
+    values = {
+        key: eval(" ".join(terms.split()), {"T": kelvin, "LN": np.log})
+        for key, terms in re.findall(r"PARAMETER G\((\S+)\) 700\s([^;]+);", text)
+    }
+    x = np.linspace(0, 0.4, 9)
+    found = x * values["BCC,AG;0"] + (1 - x) * values["BCC,CU;0"]
+    found += 8.314463 * kelvin * (xlogy(x, x) + xlogy(1 - x, 1 - x))
+    for order in range(9):
+        found += x * (1 - x) * (2 * x - 1) ** order * values.get(f"BCC,AG,CU;{order}", 0)
+    own = diagram.free_energy("bcc", kelvin, fraction=x) * EV_J_MOL
+    misfit = re.search(r"bcc: largest misfit (\S+) J/mol; computed for x\(Ag\) = 0 to 0.4", text)
+    assert np.abs(found - own.mean).max() < 1.1 * float(misfit[1])
+    assert (np.abs(found - own.mean) < own.sampling_error).all()
+
+
+def test_names_are_different_and_in_ascii():
+    names = "a-b", "a_b", "3C", "γ", "γ′", "α₂", "Ni3Al"
+    expected = ["A_B", "A_B_", "PHASE_3C", "GAMMA", "GAMMA_PRIME", "ALPHA2", "NI3AL"]
+    assert make_tdb_names(names) == expected
+
+
+def test_the_fit_above_bounds_is_the_constrained_minimum():
+    generator = np.random.default_rng(0)
+    rows, bound_rows = generator.normal(size=(2, 12, 4))
+    values = generator.normal(size=12)
+    bounds = bound_rows @ np.ones(4) - generator.uniform(size=12)
+    constraint = {"type": "ineq", "fun": lambda c: bound_rows @ c - bounds}
+    exact = minimize(
+        lambda c: np.square(rows @ c - values).sum(), np.ones(4), constraints=constraint, tol=1e-12
+    )
+    assert np.abs(constraint["fun"](exact.x)).min() < 1e-8
+    assert _fit_above_bounds(rows, values, bound_rows, bounds) == pytest.approx(exact.x, abs=1e-5)
