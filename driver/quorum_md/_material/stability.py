@@ -26,6 +26,7 @@ _LEFT = 0.3  # least part of a strong amplitude; sound crystals keep 0.6 and mor
 _FROZEN_AMPLITUDE = 0.6  # the same for boxes so small that no wave can reach that S
 _NEW_PEAK = 20.0  # largest S of a crystal's mean density where its sites have no peak
 _DEMIXED = 0.15  # largest S/N of the composition, over x (1 − x); two slabs have 0.4
+_DEMIXED_LOOKS = 3  # in succession; near a critical point one frame may exceed that by chance
 _ORDERED = 15.0  # largest S of the composition over x (1 − x), for any wave in the mean over a run
 _SHAPE = 1.25  # largest ratio of two principal stretches; Bain's path from fcc to bcc has 1.41
 _STRAY = 0.6  # largest distance of an atom from its site, in ρ^(−1/3)
@@ -87,6 +88,7 @@ class Watch:
         self._sum_of_waves, self._n_looks = np.zeros(len(self._numbers), dtype=complex), 0
         # S/N of the composition over x (1 − x), for each element
         self._sum_of_order = np.zeros((1, len(self._numbers)))
+        self._n_demixed = 0  # of the last looks
         # of a melt with several: one may stand on a lattice while the others flow through it
         self._elements = [atoms.numbers == z for z in np.unique(atoms.numbers)]
         self._elements = self._elements if len(self._elements) > 1 else []
@@ -133,7 +135,9 @@ class Watch:
             longest = np.abs(self._numbers).sum(axis=1) == 1
             order = np.array([self._order(scaled, x) for x in np.atleast_2d(marks).astype(float)])
             self._sum_of_order = self._sum_of_order + order
-            if order[:, longest].max() > max(_DEMIXED, 12 / self._n_atoms):
+            is_demixed = order[:, longest].max() > max(_DEMIXED, 12 / self._n_atoms)
+            self._n_demixed = self._n_demixed + 1 if is_demixed else 0
+            if self._n_demixed >= _DEMIXED_LOOKS:
                 return SEPARATES
         waves = self._waves(scaled)
         if self._is_melt:

@@ -1,4 +1,4 @@
-"""The changes that a run makes by itself: to its range, and to the box of a phase that fails."""
+"""The changes that a run makes by itself: to its ranges, and to the box of a phase that fails."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ from ._fit.survey import TOO_HOT, Survey
 from ._grid import nearest_rung_K
 from ._landscape import Landscape
 from ._system import System, is_open
+from ._widening import estimate_melting_limits_K, find_fatal_changes, widen_fractions
 
 # kT of melting over bulk modulus times volume: 0.006 for lead, 0.011 for copper, 0.03 for salts
 _MELTING_PART, _SOLID_PART = 0.012, 0.008
@@ -75,7 +76,7 @@ def _around(choices: Choices, *kelvins: float) -> Choices:
 
 def next_change(diagram: Landscape) -> Change | None:
     """The change that a run makes once all states and anchors of its range have run, if any."""
-    lacking = [x for x in diagram.surveys if not x.states]
+    lacking = [x for x in diagram.surveys if not (x.states or x.phase.table.optional)]
     changes = [_other_box(x) for x in lacking if set(_kinds(x)) <= set(_OF_SHAPE)]
     if change := next(filter(None, changes), None) or other_range(diagram):
         return change
@@ -93,6 +94,8 @@ def _kinds(survey: Survey) -> list[Kind]:
 def other_range(diagram: Landscape) -> Change | None:
     """A range that should have the transition, if the run is to find it and this one has not."""
     system, (low_K, high_K) = diagram.system, diagram.system.temperatures_K
+    if system.axis:
+        return _extend_binary(diagram)
     if not _may_move(system):
         return None
     crystals = [x for x in diagram.surveys if not x.phase.is_melt]
@@ -104,6 +107,22 @@ def other_range(diagram: Landscape) -> Change | None:
     if change is None and failing and high_K < low_K * _FARTHEST**2:  # twice at most
         return _colder(failing[0])
     return change
+
+
+def _extend_binary(diagram: Landscape) -> Change | None:
+    """Other temperatures or wider fractions for a T–x diagram, as far as they are open."""
+    choices = diagram.system.choices
+    if _may_move(diagram.system) and (kelvins := estimate_melting_limits_K(diagram, _FARTHEST)):
+        new = _around(choices, *kelvins)
+        if new.temperatures_K != choices.temperatures_K:
+            return _going_on(new, "the melting reaches beyond the range")
+    if not (wider := widen_fractions(diagram)):
+        return None
+    parts = " and ".join(
+        f"{name} from x = {low:g} to {high:g}" for name, (low, high) in wider.items()
+    )
+    why = f"a solution may be stable beyond its fractions; continuing with {parts}"
+    return replace(choices, fractions=choices.fractions | wider), why
 
 
 def _colder(crystal: Survey) -> Change:
@@ -125,7 +144,8 @@ def estimated_range(system: System, kelvin: float | None) -> Change | None:
 
 def early_range(system: System, surveys: list[Survey]) -> Change | None:
     """Another range by the states alone, before the first anchors of this one are run in vain."""
-    if not _may_move(system) or any(x.lacking_states or x.anchors for x in surveys):
+    has_begun = any(x.lacking_states or x.anchors for x in surveys)
+    if not _may_move(system) or system.axis or has_begun:
         return None
     melts, crystals = ([x for x in surveys if x.phase.is_melt == own] for own in (True, False))
     if not melts or any(means.has_strays for x in crystals for means in x.states.values()):
@@ -206,6 +226,9 @@ def _wanted_K(diagram: Landscape) -> tuple[list[float], str]:
 def _ending_too_soon(diagram: Landscape) -> Iterator[Survey]:
     """The phases that do not hold up to a stable transition."""
     system, phases = diagram.system, diagram.competing
+    if system.axis:  # a larger melt would freeze sooner, and no box makes swaps easier
+        fatal = find_fatal_changes(diagram)
+        yield from (x for x, _, change in fatal if change.kind in (*_OF_SHAPE, Kind.MELTS))
     if system.axis or not phases:
         return
     yield from (
@@ -253,6 +276,8 @@ def chosen_notes(system: System) -> Iterator[str]:
     """Sentences on what the run has chosen."""
     if system.finds_range and system.choices.middles_K:
         yield "the run has chosen the range {:g} to {:g} K".format(*system.temperatures_K)
+    for phase in (x for x in system.phases if x.table.widen and x.name in system.choices.fractions):
+        yield "the run has widened {} to x = {:g} … {:g}".format(phase.name, *phase.fractions)
     for phase in (x for x in system.phases if x.name in system.choices.boxes):
         box = system.choices.boxes[phase.name]
         parts = [f"{phase.n_atoms} atoms"] * bool(box.atoms) + ["a fixed shape"] * box.hold_shape

@@ -1,16 +1,18 @@
-"""The range and the boxes that a run has chosen, where its run file leaves them open."""
+"""The ranges and the boxes that a run has chosen, where its run file leaves them open."""
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from .._formats import Format
 from ..errors import QuorumError
 from ..files import write_json
 from ..toml_input import from_table
+from ._input import PhaseTable
 
-FILE, FORMAT = "choices.json", Format("quorum-md phases choices", 1)
+# Version 1 has no fractions.
+FILE, FORMAT = "choices.json", Format("quorum-md phases choices", 2)
 _ADVICE = "put it back from a copy, or remove it"
 
 
@@ -36,6 +38,12 @@ class Choices:
     middles_K: tuple[float, ...] = ()  # of the ranges that were tried
     temperatures_K: tuple[float, ...] = ()  # the last of these ranges
     boxes: dict[str, BoxChoice] = field(default_factory=dict)  # by the name of the phase
+    fractions: dict[str, tuple[float, ...]] = field(default_factory=dict)  # of widened solutions
+
+    def widen(self, name: str, table: PhaseTable) -> PhaseTable:
+        """Return the table of a phase with the fractions that the run has reached, if it may."""
+        ends = (*table.fractions, *self.fractions.get(name, ()))
+        return replace(table, fractions=(min(ends), max(ends))) if table.widen else table
 
 
 def read_choices(folder: Path) -> Choices:
@@ -47,6 +55,8 @@ def read_choices(folder: Path) -> Choices:
         choices = from_table("", Choices, content)
         if len(choices.temperatures_K) != 2 * bool(choices.middles_K):
             raise QuorumError("it has no range")
+        if not all(len(x) == 2 and 0 <= x[0] < x[1] <= 1 for x in choices.fractions.values()):
+            raise QuorumError("it has no fractions")
     except QuorumError as error:
         raise QuorumError(f"{path}: is damaged; {_ADVICE}") from error
     return choices

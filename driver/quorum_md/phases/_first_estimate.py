@@ -27,7 +27,7 @@ def needs_estimate(system: System, surveys: Sequence[Survey]) -> bool:
     is_first_range = system.finds_range and len(system.choices.middles_K) == 1
     has_both = {x.phase.is_melt for x in surveys} == {True, False}
     is_early = all(x.lacking_states and len(x.states) < 2 for x in surveys)
-    return is_first_range and has_both and is_early
+    return is_first_range and has_both and is_early and not system.axis
 
 
 def plan_estimate(surveys: Sequence[Survey]) -> list[Job]:

@@ -4,6 +4,7 @@ from ._advice import begin_search_at, guess_of_melting_K
 from ._boxes import tight_box
 from ._carry import carry_free_energies
 from ._child import OUTPUT, entries_of, run_as_child, text_of
+from ._choices import read_choices
 from ._fit.survey import Survey
 from ._grid import State, nearest_rung_K
 from ._input import (
@@ -55,6 +56,7 @@ __all__ = [
     "missing_phases",
     "nearest_rung_K",
     "numbers",
+    "read_choices",
     "read_landscape",
     "read_phases",
     "run_as_child",

@@ -54,6 +54,8 @@ class PhaseTable:
     residual_entropy_k: float | None = None
     atoms: int = 0  # minimum number of atoms; 0: that of [run]
     vacancy: bool = False  # also the free energy of a vacancy; for a crystal of one element
+    widen: bool = False  # the run widens `fractions` as far as the phase may be stable
+    optional: bool = False  # it is no failure if this crystal is unstable in the whole range
 
     def __post_init__(self) -> None:
         given = [key for key in ("structure", "file", "melt") if getattr(self, key)]
@@ -85,6 +87,8 @@ class PhaseTable:
         at_most("atoms", self.atoms, _limits.PHASE_ATOMS)
         if self.fractions:
             self._check_fractions()
+        expect(not self.widen or self.fractions, "widen", True, "it with fractions to begin with")
+        expect(not (self.optional and self.melt), "optional", True, "it for a crystal")
         good = not self.molecule or bool(self.melt and self.molecular)
         expect(good, "molecule", self.molecule, "it with melt and molecular = true")
         if self.molecular and self.structure not in ICES:

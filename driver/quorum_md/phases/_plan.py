@@ -15,6 +15,7 @@ from ..diagram._boundaries.transitions import find_rivals
 from ..diagram._combination import LinearCombination
 from ..diagram._domain import HELD
 from ..diagram._surface import TEMPERATURE
+from ..units import BOLTZMANN_EV_K
 from ._fit.free_energy import PhaseFit
 from ._fit.measurements import MOST_DISSIPATED_KT, Anchor
 from ._fit.survey import Survey
@@ -85,8 +86,9 @@ def cost_of_step(survey: Survey, kind: str, state: State) -> float:
 
 def first_jobs(survey: Survey) -> list[Job]:
     """The states and anchors that a phase lacks, as far as they can run now."""
-    jobs = [_first_job(survey, *pair) for pair in survey.lacking_states]
-    return [*jobs, *(first_anchor_job(survey, state) for state in survey.lacking_anchors)]
+    retries = [pair for column in survey.columns.values() for pair in column.retries]
+    jobs = [_first_job(survey, *pair) for pair in (*survey.lacking_states, *retries)]
+    return jobs or [first_anchor_job(survey, state) for state in survey.lacking_anchors]
 
 
 def first_anchor_job(survey: Survey, state: State) -> Job:
@@ -159,8 +161,13 @@ def aims_of(diagram: Landscape) -> list[Aim]:
             bool(goal.error_K or (x.unit == "GPa" and goal.error_GPa)),
         )
         for x in diagram.transitions
-        if x.is_stable and x.kind != "critical"
+        if x.is_stable and x.kind != "critical" and not x.is_extrapolated
     ]
+    for x in diagram.metastable_phases:
+        # as for a rival, with a difference in entropy of k
+        goal_eV = BOLTZMANN_EV_K * (goal.error_K or _DEFAULT_PART * x.temperature_K)
+        goal_meV = 1e3 * max(goal_eV, x.distance.mean / 2.5)
+        aims.append(Aim(x.distance.origin.name, "meV", x._response.times(1e3), goal_meV, False))
     for rival in find_rivals(diagram.competing, diagram.transitions):
         # as well known as a transition to it would have to be, or until it clearly lies above
         goal_eV = max(_goal_of(diagram, rival.transition) * rival.slope, rival.gap.value[0] / 2.5)

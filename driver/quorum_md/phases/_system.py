@@ -110,7 +110,9 @@ def system_with(file: PhasesFile, choices: Choices) -> System:
     state = file.settings.state
     if finds_range := not state.temperatures_K:
         state = replace(state, temperatures_K=choices.temperatures_K or _ANY_RANGE_K)
-    system = system_of(replace(file, settings=replace(file.settings, state=state)), finds_range)
+    tables = {name: choices.widen(name, table) for name, table in file.settings.phases.items()}
+    settings = replace(file.settings, state=state, phases=tables)
+    system = system_of(replace(file, settings=settings), finds_range)
     file, phases = system.file, {x.name: _as_begun(system.file, x) for x in system.phases}
     boxes = {
         name: box
@@ -260,7 +262,7 @@ def _axis(
         len(state.pressure_GPa) > 1
         or state.volume_A3
         or len(state.temperatures_K) < 2
-        or finds_range
+        or (finds_range and len({x.is_melt for x in phases if x.is_solution or not x.is_melt}) < 2)
     ):
         text = "phases of different composition need a range of temperatures_K at one pressure_GPa"
         raise file.error("state", f"{text}; give that")

@@ -74,8 +74,8 @@ def list_boundaries(cells: SmallCells) -> list[Boundary]:
     diagram = cells.diagram
     triples = [Boundary(x, [cells.state_near(*_get_node(x))]) for x in diagram.triple_points]
     stable = [x for x in diagram.transitions if x.is_stable and x.kind != "critical"]
-    if not diagram.domain.is_plane:
-        return [make_boundary(transition, cells) for transition in stable]
+    if not diagram.domain.is_plane:  # a small cell would not last where a large one has not
+        return [make_boundary(x, cells) for x in stable if not x.is_extrapolated]
     lines = defaultdict(list)
     for point in stable:
         lines[point.phases, point.unit].append(point)

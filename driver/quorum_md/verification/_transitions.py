@@ -309,4 +309,4 @@ def other_points(of_model: Sequence[Transition], of_dft: Sequence[Transition]) -
 
 
 def _is_unresolved(point: Transition) -> bool:
-    return Kind.UNRESOLVED_CROSSING in point.reason_kinds
+    return point.is_extrapolated or Kind.UNRESOLVED_CROSSING in point.reason_kinds

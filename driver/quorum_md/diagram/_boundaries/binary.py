@@ -135,7 +135,7 @@ class Binary:
         return TieLine(kelvin, (phases[0].name, phases[1].name), (ends[0], ends[1]), responses)
 
     def _judge_rivals(self, numbers: Sequence[int], states: Array) -> list[Reason]:
-        """Return a reason for each phase that may replace an equilibrium with these two ends."""
+        """Return a reason for each phase that may replace an equilibrium between two states."""
         threats = () if self._is_rough else self.extrapolation.find_threats(numbers, states)
         return [threat.reason for threat in threats]
 
@@ -192,8 +192,7 @@ class Binary:
                 is_stable=True,
                 is_extrapolated=hulls is not self.hulls and not all(are_known),
             )
-            ends = numbers[0], numbers[-1]
-            rivals = [] if point.is_extrapolated else self._judge_rivals(ends, states[[0, -1]])
+            rivals = [] if point.is_extrapolated else self._judge_rivals(numbers, states[[0, -1]])
             points.append(doubted(point, *rivals))
         return points
 

@@ -26,6 +26,8 @@ from .hull import Hulls
 
 _MARGIN = 0.015  # in x, around the followed states, so that a tangent can be found at their edge
 _ROUNDING_EV = 1e-6
+_CLOSE_EV = 1e-3  # a known state so near to the hull gets that margin too
+_FAR_EV = 0.05  # a phase that has risen so far above the hull is not followed uphill
 _N_FRACTIONS = 401  # of the map on which unknown fields are told apart
 
 
@@ -51,7 +53,7 @@ class Threat(NamedTuple):
         name = self.phase.name
         side = "below" if self.height_eV < 0 else "above"
         height = f"{1e3 * abs(self.height_eV):.1f} ± {1e3 * self.error_eV:.1f} meV per atom {side}"
-        if self.phase.is_known(self.state):
+        if self.phase.has_held(self.state):
             fact = f"{name} lies only {height} this equilibrium, and may replace it"
             return Reason(Kind.UNRESOLVED_CROSSING, fact, SMALLER_ERROR)
         fact = (
@@ -91,19 +93,54 @@ class Extrapolation:
         self._grids = [whole.make_grid(k, whole.kelvins) for k in range(len(self.phases))]
         self.heights_eV = whole.measure_heights_eV(sampled)
         self._known = [x.is_known(grid) for x, grid in zip(self.phases, self._grids, strict=True)]
-        self._followed = [*map(_follow, self.heights_eV, self._known)]
+        self._followed = [*map(self._follow, range(len(self.phases)))]
+
+    def _estimate_errors_eV(self, number: int, is_wanted: Any) -> Array:
+        """Return the errors of some heights of a phase. The hull has about the same error as it."""
+        energy = LinearCombination.at(self.phases[number], self._grids[number][is_wanted])
+        return np.asarray(2**0.5 * energy.sampling_error)
+
+    def _follow(self, number: int) -> Any:
+        """Return True for the unknown states of a phase that are reached from its known ones.
+
+        Steps lead downhill or below the hull; along T also to within two errors above it.
+        """
+        heights_eV = self.heights_eV[number]
+        is_known = self._known[number]
+        is_low = heights_eV < _ROUNDING_EV
+        is_close = is_low.copy()
+        is_open = ~is_known & ~is_low & (heights_eV < _FAR_EV)
+        if is_open.any():
+            is_close[is_open] = heights_eV[is_open] < 2 * self._estimate_errors_eV(number, is_open)
+        moves = []
+        for at, to in itertools.permutations((np.s_[:-1], np.s_[1:])):
+            for is_free, a, b in (is_close, at, to), (is_low, np.s_[:, at], np.s_[:, to]):
+                moves.append((a, b, is_free[b] | (heights_eV[b] < heights_eV[a])))
+        is_reached = is_known.copy()
+        n_reached = -1
+        while n_reached < (n_reached := is_reached.sum()):
+            for a, b, is_allowed in moves:
+                is_reached[b] |= is_reached[a] & is_allowed
+        return is_reached & ~is_known
 
     @cached_property
     def hulls(self) -> Hulls:
         """The hulls with the followed states; the sampled ones if these change nothing."""
+        sampled = self.sampled
+        is_open = any(
+            sampled.is_open_between(kelvin, *pair)
+            for kelvin, row in zip(sampled.kelvins, sampled.rows, strict=True)
+            for pair in itertools.pairwise(row)
+        )
         pairs = zip(self.heights_eV, self._followed, strict=True)
-        if not any((height_eV[followed] < -_ROUNDING_EV).any() for height_eV, followed in pairs):
-            return self.sampled
+        if not (is_open or any((own[where] < -_ROUNDING_EV).any() for own, where in pairs)):
+            return sampled
         tables = []
-        for grid, followed in zip(self._grids, self._followed, strict=True):
+        for k, grid in enumerate(self._grids):
             x = grid[0, :, FRACTION]
+            is_used = self._followed[k] | (self._known[k] & (self.heights_eV[k] < _CLOSE_EV))
             is_beside = np.abs(x[:, None] - x) < _MARGIN
-            tables.append(ndimage.maximum_filter1d(followed @ is_beside, 3, axis=0))
+            tables.append(ndimage.maximum_filter1d(1.0 * is_used @ is_beside > 0, 3, axis=0))
         return self._whole.admit(tables)
 
     @cached_property
@@ -120,22 +157,38 @@ class Extrapolation:
         is_tried = is_held if is_held.any() else self._known[number]
         return np.asarray(grid[is_tried][self.heights_eV[number][is_tried].argmin()])
 
+    def find_reached_ends(self, number: int) -> Iterator[int]:
+        """Yield 0 or 1 for each end of a solution at or beyond which it may be stable."""
+        grid = self._grids[number]
+        for end, edge in enumerate(self.sampled.phases[number].fractions):
+            outwards = (grid[0, :, FRACTION] - edge) * (1 if end else -1)
+            is_known = self._known[number][:, np.abs(outwards).argmin(), None]
+            is_tried = (
+                is_known & (self._known[number] | self._followed[number]) & (outwards > -1e-9)
+            )
+            if edge != end and is_tried.any():
+                errors_eV = self._estimate_errors_eV(number, is_tried)
+                if (self.heights_eV[number][is_tried] < 2 * errors_eV).any():
+                    yield end
+
     def find_threats(self, numbers: Sequence[int], states: Array) -> Iterator[Threat]:
         """Yield the phases that may lie below an equilibrium, within two standard errors.
 
         These are extrapolated ones, and those that are stable nowhere.
 
         Args:
-            numbers: the phases at both ends of the equilibrium.
-            states: (2, 3) their states.
+            numbers: the phases of the equilibrium, with rising x.
+            states: (2, 3) those of the first and of the last.
         """
         kelvin = states[0, TEMPERATURE]
         kelvins = self.sampled.kelvins
         rows = np.abs(kelvins - kelvin) < 0.999 * (kelvins[1] - kelvins[0])
-        ends = [self.phases[k] for k in numbers]
+        ends = self.phases[numbers[0]], self.phases[numbers[-1]]
         for number, phase in enumerate(self.phases):
             tried = self._whole.make_grid(number, np.array(kelvin))
-            is_rival = number in self.stable_nowhere and number not in numbers
+            is_rival = (number not in numbers) & (
+                ~phase.has_held(tried) | (number in self.stable_nowhere)
+            )
             is_followed = self._followed[number][rows].any(axis=0)
             is_tried = np.where(phase.is_known(tried), is_rival, is_followed)
             if not np.ptp(states[:, FRACTION]):  # one composition has no common tangent
@@ -209,19 +262,3 @@ def _describe_unknown(
         return Problem(f"{fact}no phase was sampled as (meta)stable there", "add one that is")
     fact += f"{' and '.join(advice)} would be stable beyond the states that were sampled"
     return Problem(fact, "; ".join(text for texts in advice.values() for text in texts))
-
-
-def _follow(heights_eV: Array, is_known: Any) -> Any:
-    """Return True for the unknown states that are reached from known ones downhill or below 0."""
-    back, forth, every = slice(None, -1), slice(1, None), slice(None)
-    pairs = [(back, forth), (forth, back)]
-    moves = [((a, every), (b, every)) for a, b in pairs] + [
-        ((every, a), (every, b)) for a, b in pairs
-    ]
-    are_allowed = [heights_eV[to] < np.maximum(heights_eV[at], _ROUNDING_EV) for at, to in moves]
-    is_reached = is_known.copy()
-    n_reached = -1
-    while n_reached < (n_reached := is_reached.sum()):
-        for (at, to), is_allowed in zip(moves, are_allowed, strict=True):
-            is_reached[to] |= is_reached[at] & is_allowed
-    return is_reached & ~is_known

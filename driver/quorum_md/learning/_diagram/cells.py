@@ -71,6 +71,7 @@ class Cells:
         self.reference = reference
         self.statics = statics
         self.starts = small_starts(system, n_atoms, is_tight=True)
+        self.widened: dict[str, tuple[float, ...]] = {}  # fractions that a diagram has reached
 
     def volume_A3(self, phase: Phase, fraction: float, pressure_GPa: float) -> float:
         """The static volume per atom of a crystal; for a melt that of the crystals."""
@@ -103,7 +104,7 @@ class Cells:
     def states(self, phase: Phase, n: int, rng: Generator) -> Iterator[tuple[float, float]]:
         """Fractions and pressures across the range of a phase, with more at its ends."""
         parts = np.clip(np.linspace(-0.15, 1.15, n), 0, 1)
-        fractions = np.interp(parts, (0, 1), phase.fractions)
+        fractions = np.interp(parts, (0, 1), self.widened.get(phase.name, phase.fractions))
         pressures_GPa = np.interp(rng.permutation(parts), (0, 1), self.system.pressures_GPa)
         return zip(fractions.tolist(), pressures_GPa.tolist(), strict=True)
 

@@ -27,6 +27,7 @@ from ...phases._inner import (
     carry_free_energies,
     missing_phases,
     nearest_rung_K,
+    read_choices,
     read_landscape,
     run_as_child,
     why_none,
@@ -166,14 +167,15 @@ def _with_lattice(static: Static) -> PhaseTable:
 
 def _widened(diagram: Landscape) -> list[float]:
     """The range of a T–x diagram, with room for the melt at both ends."""
-    if diagram.binary is None:
-        return [*diagram.system.temperatures_K]
-    hulls, ends_K = diagram.binary.hulls, []
-    for kelvin, factor in zip(diagram.system.temperatures_K, _WIDER, strict=True):
-        are_melts = [hulls.phases[x.phase].is_melt for x in hulls.find_fields(kelvin)]
-        is_cut = any(are_melts) if factor < 1 else not all(are_melts)
-        ends_K.append(nearest_rung_K(kelvin * factor) if is_cut else kelvin)
+    ends_K = [*diagram.system.temperatures_K]
+    for end in diagram.binary.find_cut_ends() if diagram.binary else ():
+        ends_K[end] = nearest_rung_K(ends_K[end] * _WIDER[end])
     return ends_K
+
+
+def read_widened_fractions(folder: Path) -> dict[str, tuple[float, ...]]:
+    """Return the fractions to which the diagram in the folder of a round has widened solutions."""
+    return read_choices(folder / _RUNS).fractions
 
 
 def _check_transitions(diagram: Landscape) -> None:

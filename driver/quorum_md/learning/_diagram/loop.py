@@ -60,7 +60,13 @@ from .fits import (
     predict_lasting_force_error,
 )
 from .fitter import Fitter, read_cutoff_A
-from .free_energies import FreeEnergies, NoDiagram, goals_of, stable_transitions
+from .free_energies import (
+    FreeEnergies,
+    NoDiagram,
+    goals_of,
+    read_widened_fractions,
+    stable_transitions,
+)
 from .input import system_for, with_phases
 from .moments import read_file_moments
 from .runs import ShortRuns, n_runs_of
@@ -266,7 +272,10 @@ class DiagramLoop(Loop):
             x for x in frames if not x.info.get("config_type", "").endswith((MIXED, COLLIDING))
         ]
         limits = potential.n_members, largest_spread_eV(potential, usual), stiffness_eV_A2(frames)
-        return ShortRuns(self.cells(), model, *limits, self.settings.run.ranks, self._in_time)
+        cells = self.cells()
+        for earlier in range(1, number + 1):
+            cells.widened |= read_widened_fractions(model_of(self.file.folder, earlier).parent)
+        return ShortRuns(cells, model, *limits, self.settings.run.ranks, self._in_time)
 
     def _wanted(self, number: int) -> list[Atoms]:
         """The new structures of a round. After a verification costly DFT has given enough,

@@ -26,6 +26,7 @@ _MOST_HALVINGS = 3
 _USUAL_RANGE = 0.7  # the lowest state over the upper end, in a range that a run chooses at first
 _NEAR_TEMPERATURE = 0.35  # in ln T: states with about the same structure factors
 TOO_HOT = (Kind.BOILS, Kind.BREAKS_MOLECULE, Kind.RUN_FAILS)
+_ODD = (Kind.ORDERS, Kind.NO_SWAPS, Kind.RUN_FAILS)  # may befall one state of a solution by chance
 _NARROWEST = 1 / 8  # gap between two pressures, over their range, that is not halved for a goal
 
 
@@ -34,9 +35,11 @@ class Column:
     """The temperatures of one pressure and fraction."""
 
     states: list[State]  # rising
-    held: list[State] = field(default_factory=list)  # the longest unbroken row of them
+    held: list[State] = field(default_factory=list)  # the longest row of them without a real change
     changes: dict[State, Reason] = field(default_factory=dict)
     lacking: list[tuple[State, State | None]] = field(default_factory=list)  # with their start
+    # the same for a melt below an odd state; a folder of an earlier release is finished without it
+    retries: list[tuple[State, State | None]] = field(default_factory=list)
 
     def neighbour(self, end: int) -> State:
         """The state beyond the lowest (0) or highest (−1) held one; that one if it is the last."""
@@ -117,10 +120,17 @@ class Survey:
         return other
 
     def _column(self, pressure_GPa: float, fraction: float, kelvins: list[float]) -> Column:
-        """A crystal begins at every state from its sites. A melt is cooled until it changes."""
+        """A crystal begins at every state from its sites. A melt is cooled until it changes.
+
+        One odd state of a solution does not end a row; two in succession do.
+        """
         column = Column([State(kelvin, pressure_GPa, fraction) for kelvin in kelvins])
         rows: list[list[State]] = [[]]
+        warmer = None
+        has_passed_odd = False
         for state in reversed(column.states):
+            follows_change = warmer in column.changes
+            warmer = state
             blocks = self.store.blocks("state", state)
             change: Any = next((block["change"] for block in blocks if block["change"]), "")
             # a melt that has failed from its lattice may hold if it is cooled
@@ -133,8 +143,16 @@ class Survey:
                 column.changes[state] = change
             else:
                 start = rows[-1][0] if self.phase.is_melt and rows[-1] else None
-                column.lacking.append((state, start))
+                is_retry = self.phase.is_melt and has_passed_odd
+                (column.retries if is_retry else column.lacking).append((state, start))
             is_too_hot = not rows[-1] and kind_of(change) in TOO_HOT
+            if (
+                self.phase.is_solution
+                and kind_of(change) in _ODD
+                and not (follows_change or is_too_hot)
+            ):
+                has_passed_odd = True
+                continue
             if self.phase.is_melt and not is_too_hot:
                 break
             rows.append([])

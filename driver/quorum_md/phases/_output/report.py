@@ -33,6 +33,7 @@ from .._plan import Aim, aims_of, further_jobs
 from .._runs.anchor_run import AGAINST_STICKING
 from .._spread import useful_ranks
 from .._system import System
+from .._widening import find_fatal_changes
 from .additions import (
     added_notes,
     added_shortfalls,
@@ -128,7 +129,7 @@ def status(diagram: Landscape) -> list[str]:
 def _left(diagram: Landscape) -> str:
     if not diagram.has_first_pass:
         return "Some states or thermodynamic integrations have not run"
-    if change := other_range(diagram):
+    if not (diagram.binary and has_spent(diagram)) and (change := other_range(diagram)):
         return f"The range is not found yet: {change[1]}"
     aims = aims_of(diagram)
     if left := left_to_add(diagram, aims):
@@ -164,10 +165,21 @@ def missing_phases(diagram: Landscape, other_ways: Mapping[str, str] | None = No
     """
     sentences: list[str] = []
     for survey in (x for x in diagram.surveys if x.phase.name not in diagram.phases):
+        if _is_dispensable(survey):
+            continue
         why, name = why_none(survey), survey.phase.name
         advice = ", or ".join(filter(None, [why.advice, (other_ways or {}).get(name)]))
         sentences.append(why.but(advice=advice).about(name))
     return [*sentences, *_unseen(diagram)]
+
+
+def _is_dispensable(survey: Survey) -> bool:
+    """Return whether an optional crystal has transformed or melted at all its reference states."""
+    phase = survey.phase
+    columns = [x for (_, at), x in survey.columns.items() if at in (0, 1) or not phase.is_solution]
+    kinds = {change.kind for column in columns for change in column.changes.values()}
+    is_unstable = bool(kinds) and kinds <= {Kind.TRANSFORMS, Kind.MELTS}
+    return phase.table.optional and is_unstable and not any(column.held for column in columns)
 
 
 def _advice_on_allowances(aim: Aim, system: System) -> str:
@@ -190,7 +202,14 @@ def _advice_on_allowances(aim: Aim, system: System) -> str:
 
 
 def _unseen(diagram: Landscape) -> list[str]:
-    """Sentences on transitions of a single range that lie where a phase has not held."""
+    """Sentences on transitions that lie where a phase has not held."""
+    if names := [*dict.fromkeys(x.origin.name for x in diagram.transitions if x.is_extrapolated)]:
+        ends = [
+            f"at {state.words(x.phase, diagram.system)}, {x.phase.name} ends as {change}"
+            for x, state, change in find_fatal_changes(diagram)
+        ]
+        cause = f" ({'; '.join(ends)})" if ends else ""
+        return [f"{' and '.join(names)}: found only by extrapolation{cause}; see the unknown field"]
     return [
         f"{first.name} and {lost.name} "
         + (
@@ -258,6 +277,11 @@ def notes_on(diagram: Landscape) -> list[str]:
         f"{x.name} changes far below its liquidus; {len(states)} states there are left out"
         for x in diagram.fits
         if (states := x.survey.left_out)
+    ]
+    notes += [
+        f"{x.phase.name} is left out, as it is unstable in the whole range"
+        for x in diagram.surveys
+        if _is_dispensable(x)
     ]
     seen = {name for x in stable for name in x.phases}
     for name, rival in {x.name: x for x in find_rivals(diagram.competing, stable)}.items():

@@ -1,0 +1,305 @@
+"""T–x diagrams whose phases end too soon: nothing is wrong and ok, and ranges are extended."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+from made_up_phases import K, Model, diagram_of, rms, use_in_memory, write
+from scipy.optimize import brentq, fsolve
+from test_phases_binary import molten, potentials, regular
+from test_phases_dft import changed, dft, drawn_sample, ignore_deficits
+
+from quorum_md import Diagram, QuorumError
+from quorum_md._material.stability import DOES_NOT_FLOW, MELTS, SEPARATES, SHEARS, Watch
+from quorum_md.diagram._boundaries.continuation import continue_phase
+from quorum_md.diagram._combination import LinearCombination
+from quorum_md.diagram._surface import make_states
+from quorum_md.files import read_json, write_json
+from quorum_md.phases import analyse
+from quorum_md.phases._system import read_system
+from quorum_md.verification import _correction, _phase_cells, verify_transitions
+
+PURE = "".join(f'{x} = {{ structure = "fcc", formula = "{x}" }}\n' for x in ("Cu", "Ag"))
+MELT = 'melt = { melt = "CuAg", fractions = [0, 1] }\n'
+CRYSTALS = {"Cu": regular(0.0), "Ag": regular(0.0)}
+LIQUID = molten(0.0, 1350, 1280)
+VISCOUS = replace(LIQUID, change=lambda T, P, x: DOES_NOT_FLOW if T < 1050 else "")
+
+
+@pytest.fixture
+def run(monkeypatch, tmp_path):
+    def run(models, phases, kelvins, seed=0, more=""):
+        use_in_memory(monkeypatch, models)
+        state = f"temperatures_K = {kelvins}" if kelvins else ""
+        more = f"[goal]\nerror_K = 15\n[run]\nseed = {seed}\n{more}"
+        return diagram_of(tmp_path / str(seed), phases, state, more)
+
+    return run
+
+
+def find_eutectic(models):
+    """Return T and x of the eutectic of the melt with both pure crystals."""
+
+    def compute_gaps_eV(unknown):
+        crystals_eV = [models[x].excess(unknown[0], 0, k) for k, x in enumerate(CRYSTALS)]
+        return potentials(models["melt"], *unknown) - crystals_eV
+
+    return fsolve(compute_gaps_eV, [800, 0.5])
+
+
+def find_point(diagram, reaction):
+    (point,) = (x for x in diagram.transitions if x.reaction == reaction)
+    return point
+
+
+def score(result, exact):
+    return (result.mean - exact) / result.sampling_error
+
+
+def test_a_eutectic_below_the_end_of_the_melt_is_found_and_doubted(run, tmp_path):
+    models = CRYSTALS | {"melt": VISCOUS}
+    diagram = run(models, PURE + MELT, [600, 1400])
+    assert "eutectic" in diagram.shortfalls[0] and "does not flow" in diagram.shortfalls[0]
+    diagram.save(tmp_path / "diagram.json")
+    for own in (diagram, Diagram.load(tmp_path / "diagram.json")):
+        point = find_point(own, "eutectic")
+        assert (point.verdict, point.reason_kinds) == ("doubtful", ["extrapolated"])
+        assert point.is_extrapolated and point.equation == "melt → Cu + Ag"
+        assert abs(score(point, find_eutectic(models)[0])) < 2.5 and point.sampling_error < 30
+        verdicts = [own.tie_lines(kelvin)[0].fractions[0].verdict for kelvin in (650, 900, 1200)]
+        assert verdicts == ["ok", "doubtful", "ok"]
+        (field,) = own.unknown_fields
+        assert field.phases == ("melt",) and "atoms = " in field.sentence
+        assert field.temperatures_K == pytest.approx((point.mean, 1050), abs=50)
+
+
+@pytest.mark.slow
+def test_the_errors_of_an_extrapolated_eutectic_over_seeds(run):
+    """The melt has a heat capacity that the runs see only in part."""
+    scores = []
+    for seed in range(8):
+        omega_eV, heat_k = np.random.default_rng(seed).normal([0, 0.5], [0.04, 0.4])
+        plain = molten(omega_eV, 1350, 1280)
+
+        def excess(T, P, x, plain=plain, heat_k=heat_k):
+            return plain.excess(T, P, x) + heat_k * K * (T - 1300 - T * np.log(T / 1300))
+
+        models = CRYSTALS | {"melt": replace(VISCOUS, excess=excess)}
+        diagram = run(models, PURE + MELT, [500, 1400], seed)
+        exact_K, exact_x = find_eutectic(models)
+        point = find_point(diagram, "eutectic")
+        scores += [score(point, exact_K), score(point.compositions[1], exact_x)]
+        for kelvin in np.arange(exact_K + 5, 1100, 20):
+            assert all(
+                x.fractions[0].verdict != "ok"
+                for x in diagram.tie_lines(kelvin)
+                if x.phases == ("Cu", "Ag")
+            )
+    assert 0.5 < rms(scores) < 1.4
+
+
+def test_a_melt_that_still_falls_at_the_end_of_its_fractions(run):
+    diagram = run(CRYSTALS | {"melt": LIQUID}, PURE + MELT.replace("1]", "0.05]"), [1000, 1200])
+    (line,) = diagram.tie_lines(1000)
+    assert line.phases == ("Cu", "Ag") and line.fractions[0].reason_kinds == ["extrapolated"]
+    assert "give melt wider fractions" in diagram.unknown_fields[0].sentence
+    assert "melt is still stable at 1000 K" in diagram._landscape.range_notes[0]
+    melt = diagram._landscape.phase("melt")
+    states = make_states(1100, 0, [0.02, 0.05, 0.1, 0.3, 0.6])
+    continued = LinearCombination.at(continue_phase(melt, (0, 1)), states)
+    assert continued.value[:2] == pytest.approx(melt(states[:2]), abs=1e-12)
+    assert (np.diff(continued.sampling_error[1:]) > 0).all()
+    fitted_eV = continued.value - melt.analytic.compute_momenta_eV(states)
+    exact_eV = LIQUID.g(diagram._landscape.get_survey("melt").phase, *states.T)
+    assert (np.abs(fitted_eV - exact_eV) < 2.5 * continued.sampling_error).all()
+
+
+def shift_ends(model, first_eV, second_eV):
+    return replace(
+        model, excess=lambda T, P, x: model.excess(T, P, x) + (1 - x) * first_eV + x * second_eV
+    )
+
+
+PERITECTIC = {
+    "bcc": shift_ends(regular(0.1), 0.0, 0.06),
+    "fcc": shift_ends(regular(0.04), 0.065, 0.0),
+    "melt": molten(0.1, 1600, 900),
+}
+
+
+def write_peritectic(keys):
+    bcc = f'bcc = {{ structure = "bcc", formula = "CuAg", fractions = [0, 0.1]{keys} }}\n'
+    return (
+        bcc
+        + f'fcc = {{ structure = "fcc", formula = "CuAg", fractions = [0.9, 1]{keys} }}\n'
+        + MELT
+    )
+
+
+def find_peritectic():
+    def compute_gaps_eV(unknown):
+        each = [
+            potentials(x, unknown[0], y)
+            for x, y in zip(PERITECTIC.values(), unknown[1:], strict=True)
+        ]
+        return np.diff(each, axis=0).ravel()
+
+    return fsolve(compute_gaps_eV, [1000, 0.17, 0.65, 0.78])
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(k, marks=pytest.mark.slow) for k in (1, 2, 3))])
+def test_solutions_that_end_too_soon_have_no_sound_tie_line(run, seed):
+    diagram = run(PERITECTIC, write_peritectic(""), [880, 1700], seed)
+    assert find_point(diagram, "peritectic").verdict == "doubtful"
+    assert {"bcc", "fcc"} <= {name for field in diagram.unknown_fields for name in field.phases}
+    lines = (x for kelvin in range(1000, 1600, 25) for x in diagram.tie_lines(kelvin))
+    sound = [x for x in lines if x.fractions[0].verdict == x.fractions[1].verdict == "ok"]
+    assert sound and all(x.temperature_K > 1300 for x in sound)
+
+
+@pytest.mark.slow
+def test_the_run_widens_solutions_and_finds_its_temperatures(run, tmp_path):
+    exact_K, *exact = find_peritectic()
+    scores = []
+    for seed in range(3):
+        diagram = run(PERITECTIC, write_peritectic(", widen = true"), None, seed)
+        assert not (diagram.unknown_fields or diagram.shortfalls or diagram._landscape.range_notes)
+        assert [x.verdict for x in diagram.transitions] == ["ok"] * 3
+        point = find_point(diagram, "peritectic")
+        assert point.equation == "melt + bcc → fcc"
+        scores += map(score, diagram.transitions, (900, exact_K, 1600))
+        scores += map(score, point.compositions, exact)
+        bcc, fcc, _ = (x.fractions for x in diagram._landscape.system.phases)
+        assert exact[0] < bcc[1] <= 0.5 and 0.35 <= fcc[0] < exact[1]
+    assert 0.5 < rms(scores) < 1.5
+    path = tmp_path / "2" / "phases" / "choices.json"
+    write_json(path, read_json(path, "") | {"fractions": {"bcc": [0.5]}})
+    with pytest.raises(QuorumError, match="is damaged"):
+        analyse(str(tmp_path / "2" / "phases.toml"))
+
+
+def test_solutions_on_one_lattice_are_not_widened_into_each_other(run):
+    line = '{} = {{ structure = "fcc", formula = "CuAg", fractions = {}, widen = true }}\n'
+    phases = line.format("left", [0, 0.2]) + line.format("right", [0.65, 1])
+    diagram = run(dict.fromkeys(("left", "right"), regular(0.0)), phases, [900, 1000])
+    assert [x.fractions for x in diagram._landscape.system.phases] == [(0, 0.35), (0.5, 1)]
+    assert diagram.unknown_fields and not diagram.tie_lines(950)
+
+
+@pytest.mark.parametrize(
+    ("keys", "state", "message"),
+    [
+        (PURE.replace(" }", ", widen = true }"), "temperatures_K = [800, 900]", "widen: got"),
+        (PURE + MELT.replace(" }", ", optional = true }"), "", "optional: got"),
+        (PURE, "", "need a range of temperatures_K"),
+    ],
+)
+def test_what_cannot_be_extended_is_refused(tmp_path, keys, state, message):
+    with pytest.raises(QuorumError, match=message):
+        read_system(write(tmp_path, keys, state))
+
+
+@pytest.mark.parametrize(("odd_K", "is_whole"), [((1000, 1150), True), ((0, 1150), False)])
+def test_one_odd_state_does_not_end_a_column(run, odd_K, is_whole):
+    melt = replace(
+        LIQUID, change=lambda T, P, x: SEPARATES if x == 0.5 and odd_K[0] < T < odd_K[1] else ""
+    )
+    diagram = run(CRYSTALS | {"melt": melt}, PURE + MELT, [700, 1400])
+    column = diagram._landscape.get_survey("melt").columns[0, 0.5]
+    assert len(column.changes) == (1 if is_whole else 2)
+    assert find_point(diagram, "eutectic").verdict == ("ok" if is_whole else "doubtful")
+
+
+def test_one_odd_frame_is_no_separation(tmp_path):
+    (phase,) = read_system(write(tmp_path, MELT, "temperatures_K = [800, 900]")).phases
+    generator, cell_A = np.random.default_rng(0), phase.atoms.cell.array
+    scaled = generator.random((phase.n_atoms, 3))
+    slabs, mixed = scaled[:, 0] < 0.5, generator.random(phase.n_atoms) < 0.5
+    watch = Watch(phase.atoms, True, cell_A)
+    changes = [watch.of_frame(scaled, cell_A, x) for x in (slabs, slabs, mixed, *[slabs] * 3)]
+    assert changes == [""] * 5 + [SEPARATES]
+
+
+COMPOUND = 'B2 = { structure = "cesiumchloride", formula = "CuAg" }\n'
+
+
+@pytest.mark.parametrize(("above_eV", "verdict"), [(0.012, "ok"), (0.0002, "doubtful")])
+def test_a_phase_that_is_stable_nowhere_has_its_distance(run, above_eV, verdict):
+    compound = Model(lambda T, P, x: -3.2 + above_eV + 0.2 * K * (T - 600))
+    diagram = run(CRYSTALS | {"B2": compound}, PURE + COMPOUND, [600, 900], seed=1)
+    (found,) = diagram.metastable_phases
+    assert (found.phase, found.temperature_K, found.fraction) == ("B2", 600, 0.5)
+    assert abs(score(found.distance, above_eV)) < 2.5 and found.distance.sampling_error < 0.003
+    assert found.distance.verdict == diagram.tie_lines(600)[0].fractions[0].verdict == verdict
+    assert diagram.tie_lines(900)[0].fractions[0].verdict == "ok"
+
+
+def test_an_optional_crystal_may_be_unstable(run):
+    models = CRYSTALS | {"B2": replace(regular(0.1), change=lambda *_: SHEARS)}
+    assert run(models, PURE + COMPOUND, [600, 700]).shortfalls
+    diagram = run(models, PURE + COMPOUND.replace(" }", ", optional = true }"), [600, 700], 1)
+    assert not diagram.shortfalls and any("B2 is left out" in note for note in diagram.notes)
+
+
+def test_a_compound_that_melts_too_soon_gets_a_larger_box(run):
+    compound = Model(
+        lambda T, P, x: LIQUID.excess(T, P, x) - K * T * np.log(2) + 2 * K * (T - 1300),
+        change_in_box=lambda phase, T: MELTS if T > 1100 and phase.n_atoms < 300 else "",
+    )
+    diagram = run({"B2": compound, "melt": LIQUID}, COMPOUND + MELT, [1000, 1400])
+    point = find_point(diagram, "congruent")
+    assert point.verdict == "ok" and abs(score(point, 1300)) < 2.5
+
+
+@pytest.mark.parametrize(
+    ("reaction", "equation", "sign"),
+    [("eutectoid", "B2 → Cu + Ag", 1), ("peritectoid", "Cu + Ag → B2", -1)],
+)
+def test_reactions_of_three_crystals_have_their_names(run, reaction, equation, sign):
+    compound = Model(lambda T, P, x: -3.2 - sign * K * (T - 700))
+    (point,) = run(CRYSTALS | {"B2": compound}, PURE + COMPOUND, [600, 800]).transitions
+    assert (point.kind, point.reaction, point.equation) == ("three phases", reaction, equation)
+
+
+def test_a_compound_forms_from_two_melts(run):
+    melt = molten(2 * K * 1500, 600, 600)
+    x = brentq(lambda x: np.diff(potentials(melt, 1100, x))[0] - 0.6, 0.01, 0.3)
+    compound = Model(lambda T, P, _: potentials(melt, 1100, x).mean() + K * (T - 1100))
+    point = find_point(
+        run({"B2": compound, "melt": melt}, COMPOUND + MELT, [1000, 1200]), "syntectic"
+    )
+    assert point.equation == "melt + melt → B2" and abs(score(point, 1100)) < 2.5
+
+
+@pytest.mark.slow
+def test_a_crystal_melts_in_part_on_cooling(run):
+    models = {"fcc": regular(0.0), "melt": molten(0.0, 1500, 600)}
+    models["bcc"] = Model(
+        lambda T, P, x: regular(0.0).excess(T, P, x) + 0.5 * K * (1350 - T) + 0.1 * x
+    )
+    phases = 'fcc = { structure = "fcc", formula = "Cu" }\n' + MELT
+    phases += 'bcc = { structure = "bcc", formula = "CuAg", fractions = [0, 0.2] }'
+    assert (
+        find_point(run(models, phases, [1000, 1400]), "metatectic").equation == "bcc → melt + fcc"
+    )
+
+
+@pytest.mark.parametrize("end_K", [1050, 900], ids=["for both", "only for DFT"])
+def test_a_corrected_diagram_extrapolates_too(run, monkeypatch, tmp_path, end_K):
+    monkeypatch.setattr(_phase_cells, "sample_of", drawn_sample)
+    monkeypatch.setattr(_correction, "measure_deficits", ignore_deficits)
+    monkeypatch.chdir(tmp_path)
+    melt = replace(
+        molten(0.06, 1350, 1280), change=lambda T, P, x: DOES_NOT_FLOW if T < end_K else ""
+    )
+    models = CRYSTALS | {"melt": melt}
+    truths = changed(models, melt=lambda *_: -0.025)
+    run(models, PURE + MELT, [600, 1400], more="atoms = 4000\ntimestep_factor = 0.1")
+    corrected = verify_transitions(Path("0/phases.toml"), dft(models, truths)).diagram
+    point = find_point(corrected, "eutectic")
+    exact_K = find_eutectic(truths)[0]
+    assert point.is_extrapolated and point.of_model.is_extrapolated == (end_K == 1050)
+    assert point.verdict == "doubtful" and abs(score(point, exact_K)) < 2.5
+    assert "extrapolated" in corrected.tie_lines(exact_K + 10)[0].fractions[0].reason_kinds
+    assert corrected.unknown_fields[0].temperatures_K[0] == pytest.approx(point.mean, abs=11)
