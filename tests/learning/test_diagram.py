@@ -337,8 +337,8 @@ def test_every_prototype_has_its_space_group_and_composition():
     built = {x.name: x.built(["Ti", "O", "Sr"]) for x in PROTOTYPES}
     assert [symmetry_of(built[x.name]).number for x in PROTOTYPES] == [x.group for x in PROTOTYPES]
     formulas = {name: x.get_chemical_formula("metal", True) for name, x in built.items()}
-    expected = {"TiO": "B1 B2 B3 B4 B8_1 L1_0", "TiO2": "C1 C4 C9 C11_b C15 C32"}
-    expected |= {"TiO3": "L1_2 D0_3 D0_19 D0_22 A15", "Ti2O3": "D5_1 D5_13"}
+    expected = {"TiO": "B1 B2 B3 B4 B8_1 L1_0", "TiO2": "C1 C4 C9 C11_b C14 C15 C16 C32"}
+    expected |= {"TiO3": "L1_2 D0_3 D0_11 D0_19 D0_22 A15", "Ti2O3": "D5_1 D5_13"}
     assert all(formulas[x] == key for key, names in expected.items() for x in names.split())
     assert [x for x, _ in prototypes_of(elements_in("BaTiO3"))] == ["E2_1"] * 2
 

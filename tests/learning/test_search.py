@@ -17,10 +17,11 @@ from dft_tools import change
 
 from quorum_md._dft import jobs, labeller
 from quorum_md._dft.labeller import NeedsPerson
+from quorum_md._material.cells import nearest_distance
 from quorum_md.errors import QuorumError
 from quorum_md.files import read_json, write_json
 from quorum_md.learning._diagram import prototypes, search
-from quorum_md.learning._diagram.input import read_diagram
+from quorum_md.learning._diagram.input import read_diagram, system_for, with_phases
 from quorum_md.learning._diagram.moments import read_file_moments
 from quorum_md.learning._reference import make_reference
 
@@ -162,3 +163,81 @@ def test_a_candidate_keeps_its_antiferromagnetic_order(cluster):
     change("phases.toml", "[search]", "magnetic_moments = { Cu = 0.5 }\n[search]")
     relaxed = read(run_search().phases["layers"].file)
     assert relaxed.get_initial_magnetic_moments().tolist() == [1, -1, -1, 1]
+
+
+def make_search(*crystals, lines="", **keys):
+    """Return a search of Ti-Al from prototypes, fractions, and meV above the hull and formed."""
+    Path("phases.toml").write_text(
+        f'[dft]\ncommand = "dft {{input}} {{output}}"\n[search]\nformula = "Ti-Al"\n{lines}'
+    )
+    relaxed = []
+    for prototype, x, above_meV, formed_meV in crystals:
+        formula = {0: "Ti", 0.25: "Ti3Al", 1: "Al"}[x]
+        numbers = {"enthalpy_eV": -4 + 1e-3 * (above_meV + formed_meV), "above_hull_meV": above_meV}
+        relaxed.append(
+            search.Relaxed(f"{formula}-{prototype}", prototype, formula, x, "", 3.0, **numbers)
+        )
+    if not keys:
+        search._mark_polytypes(relaxed)
+    return search.Search(read_diagram("phases.toml"), relaxed, **keys)
+
+
+TI_AL = (
+    *(("hcp", 0, 0, 0), ("fcc", 0, 11, 0), ("bcc", 0, 30, 0), ("omega", 0, 25, 0)),
+    *(("D0_19", 0.25, 0, -290), ("L1_2", 0.25, 3, -290), ("D0_22", 0.25, 15, -290)),
+    *(("fcc", 1, 0, 0), ("hcp", 1, 18, 0), ("bcc", 1, 130, 0)),
+)
+
+
+def test_a_search_keeps_bcc_and_drops_polytypes(cluster):
+    found = make_search(*TI_AL)
+    assert [*found.phases] == ["Ti-hcp", "Ti-bcc", "Ti3Al-D0_19", "Al-fcc", "melt"]
+    assert [name for name, x in found.phases.items() if x.widen] == ["Ti-hcp", "Ti-bcc", "Al-fcc"]
+    assert [name for name, x in found.phases.items() if x.optional] == ["Ti-bcc"]
+    assert found.relaxed[5].remark == "a polytype of Ti3Al-D0_19"
+    assert 'leave_out = ["Ti-bcc"]' in found.ways_to_omit["Ti-bcc"]
+    assert "Ti-bcc" not in make_search(*TI_AL, lines="above_hull_meV = 10").phases
+
+
+def test_a_search_of_an_earlier_release_keeps_its_phases(cluster):
+    former = make_search(*TI_AL, ("beta-Sn", 1, 5, 0), has_former_rules=True).phases
+    assert len(former) == 9 and "Ti-bcc" not in former and not former["Al-beta-Sn"].fractions
+    assert not any(x.widen or x.optional for x in former.values())
+    change("phases.toml", "Ti-Al", "Cu")
+    change("phases.toml", "dft {input}", "python label.py {input}")
+    assert run_search().phases["bcc"].optional
+    path = Path("phases/search/search.json")
+    content = read_json(path, "") | {"version": 2}
+    del content["has_former_rules"]
+    write_json(path, content)
+    assert [*run_search().phases] == ["fcc", "melt"]
+
+
+@pytest.mark.parametrize(("formed_meV", "name"), [(-50, "fcc"), (-400, "Ti-fcc")])
+def test_only_strong_compounds_part_one_lattice(cluster, formed_meV, name):
+    phases = make_search(("fcc", 0, 0, 0), ("L1_2", 0.25, 0, formed_meV), ("fcc", 1, 0, 0)).phases
+    assert phases[name].fractions == ((0, 1) if name == "fcc" else (0, 0.35))
+
+
+def test_white_tin_becomes_a_solution(cluster):
+    found = make_search(("fcc", 0, 0, 0), ("beta-Sn", 1, 0, 0))
+    Path("phases/search").mkdir(parents=True)
+    BY_NAME["beta-Sn"].built(["Al"]).write("phases/search/Al-beta-Sn.extxyz")
+    _, tin, _ = system_for(with_phases(found.file, found.phases)).phases
+    assert (tin.fractions, tin.axis, tin.table.widen) == ((0.65, 1), ("Ti", "Al"), True)
+
+
+@pytest.mark.parametrize(
+    ("name", "elements", "formula", "lengths_A", "bond_A"),
+    [
+        ("C14", ("Mg", "Zn"), "Mg4Zn8", (5.22, 5.22, 8.57), 2.56),
+        ("C16", ("Cu", "Al"), "Al8Cu4", (6.07, 6.07, 4.88), 2.44),
+        ("D0_11", ("C", "Fe"), "C4Fe12", (5.09, 6.75, 4.52), 1.97),
+    ],
+)
+def test_prototypes_have_the_bonds_of_their_crystals(name, elements, formula, lengths_A, bond_A):
+    atoms = BY_NAME[name].built(elements)
+    atoms.set_cell(atoms.cell * lengths_A[0] / atoms.cell.lengths()[0], scale_atoms=True)
+    assert atoms.get_chemical_formula() == formula
+    assert atoms.cell.lengths() == pytest.approx(lengths_A, abs=0.02)
+    assert nearest_distance(atoms) == pytest.approx(bond_A, abs=0.06)

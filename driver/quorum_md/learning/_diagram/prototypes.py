@@ -70,10 +70,23 @@ PROTOTYPES = (
     Prototype("C4", 136, [_ORIGIN, (1, 0.305, 0.305, 0)], (1, 0.644)),
     Prototype("C9", 227, [_ORIGIN, (1, 0.125, 0.125, 0.125)]),
     Prototype("C11_b", 139, [_ORIGIN, (1, 0, 0, 0.335)], (1, 2.45)),
+    Prototype(
+        "C14",
+        194,
+        [(0, _THIRD, 2 * _THIRD, 0.063), (1, 0, 0, 0), (1, 0.83, 0.66, 0.25)],
+        (1, 1.64),
+    ),
     Prototype("C15", 227, [_ORIGIN, (1, 0.625, 0.625, 0.625)]),
+    Prototype("C16", 140, [(0, 0, 0, 0.25), (1, 0.158, 0.658, 0)], (1, 0.804)),
     Prototype("C32", 191, [_ORIGIN, (1, _THIRD, 2 * _THIRD, 0.5)], (1, 1.08)),
     Prototype("L1_2", 221, [_ORIGIN, (1, 0, 0.5, 0.5)]),
     Prototype("D0_3", 225, [_ORIGIN, (1, 0.5, 0.5, 0.5), (1, 0.25, 0.25, 0.25)]),
+    Prototype(  # Fe₃C
+        "D0_11",
+        62,
+        [(0, 0.89, 0.25, 0.45), (1, 0.036, 0.25, 0.852), (1, 0.186, 0.063, 0.328)],
+        (1.326, 0.889),
+    ),
     Prototype("D0_19", 194, [(0, _THIRD, 2 * _THIRD, 0.25), (1, 5 / 6, 2 / 3, 0.25)], (1, 0.81)),
     Prototype("D0_22", 139, [_ORIGIN, (1, 0, 0, 0.5), (1, 0, 0.5, 0.25)], (1, 2.15)),
     Prototype("A15", 223, [_ORIGIN, (1, 0.25, 0, 0.5)]),
@@ -88,6 +101,8 @@ PROTOTYPES = (
     Prototype("L2_1", 225, [_ORIGIN, (1, 0.5, 0.5, 0.5), (2, 0.25, 0.25, 0.25)]),
     Prototype("C1_b", 216, [_ORIGIN, (1, 0.5, 0.5, 0.5), (2, 0.25, 0.25, 0.25)]),
 )
+# Other stackings of the same layers. Their entropies are so alike that the lowest one stays lowest.
+POLYTYPES = (("fcc", "hcp"), ("B3", "B4"), ("C14", "C15"), ("L1_2", "D0_19", "D0_22"))
 
 
 def elements_in(text: str) -> dict[str, int]:

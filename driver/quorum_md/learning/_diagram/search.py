@@ -33,18 +33,22 @@ from ...phases._inner import PhaseTable
 from ...structures._write import write_frames
 from ...structures.labels import digest_of
 from ..labels import NeedsPerson
-from .input import DiagramFile
+from .input import DiagramFile, SearchTable
 from .moments import read_magnetic_cell
-from .prototypes import elements_in, fits, prototypes_of
+from .prototypes import POLYTYPES, elements_in, fits, prototypes_of
 from .relaxation import Candidate, Relaxation, measure_above_hull_eV, relax_all
 
-FOLDER, FILE, FORMAT = "search", "search.json", Format("quorum-md search", 2)
+# Version 1 has one pressure. Up to version 2, a search `has_former_rules`.
+FOLDER, FILE, FORMAT = "search", "search.json", Format("quorum-md search", 3)
 _N_PRESSURES = 5  # at which the crystals are relaxed, across a range
 _N_BETWEEN = 8  # steps from one of these to the next, at which the hull is interpolated
 _SAME_MEV = 1.5  # two relaxed crystals of one space group and composition are the same within this
 _ON_HULL_MEV = 1e-6  # rounding
-_OF_ONE_SITE = ("fcc", "bcc", "hcp", "diamond", "sc")  # lattices that can be solutions
-_TERMINAL = 0.35  # a solution that does not span the diagram reaches so far
+_OF_ONE_SITE = ("fcc", "bcc", "hcp", "diamond", "sc")  # lattices that [phases] has by name
+_TERMINAL = 0.35  # a solution that does not span the diagram reaches so far at first
+BCC_MEV = 120.0  # above the hull: the entropy of a bcc metal can make up so much before it melts
+_MELT_FROM_FCC = ("Co", "Fe", "La")  # although DFT puts a hexagonal stacking below it
+_WEAK_EV = 0.2  # enthalpy of formation up to which compounds may disorder into one solution
 
 
 @dataclass
@@ -71,6 +75,7 @@ class Search:
     relaxed: list[Relaxed] = field(default_factory=list)
     settings: str = ""  # a digest of those of DFT
     pressures_GPa: list[float] = field(default_factory=list)  # of its relaxations
+    has_former_rules: bool = False  # an earlier release made it, and its rounds have those phases
 
     @property
     def doubts(self) -> list[Reason]:
@@ -90,9 +95,23 @@ class Search:
     @property
     def chosen(self) -> list[Relaxed]:
         """The crystals that become phases, with rising x and enthalpy."""
-        most_meV = self.file.settings.search.above_hull_meV + _ON_HULL_MEV
         usable = [x for x in self.relaxed if not x.remark and x.above_hull_meV is not None]
-        return [x for x in usable if (x.above_hull_meV or 0.0) <= most_meV]
+        return [x for x in usable if self._is_near(x) or self._is_hot_bcc(x)]
+
+    @property
+    def keeps_bcc(self) -> bool:
+        """True if bcc is kept up to `BCC_MEV`; not if the user has asked for fewer phases."""
+        is_lowered = self.file.settings.search.above_hull_meV < SearchTable.above_hull_meV
+        return not (self.has_former_rules or is_lowered)
+
+    def _is_near(self, crystal: Relaxed) -> bool:
+        most_meV = self.file.settings.search.above_hull_meV + _ON_HULL_MEV
+        return (crystal.above_hull_meV or 0.0) <= most_meV
+
+    def _is_hot_bcc(self, crystal: Relaxed) -> bool:
+        """Return whether a crystal is bcc above the hull, and may be stable when it is hot."""
+        is_within = _ON_HULL_MEV < (crystal.above_hull_meV or 0.0) <= BCC_MEV
+        return self.keeps_bcc and crystal.prototype == "bcc" and is_within
 
     @property
     def phases(self) -> dict[str, PhaseTable]:
@@ -103,31 +122,65 @@ class Search:
         counts, chosen, tables = elements_in(settings.search.formula), self.chosen, {}
         text = "".join(f"{x}{n}" if n > 1 else x for x, n in counts.items())
         is_binary = not any(counts.values())
-        has_compounds = any(0 < x.fraction < 1 for x in chosen)
         for x in chosen:
-            if not (is_binary and x.fraction in (0, 1) and x.prototype in _OF_ONE_SITE):
-                path = Path(settings.output.folder, FOLDER, f"{x.name}.extxyz")
-                tables[x.name] = PhaseTable(file=str(path))
-            elif not has_compounds and sum(y.prototype == x.prototype for y in chosen) == 2:
-                tables[x.prototype] = PhaseTable(x.prototype, text, fractions=(0.0, 1.0))
+            path = str(Path(settings.output.folder, FOLDER, f"{x.name}.extxyz"))
+            is_named = x.prototype in _OF_ONE_SITE
+            may_mix = is_named or (x.prototype and not self.has_former_rules)
+            ends = (1 - _TERMINAL, 1.0) if x.fraction else (0.0, _TERMINAL)
+            alike = [y for y in chosen if y.prototype == x.prototype]
+            is_optional = all(map(self._is_hot_bcc, alike))
+            if not (is_binary and x.fraction in (0, 1) and may_mix):
+                tables[x.name] = PhaseTable(file=path, optional=is_optional)
+            elif is_named and len(alike) == 2 and self._may_mix_throughout():
+                tables[x.prototype] = PhaseTable(
+                    x.prototype, text, fractions=(0.0, 1.0), optional=is_optional
+                )
             else:
-                ends = (1 - _TERMINAL, 1.0) if x.fraction else (0.0, _TERMINAL)
+                cell: dict[str, Any] = (
+                    {"structure": x.prototype, "lattice_A": x.lattice_A}
+                    if is_named
+                    else {"file": path}
+                )
                 tables[x.name] = PhaseTable(
-                    x.prototype, text, fractions=ends, lattice_A=x.lattice_A
+                    formula=text,
+                    fractions=ends,
+                    widen=not self.has_former_rules,
+                    optional=self._is_hot_bcc(x),
+                    **cell,
                 )
         if not any(table.melt for table in settings.phases.values()):
             tables["melt"] = PhaseTable(melt=text, fractions=(0.0, 1.0) if is_binary else ())
         return tables
 
+    def _may_mix_throughout(self) -> bool:
+        """Return whether no compound is so stable that it parts the solutions of two elements."""
+        compounds = [x for x in self.chosen if 0 < x.fraction < 1]
+        if self.has_former_rules or not compounds:
+            return not compounds
+        ends_eV = [
+            min(x.enthalpy_eV or 0.0 for x in self.chosen if x.fraction == k) for k in (0, 1)
+        ]
+        gains_eV = (
+            np.interp(x.fraction, (0, 1), ends_eV) - (x.enthalpy_eV or 0.0) for x in compounds
+        )
+        return bool(max(gains_eV) < _WEAK_EV)
+
     @property
     def ways_to_omit(self) -> dict[str, str]:
         """Advice on how to do without each crystal that is taken although it is above the hull."""
-        return {
-            x.name: "repeat the rounds without it, by above_hull_meV = "
-            f"{math.ceil(above_meV) - 1} in [search]"
-            for x in self.chosen
-            if (above_meV := x.above_hull_meV or 0.0) > _ON_HULL_MEV
-        }
+        ways = {}
+        for x in self.chosen:
+            most_meV = math.ceil(above_meV := x.above_hull_meV or 0.0) - 1.0
+            if self._is_hot_bcc(x):
+                most_meV = min(most_meV, SearchTable.above_hull_meV - 1)
+            key = (
+                f"above_hull_meV = {most_meV:g}"
+                if self._is_near(x)
+                else f'leave_out = ["{x.name}"]'
+            )
+            if above_meV > _ON_HULL_MEV:
+                ways[x.name] = f"repeat the rounds without it, by {key} in [search]"
+        return ways
 
     def lines(self) -> list[str]:
         """A table of all candidates."""
@@ -210,9 +263,9 @@ def kept_search(file: DiagramFile) -> Search | None:
     lowest_GPa = list_pressures_GPa(file)[0]  # version 1 has searched only there
     try:
         relaxed = [Relaxed(**{"pressure_GPa": lowest_GPa} | x) for x in content["crystals"]]
-        search = Search(
-            file, relaxed, content["settings"], content.get("pressures_GPa", [lowest_GPa])
-        )
+        pressures_GPa = content.get("pressures_GPa", [lowest_GPa])
+        is_former = content.get("has_former_rules", True)
+        search = Search(file, relaxed, content["settings"], pressures_GPa, is_former)
     except (KeyError, TypeError) as error:
         raise QuorumError(f"{path}: is damaged; {advice}") from error
     # a prototype that a later release has added does not void the search
@@ -253,6 +306,7 @@ def searched(
         "of": _identity(file, candidates),
         "settings": settings,
         "pressures_GPa": search.pressures_GPa,
+        "has_former_rules": search.has_former_rules,
         "crystals": [*map(asdict, search.relaxed)],
     }
     write_json(folder / FILE, FORMAT.stamped(content))
@@ -291,6 +345,8 @@ def _relax(file: DiagramFile, candidates: Sequence[Candidate], labeller: Labelle
         result.remark = "DFT has failed, far above the hull" if relaxation.failure else ""
         write_frames(labeller.store.folder / f"{result.name}.extxyz", [cell])
     _mark_duplicates([x for x in results.values() if not x.remark])
+    if not any(counts.values()):
+        _mark_polytypes([x for x in results.values() if x.above_hull_meV is not None])
     return sorted(
         results.values(),
         key=lambda x: (x.fraction, math.inf if x.above_hull_meV is None else x.above_hull_meV),
@@ -348,3 +404,16 @@ def _mark_duplicates(crystals: Sequence[Relaxed]) -> None:
             if first == second and np.ptp(distances_meV) < _SAME_MEV:
                 own.remark = f"the same as {other.name}"
                 other.above_hull_meV = min(distances_meV)
+
+
+def _mark_polytypes(crystals: Sequence[Relaxed]) -> None:
+    """Keep only the lowest stacking of each composition of a binary system."""
+    for family in POLYTYPES:
+        members = sorted(
+            (x for x in crystals if x.prototype in family), key=lambda x: x.above_hull_meV or 0.0
+        )
+        for k, own in enumerate(members):
+            lower = next((x for x in members[:k] if x.fraction == own.fraction), None)
+            is_hot_fcc = own.prototype == "fcc" and own.formula in _MELT_FROM_FCC
+            if lower and not (own.remark or is_hot_fcc):
+                own.remark = f"a polytype of {lower.name}"
