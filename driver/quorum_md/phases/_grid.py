@@ -72,6 +72,15 @@ def _list_ordered_fractions(phase: Phase) -> list[float]:
     return sorted(fractions)
 
 
+def find_next_fraction(phase: Phase, side: int) -> float:
+    """Return the x of the next column below (0) or above (1) the fractions of a solution."""
+    sign = 2 * side - 1
+    ladder = [phase.stoichiometry + sign * x for x in _EXCESSES] if phase.is_ordered else _FRACTIONS
+    beyond = [x for x in ladder if sign * (x - phase.fractions[side]) > 0.015]
+    nearest = min([*beyond, phase.widest_fractions[side]], key=lambda x: sign * x)
+    return nearest if nearest in phase.widest_fractions else round(nearest, 6)
+
+
 def first_columns(phase: Phase, system: System) -> dict[tuple[float, float], list[float]]:
     """The rising temperatures at each pressure and fraction, before anything has run.
 
@@ -88,7 +97,13 @@ def first_columns(phase: Phase, system: System) -> dict[tuple[float, float], lis
     columns: dict[tuple[float, float], list[float]] = {}
     for pressure in np.unique(np.linspace(*system.pressures_GPa, 3)).tolist():
         columns |= {(pressure, x): kelvins for x in (low, high)}
-        for k, x in enumerate(inner):
+        # a column keeps its temperatures when the run adds another one below it
+        n_before = (
+            -sum(x < phase.reference_fractions[-1] for x in inner)
+            if phase.table.widen and (phase.is_ordered or high == 1)
+            else 0
+        )
+        for k, x in enumerate(inner, n_before):
             some = {kelvins[0], *kelvins[k % 2 :: 2], kelvins[-1]}
             columns[pressure, x] = sorted(some)
     return dict(sorted(columns.items()))

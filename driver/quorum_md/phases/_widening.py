@@ -11,12 +11,11 @@ from .._reasons import Reason
 from ..diagram._boundaries.continuation import continue_phase, find_passed_end
 from ..diagram._boundaries.hull import Hulls
 from ._fit.survey import Survey
-from ._grid import _FRACTIONS, State
+from ._grid import State, find_next_fraction
 from ._landscape import Landscape
 from ._phase import Phase
 
 _BELOW_SOLIDUS = 0.93  # the lower end of a new range, over the lowest temperature of the melt
-_LEAST_STEP = 0.025  # in x
 
 
 def estimate_melting_limits_K(diagram: Landscape, factor: float) -> list[float]:
@@ -60,19 +59,17 @@ def _step_outwards(
     phase: Phase, end: int, diagram: Landscape, wider: dict[str, tuple[float, ...]]
 ) -> float:
     """Return the next x beyond an end. It stays clear of a solution on the same lattice."""
-    sign = 1 if end else -1
-    edge = phase.fractions[end]
-    places = sorted(sign * x for x in _FRACTIONS if sign * (x - edge) > _LEAST_STEP)
-    place = abs(places[0]) if places else float(end)
-    twins = (x for x in diagram.system.phases if x is not phase and x.is_solution)
-    for twin in (x for x in twins if _name_lattice(x) == _name_lattice(phase)):
-        if sign * (place - wider.get(twin.name, twin.fractions)[1 - end]) >= 0:
-            return edge
+    sign = 2 * end - 1
+    place = find_next_fraction(phase, end)
+    for twin in (x for x in diagram.system.phases if _name_lattice(x) == _name_lattice(phase)):
+        ends = wider.get(twin.name, twin.fractions)
+        if sign * phase.fractions[end] <= sign * ends[1 - end] <= sign * place:
+            return phase.fractions[end]
     return place
 
 
 def _name_lattice(phase: Phase) -> tuple[object, ...]:
-    return phase.is_melt, phase.table.structure, phase.table.file
+    return phase.is_melt, phase.table.structure, phase.table.file, phase.reference_fractions
 
 
 def find_fatal_changes(diagram: Landscape) -> Iterator[tuple[Survey, State, Reason]]:

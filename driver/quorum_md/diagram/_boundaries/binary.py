@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import cached_property
 from typing import Any
@@ -68,19 +68,13 @@ class Binary:
 
     @cached_property
     def _member_hulls(self) -> list[Hulls]:
-        return self.make_member_hulls(is_centred=False)
+        return self._make_member_hulls(self.hulls)
 
-    def make_member_hulls(self, is_centred: bool) -> list[Hulls]:
-        """Return the hulls of each member; if `is_centred`, without the shift that all share."""
-        return self._shift_to_members(self.hulls, is_centred)
-
-    def _shift_to_members(self, hulls: Hulls, is_centred: bool) -> list[Hulls]:
+    def _make_member_hulls(self, hulls: Hulls) -> list[Hulls]:
         shifts = [phase.shifts for phase in hulls.phases if phase.shifts is not None]
         if not shifts or self._is_rough:
             return []
         tables = hulls.tabulate(shifts)
-        if is_centred:
-            tables = [table - table.mean(axis=-1, keepdims=True) for table in tables]
         return [hulls.shift([x[..., k] for x in tables]) for k in range(tables[0].shape[-1])]
 
     def make_rough(self) -> Binary:
@@ -89,21 +83,6 @@ class Binary:
         other._is_rough = True
         other._member_hulls = []
         return other
-
-    def draw_hulls(self, n: int) -> Iterator[Hulls]:
-        """Yield n hulls of free energies that are drawn within their sampling errors."""
-        generator = np.random.default_rng(0)
-        normals: dict[str, Array] = {}  # by the source of the error
-        tables: list[Any] = []
-        for number, phase in enumerate(self.phases):
-            states = self.hulls.make_grid(number, self.hulls.kelvins)
-            tables.append(0.0)
-            for _, source, surface in phase.terms:
-                if source not in normals:
-                    half = generator.normal(size=(surface.root.shape[1], (n + 1) // 2))
-                    normals[source] = np.hstack([half, -half])  # so that bands are symmetric
-                tables[-1] += surface.basis(states) @ (surface.root @ normals[source])
-        return (self.hulls.shift([table[..., k] for table in tables]) for k in range(n))
 
     def find_tie_lines(self, kelvin: float) -> list[TieLine]:
         """Return the tie lines at a temperature, with rising x."""
@@ -146,7 +125,7 @@ class Binary:
         """
         points = self._find_points(self.hulls, self._member_hulls)
         if (hulls := self.extrapolated) is not self.hulls:
-            others = self._find_points(hulls, self._shift_to_members(hulls, is_centred=False))
+            others = self._find_points(hulls, self._make_member_hulls(hulls))
             extra = [x for x in others if not self._is_among(x, points)]
             points = [x if self._is_among(x, others) else doubted(x, _REMOVED) for x in points]
             points = sorted([*points, *extra], key=lambda point: point.mean)

@@ -176,7 +176,7 @@ def missing_phases(diagram: Landscape, other_ways: Mapping[str, str] | None = No
 def _is_dispensable(survey: Survey) -> bool:
     """Return whether an optional crystal has transformed or melted at all its reference states."""
     phase = survey.phase
-    columns = [x for (_, at), x in survey.columns.items() if at in (0, 1) or not phase.is_solution]
+    columns = [x for (_, at), x in survey.columns.items() if not phase.has_swaps_at(at)]
     kinds = {change.kind for column in columns for change in column.changes.values()}
     is_unstable = bool(kinds) and kinds <= {Kind.TRANSFORMS, Kind.MELTS}
     return phase.table.optional and is_unstable and not any(column.held for column in columns)
