@@ -107,12 +107,12 @@ def _read_head(where: str, cells: list[str], components: tuple[str, ...]) -> _Co
     if not (temperatures and fractions):
         return None
     if len(temperatures) + len(fractions) > 2:
-        names = ", ".join(cells[x[0]].strip() for x in [*temperatures, *fractions])
+        names = ", ".join(cells[x[0]].strip() for kind in (temperatures, fractions) for x in kind)
         raise QuorumError(
             f"{where}: got the columns {names}, expected one temperature and one composition; "
             "rename the others"
         )
-    return _Columns(*temperatures[0], *fractions[0], next(iter(labels), None))
+    return _Columns._make([*temperatures[0], *fractions[0], next(iter(labels), None)])
 
 
 def _read_composition(

@@ -48,7 +48,7 @@ class View:
     ) -> View:
         """Return the view for one file to overlay, several, or none."""
         paths = [overlay] if isinstance(overlay, str | os.PathLike) else overlay or ()
-        return cls(celsius, weight_percent, tuple(map(os.fspath, paths)))
+        return cls(celsius, weight_percent, tuple(os.fspath(path) for path in paths))
 
     @property
     def temperature_unit(self) -> str:
