@@ -15,6 +15,7 @@ from quorum_md._material.stability import FREEZES, MELTS
 from quorum_md.phases import analyse, run
 
 sys.path.append(str(Path(__file__).parents[1] / "phases"))
+from made_up_ordered import Ordered, use_ordered
 from made_up_phases import Alone, K, Model, use_in_memory, write
 
 
@@ -58,6 +59,10 @@ def melts(T, P, x):
 
 def freezes(T, P, x):
     return FREEZES if T < 1100 - 1100 * x * (1 - x) else ""
+
+
+def freezes_early(T, P, x):
+    return FREEZES if T < 1000 else ""
 
 
 # name: temperatures, and for each phase its table and its model
@@ -124,6 +129,23 @@ SYSTEMS = {
             "liquid": (solution("melt"), melt(-0.62, 1380, 920)),
         },
     ),
+    "ordered": (
+        [560, 740],
+        {
+            "Cu": line("Cu"),
+            "B2": (solution("cesiumchloride", 0.4, 0.6), Ordered(crystal(0, -0.07, -0.07).excess)),
+            "Ag": line("Ag"),
+            "liquid": (solution("melt"), melt(-0.14, 1000, 900)),
+        },
+    ),
+    "frozen": (
+        [700, 1400],
+        {
+            "Cu": line("Cu"),
+            "Ag": line("Ag"),
+            "liquid": (solution("melt"), replace(melt(0, 1350, 1230), change=freezes_early)),
+        },
+    ),
     "half": (
         [900, 1700],
         {
@@ -142,7 +164,9 @@ def write_system(monkeypatch, folder, name):
         cell = bulk("Cu", lattice, 3.6, cubic=True) * (1, 1, 3 if lattice == "bcc" else 1)
         cell.symbols = formula
         cell.write(folder / f"{formula}.xyz")
-    use_in_memory(monkeypatch, {phase: model for phase, (_, model) in phases.items()})
+    models = {phase: model for phase, (_, model) in phases.items()}
+    use_ordered(monkeypatch, models)
+    use_in_memory(monkeypatch, models)
     tables = "\n".join(f'"{phase}" = {{ {table} }}' for phase, (table, _) in phases.items())
     goal = "[goal]\nerror_K = 12\nmost_steps = 1_000_000"
     return write(folder, tables, f"temperatures_K = {kelvins}", goal)

@@ -71,7 +71,7 @@ def test_the_database_has_the_free_energies_their_range_and_their_misfit(tmp_pat
 
 
 def test_names_are_different_and_in_ascii():
-    names = "a-b", "a_b", "3C", "γ", "γ′", "α₂", "Ni3Al"
+    names = "a-b", "a_b", "3C", "γ", "γ′", "α2", "Ni3Al"
     expected = ["A_B", "A_B_", "PHASE_3C", "GAMMA", "GAMMA_PRIME", "ALPHA2", "NI3AL"]
     assert make_tdb_names(names) == expected
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import re
 import textwrap
 import unicodedata
 from collections.abc import Iterator, Sequence
@@ -14,11 +13,11 @@ from ...errors import QuorumError
 from .._equilibria import Equilibria
 from .._free_energy import FreeEnergy
 from .._surface import TEMPERATURE
-from .names import format_fractions, name_reaction
+from .names import format_fractions, name_reaction, spell_in_ascii
 from .sublattices import TERMS, Series, fit_series, list_sublattices
 
 _WIDTH = 78  # of a line, for Thermo-Calc
-_ASCII = {"→": "->", "±": "+-", "ħ": "hbar", "²": "^2", "!": "", "′": "'", "″": "''", "–": "-"}
+_ASCII = str.maketrans({"→": "->", "±": "+-", "ħ": "hbar", "²": "^2", "!": "", "–": "-"})
 
 
 def format_tdb(diagram: Equilibria) -> str:
@@ -68,22 +67,18 @@ def format_tdb(diagram: Equilibria) -> str:
     return "\n".join([*lines, ""])
 
 
-def _spell_in_ascii(text: str) -> str:
-    """Return a text in ASCII, with the names of Greek letters."""
-    text = unicodedata.normalize("NFKD", text.translate(str.maketrans(_ASCII)))
-    text = re.sub("[Α-Ωα-ω]", lambda x: unicodedata.name(x[0], "?").split()[-1].lower(), text)
-    return text.encode("ascii", "replace").decode()
-
-
 def _comment(text: str) -> list[str]:
-    return textwrap.wrap(_spell_in_ascii(text), _WIDTH, initial_indent="$ ", subsequent_indent="$ ")
+    """Return lines of a comment in ASCII."""
+    text = unicodedata.normalize("NFKC", spell_in_ascii(text).translate(_ASCII))
+    text = text.encode("ascii", "replace").decode()
+    return textwrap.wrap(text, _WIDTH, initial_indent="$ ", subsequent_indent="$ ")
 
 
 def make_tdb_names(names: Sequence[str]) -> list[str]:
     """Return names of phases in the letters that TDB allows, all different."""
     allowed: list[str] = []
     for name in names:
-        name = re.sub(r"\W", "_", _spell_in_ascii(name).upper().replace("'", "_PRIME"))
+        name = spell_in_ascii(name).upper().replace("-", "_")
         name = name if name[0].isalpha() else f"PHASE_{name}"
         while name in allowed:
             name += "_"
