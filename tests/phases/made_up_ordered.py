@@ -18,7 +18,7 @@ from quorum_md.phases._runs.swaps import KAPPA_KT
 
 BOND_EV = K * 1000 * np.arcsinh(1)
 B2 = 'B2 = { structure = "cesiumchloride", formula = "CuAg", fractions = [0.42, 0.58] }'
-_WIDTH, _MOST_MU = 10, 3.0  # the latter in bonds
+_WIDTH, _MOST_MU = 10, 3.6  # the latter in bonds
 
 
 @cache
@@ -47,7 +47,12 @@ def solve(kelvin, x, bond_eV=BOND_EV):
     def lowering(mu):
         return float(np.exp(table.ev(kT, mu)))
 
-    mu = brentq(lambda mu: kT * lowering(mu) * table.ev(kT, mu, dy=1) - x + 0.5, -3, 3, xtol=1e-14)
+    mu = brentq(
+        lambda mu: kT * lowering(mu) * table.ev(kT, mu, dy=1) - x + 0.5,
+        -_MOST_MU,
+        _MOST_MU,
+        xtol=1e-14,
+    )
     return bond_eV * (mu * (x - 0.5) - kT * lowering(mu)), bond_eV * mu, lowering(mu)
 
 

@@ -44,7 +44,8 @@ def text_of(
             for key in ("file", "molecule")
             if (given := getattr(phase, key))
         }
-        lines.append(f"{name} = {{ {', '.join(entries_of(replace(phase, **paths)))} }}")
+        key = name if name.isascii() else f'"{name}"'
+        lines.append(f"{key} = {{ {', '.join(entries_of(replace(phase, **paths)))} }}")
     return "\n".join([*lines, ""])
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import unicodedata
 from dataclasses import dataclass, field
 from typing import Annotated
 
@@ -23,6 +24,12 @@ ICES = {"ice-ih": "Ih", "ice-ic": "Ic"}
 ORDERS = ("random", "equilibrium")
 _ATOMS = 200
 NUCLEI = ("classical", "first-order", "path-integrals")
+
+
+def spell_in_ascii(name: str) -> str:
+    """Return the name of a phase for its folders: gamma_prime for γ′."""
+    spelled = re.sub("[α-ωΑ-ΡΣ-Ω]", lambda x: unicodedata.name(x[0]).split()[-1].lower(), name)
+    return spelled.replace("′", "_prime")
 
 
 @dataclass(frozen=True)
@@ -279,10 +286,14 @@ class PhasesInput:
         if not self.phases:
             raise QuorumError('[phases]: is empty; add a line such as melt = { melt = "Cu" }')
         for name in self.phases:
-            good = bool(re.fullmatch(PHASE_NAME, name, re.ASCII))
-            expect(good, "[phases]", name, "a name of ASCII letters, digits, - and _")
-        good = len({name.lower() for name in self.phases}) == len(self.phases)
-        expect(good, "[phases]", [*self.phases], "names that differ in more than capitals")
+            good = bool(re.fullmatch(PHASE_NAME, spell_in_ascii(name), re.ASCII))
+            expect(
+                good, "[phases]", name, "a name of ASCII letters, Greek ones, digits, ′, - and _"
+            )
+        good = len({spell_in_ascii(name).lower() for name in self.phases}) == len(self.phases)
+        expect(
+            good, "[phases]", [*self.phases], "names that differ in more than capitals and script"
+        )
         state, is_alone = self.state, len(self.phases) < 2
         is_other = state.pressure_GPa[1:] or any(x.molecular for x in self.phases.values())
         if not state.temperatures_K and (is_alone or is_other or state.volume_A3):

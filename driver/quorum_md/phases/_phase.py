@@ -18,7 +18,7 @@ from ..files import _fingerprint
 from ..structures import _ice
 from ._alloy.sites import Alloy, Transmutation, transmutations
 from ._alloy.solution import Shared
-from ._input import ICES, PhaseTable
+from ._input import ICES, PhaseTable, spell_in_ascii
 from ._molecular.molecules import Molecule
 
 _SLOWNESS = {False: {"state": 2, "anchor": 2}, True: {"state": 10, "anchor": 4}}  # by `is_melt`
@@ -43,6 +43,11 @@ class Phase:
     is_metastable: bool = False  # a random alloy that is also there with its order in equilibrium
     is_ordered: bool = False  # a compound with fractions, whose antisites give it that range
     shared: Shared = ()  # the elements of a pseudo-binary that are not in `axis`
+
+    @property
+    def stem(self) -> str:
+        """Its name as the names of folders have it."""
+        return spell_in_ascii(self.name)
 
     @property
     def is_melt(self) -> bool:

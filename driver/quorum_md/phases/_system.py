@@ -154,14 +154,14 @@ def _suffix_of(phase: Phase) -> str:
 
 def _in_chosen_folder(file: PhasesFile, phase: Phase) -> Phase:
     """A phase with the folder of an earlier choice, if the user has now given that same box."""
-    path = file.folder / (phase.name + _suffix_of(phase)) / FACTS
+    path = file.folder / (phase.stem + _suffix_of(phase)) / FACTS
     is_same = path.is_file() and FORMAT.read(path, _RESTORE).get("structure") == phase.identity()
     return replace(phase, suffix=_suffix_of(phase)) if is_same else phase
 
 
 def _as_begun(file: PhasesFile, phase: Phase) -> Phase:
     """A crystal with the barostat of its folder, whose symmetry had another tolerance in 0.2.0."""
-    path = file.folder / phase.name / FACTS
+    path = file.folder / phase.stem / FACTS
     if phase.is_melt or phase.table.hold_shape or phase.freedom == "fixed" or not path.is_file():
         return phase
     stored = FORMAT.read(path, _RESTORE)

@@ -133,7 +133,7 @@ class SmallCells:
             place.state,
         )
         formula = filled(phase, self.starts[place.phase], x).get_chemical_formula()
-        return self.folder / f"{kelvin:g}K-{pressure_GPa:g}GPa" / f"{phase.name}-{formula}"
+        return self.folder / f"{kelvin:g}K-{pressure_GPa:g}GPa" / f"{phase.stem}-{formula}"
 
     def enthalpy_eV(self, place: Place) -> float:
         """The enthalpy per atom, less the kinetic energy, that the large runs give for a place."""

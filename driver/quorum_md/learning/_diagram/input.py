@@ -239,6 +239,8 @@ def system_for(file: DiagramFile) -> System:
     except QuorumError as error:
         raise QuorumError(f"{file.path}: {error}") from error
     system = system_of(InputFile(file.path, own, file.root))
+    for phase in (x for x in system.phases if x.name != x.stem):
+        raise file.error("phases", f"{phase.name}: the files of DFT need ASCII; write {phase.stem}")
     if system.axis and (alloys := [x.name for x in system.phases if x.alloy]):
         fact = f"{alloys[0]}: an alloy of one composition in a T–x diagram is not verified"
         raise file.error("phases", f"{fact}; give it fractions, or an ordered cell as a file")

@@ -35,7 +35,7 @@ class Store:
     """The folder of a phase. It keeps the blocks that it has read."""
 
     def __init__(self, system: System, phase: Phase) -> None:
-        self.phase, self.path = phase, system.file.folder / (phase.name + phase.suffix)
+        self.phase, self.path = phase, system.file.folder / (phase.stem + phase.suffix)
         self._input = system.file.path
         self._read: dict[Path, Block] = {}
 
