@@ -3,15 +3,20 @@
 import re
 from pathlib import Path
 
+import made_up_phases
 import numpy as np
 import pytest
+import test_phases_ordered as ordered
 from ase.build import bulk
 from ase.io import read
 from made_up_dft import MadeUpDft, install, run_phases
+from made_up_ordered import B2, use_ordered
 from made_up_phases import K, rms
 from scipy.optimize import brentq
 from test_phases_binary import molten, potentials, regular
-from test_phases_dft import FCC, MELT, MODELS, gap
+from test_phases_dft import FCC, MELT, MODELS, ZEROS_EV, gap
+from test_phases_pseudo_binary import MELT as MOLTEN_SALT
+from test_phases_pseudo_binary import SALT, make_salts, use_salts
 
 from described_keys import undescribed
 from quorum_md.learning._diagram.runs import ShortRuns
@@ -214,3 +219,47 @@ def test_a_eutectic_and_its_liquidus(prepare):
         end = line["fractions"][side]
         scores.append((end["mean"] - exact) / end["sampling_error"])
     assert len(scores) > 5 and rms(scores) < 2
+
+
+@pytest.mark.slow
+def test_the_range_of_an_ordered_phase(prepare, monkeypatch):
+    """DFT lowers the compound by 10 meV, which widens its range."""
+    models = {"Cu": regular(0.0), "Ag": regular(0.0), "B2": ordered.COMPOUND}
+    use_ordered(monkeypatch, models)
+    dft = MadeUpDft({"B2": -0.01})
+    prepare(dft, "", ordered.PURE + B2, models, f"[state]\n{ordered.RANGE}")
+    code, numbers = run_phases()
+    monkeypatch.setattr(ordered, "FORMATION_EV", ordered.FORMATION_EV - 0.01)
+    scores = []
+    for line in numbers["tie_lines_of_dft"]:
+        end = line["fractions"][line["phases"].index("B2")]
+        exact = ordered.find_end(line["temperature_K"]) - 0.5
+        scores.append((abs(end["mean"] - 0.5) - exact) / end["sampling_error"])
+    assert code == 0 and len(scores) >= 18 and rms(scores) < 2
+    counts = {x.symbols.count("Ag") / len(x) for x in dft.fits[0] if x.info["config_type"] == "B2"}
+    assert min(counts) < 0.45 and max(counts) > 0.55
+
+
+@pytest.mark.slow
+def test_the_minimum_of_a_pseudo_binary(prepare, monkeypatch):
+    """DFT raises the melt by 4 meV, and so its melting points by 31 K."""
+    use_salts(monkeypatch, models := make_salts(), made_up_phases.use)
+    monkeypatch.setitem(ZEROS_EV, "Au", -3100.0)
+    monkeypatch.setattr(made_up_phases, "MASSES", {"Cu": 63.5, "Ag": 107.9, "Au": 197.0})
+    phases = (SALT + MOLTEN_SALT).replace("(NaK)Cl", "(CuAg)Au")
+    prepare(
+        dft := MadeUpDft({"melt": 0.004}),
+        "",
+        phases,
+        models,
+        "[state]\ntemperatures_K = [900, 1150]",
+    )
+    code, numbers = run_phases()
+    found = [x["dft"] for x in numbers["transitions"]]
+    exact_K = np.array([961.7, 1044, 1074]) + 0.004 / (1.5 * K)
+    assert code == 0
+    assert (
+        rms([(x["mean"] - y) / x["sampling_error"] for x, y in zip(found, exact_K, strict=True)])
+        < 2
+    )
+    assert {x.symbols.count("Au") / len(x) for x in dft.inputs} == {0.5}

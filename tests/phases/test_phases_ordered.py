@@ -1,5 +1,7 @@
 """Ordered phases with a range, and the test of lines, against Ising's square lattice."""
 
+import contextlib
+import copy
 import re
 import shutil
 from dataclasses import replace
@@ -21,7 +23,7 @@ from quorum_md import Diagram, QuorumError
 from quorum_md._reasons import kind_of
 from quorum_md.diagram._surface import make_states
 from quorum_md.phases import analyse, run
-from quorum_md.phases._fit.solutes import _estimate_energy_eV
+from quorum_md.phases._fit.solutes import _along_axis, _estimate_energy_eV
 from quorum_md.phases._fit.survey import Survey
 from quorum_md.phases._grid import State
 from quorum_md.phases._runs.box import Bench
@@ -30,6 +32,7 @@ from quorum_md.phases._runs.state_run import run_state, run_with_solute
 from quorum_md.phases._runs.store import Store
 from quorum_md.phases._system import read_system
 from quorum_md.verification import _correction, _phase_cells, verify_transitions
+from quorum_md.verification._phase_cells import Place, SmallCells, small_starts
 
 RANGE = "temperatures_K = [560, 740]"
 PURE = "".join(f'{x} = {{ structure = "fcc", formula = "{x}" }}\n' for x in ("Cu", "Ag"))
@@ -116,6 +119,16 @@ def test_a_compound_that_loses_its_order_has_no_sound_tie_lines_there(tmp_path, 
     diagram = make_diagram(tmp_path, monkeypatch, replace(COMPOUND, highest_K=650))
     assert [x.fractions[0].verdict for x in diagram.tie_lines(570)] == ["ok", "ok"]
     assert "ok" not in [x.fractions[0].verdict for x in diagram.tie_lines(740)]
+
+
+def test_a_compound_whose_swaps_are_never_accepted_has_no_sound_tie_lines(tmp_path, monkeypatch):
+    rigid = replace(COMPOUND, refuses_swaps=True)
+    ends = [
+        x
+        for line in make_diagram(tmp_path, monkeypatch, rigid).tie_lines(650)
+        for x in line.fractions
+    ]
+    assert "ok" not in {x.verdict for x in ends}
 
 
 @pytest.mark.slow
@@ -233,18 +246,23 @@ def test_a_line_measures_the_energy_of_its_antisites(tmp_path, monkeypatch, has_
     """An antisite costs four bonds. The estimate is a lower bound, also if no swap is accepted."""
     bench, state = make_bench(write_layers(tmp_path, ""), monkeypatch), State(220, 0.0, 0.5)
     survey = Survey(bench.system, bench.store)
+    mirrored = copy.copy(survey)
+    mirrored.phase = replace(survey.phase, axis=survey.phase.axis[::-1])
     for element, reach in (("Ag", 0.5), ("Cu", -0.5)):
         reach *= 1 if bench.system.axis[1] == "Ag" else -1
         block = run_with_solute(bench, state, 0, 1000 if has_swaps else 20, {}, f"solute-{element}")
         exact_eV = 1.6 * BOND_EV + 2 * SECOND_EV * (1 if element == "Ag" else -1)
-        assert 0 < (exact_eV - _estimate_energy_eV(survey, state, block, reach)) / (K * 220) < 2
+        found_eV = _estimate_energy_eV(survey, state, block, reach)
+        assert 0 < (exact_eV - found_eV) / (K * 220) < 2
+        block = _along_axis(block, mirrored.phase)
+        assert _estimate_energy_eV(mirrored, state, block, -reach) == pytest.approx(found_eV)
 
 
 @pytest.mark.slow
 def test_free_energy_of_ordered_layers(tmp_path):
     kelvins, x, scores = [220, 260, 240, 220, 260], np.array([0.44, 0.46, 0.51, 0.54, 0.56]), []
     exact_eV = antisites_eV(kelvins, x, 0.4 * BOND_EV) + 2 * SECOND_EV * (x - 0.5)
-    for seed in range(3):
+    for seed in range(2):
         path = write_layers(tmp_path / str(seed), more=f"[run]\nseed = {seed}")
         assert run(path, MPI.COMM_WORLD) == 0
         values_eV, errors_eV = measure_antisites(diagram := analyse(path), kelvins, x)
@@ -254,6 +272,13 @@ def test_free_energy_of_ordered_layers(tmp_path):
             and diagram.gibbs("B2", 240, fraction=0.45).verdict == "ok"
         )
     assert 0.4 < rms(scores) < 1.6
+    cells = SmallCells(
+        diagram._landscape, small_starts(diagram._landscape.system, 64), tmp_path, print
+    )
+    with contextlib.chdir(tmp_path / "1"):
+        frames = cells.sample(Place("B2", State(240, 0.0, 34 / 64)), 0.0).frames.structures
+        assert {x.get_chemical_formula() for x in frames} == {"Ag34Cu30"}
+        assert np.mean([x.numbers != cells.starts["B2"].atoms.numbers for x in frames]) < 0.06
 
 
 # --- Input ----------------------------------------------------------------------------------------

@@ -1,6 +1,7 @@
 """Pseudo-binaries, against regular solutions and against one element under two names."""
 
 from dataclasses import dataclass
+from pathlib import Path
 
 import made_up_phases
 import numpy as np
@@ -15,6 +16,7 @@ from test_phases_swaps import slope_scores
 from quorum_md import Diagram, QuorumError
 from quorum_md.diagram._combination import LinearCombination
 from quorum_md.diagram._surface import make_states
+from quorum_md.lammps.plugin import build
 from quorum_md.phases import analyse, run
 from quorum_md.phases._system import read_system
 from quorum_md.phases._workflow import describe_input
@@ -118,6 +120,21 @@ def test_swaps_of_ions_give_the_ideal_solution_on_one_sublattice(tmp_path, monke
     """Mixing on all sites would have twice this slope."""
     path = write(tmp_path, SALT + "[run]\natoms = 64")
     scores, errors = slope_scores(path, 900, (0.1, 0.8), lambda x: K * 450 * logit(x), monkeypatch)
+    assert np.abs(scores).max() < 3 and errors.max() < 0.15
+
+
+@pytest.mark.slow
+def test_swaps_of_a_model_give_the_ideal_solution_on_one_sublattice(tmp_path, monkeypatch):
+    """Na and K are both niobium to the model, and Cl is molybdenum."""
+    build()
+    phases = SALT.replace('"rocksalt"', '"cesiumchloride", lattice_A = 3.2') + "[run]\natoms = 54"
+    path = Path(
+        write(tmp_path, phases, script="pair_style quorum nbmotaw\npair_coeff * * Nb Mo Nb\n")
+    )
+    path.write_text(path.read_text().replace('"charge"', '"atomic"'))
+    scores, errors = slope_scores(
+        str(path), 900, (0.1, 0.8), lambda x: K * 450 * logit(x), monkeypatch
+    )
     assert np.abs(scores).max() < 3 and errors.max() < 0.15
 
 

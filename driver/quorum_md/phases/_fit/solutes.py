@@ -9,7 +9,7 @@ from __future__ import annotations
 import numpy as np
 from scipy.special import logit
 
-from ..._reasons import Kind, Reason
+from ..._reasons import Kind, Reason, kind_of
 from ...diagram._free_energy import AnalyticPart, compute_momentum_term_eV
 from ...diagram._solubility import Solute
 from ...units import thermal_energy_eV
@@ -44,7 +44,16 @@ def _is_mixed(phase: Phase) -> bool:
 
 def _read_tests(survey: Survey, element: str) -> dict[State, Block]:
     blocks = {x: survey.store.blocks(SOLUTE + element, x) for x in sorted(survey.states)}
-    return {state: own[0] for state, own in blocks.items() if own}
+    return {state: _along_axis(own[0], survey.phase) for state, own in blocks.items() if own}
+
+
+def _along_axis(block: Block, phase: Phase) -> Block:
+    """Return a block for today's x. Further phases may have reversed the axis since it has run."""
+    if block["change"] or block.get("second_element", phase.axis[1]) == phase.axis[1]:
+        return block
+    fractions = {key: 1 - block[key] for key in ("target", "fraction")}
+    slopes = {key: -block[key] for key in ("mu_eV", "guessed_mu_eV")}
+    return {**block, **fractions, **slopes, "occupancies": 1 - block["occupancies"][:, ::-1]}
 
 
 def find_lacking_tests(survey: Survey) -> list[tuple[str, State]]:
@@ -52,9 +61,9 @@ def find_lacking_tests(survey: Survey) -> list[tuple[str, State]]:
     lacking = []
     for element in list_solutes(survey.system, survey.phase):
         tests = _read_tests(survey, element)
-        failed = [state for state, block in tests.items() if block["change"]]
+        failed = {state for state, block in tests.items() if block["change"]}
         if len(failed) < _MOST_FAILURES:
-            wanted = spread_states(survey, 2, lambda state, failed=failed: state not in failed)  # type: ignore[misc]
+            wanted = spread_states(survey, 2, (survey.states.keys() - failed).__contains__)
             lacking += [(SOLUTE + element, state) for state in wanted if state not in tests]
     return lacking
 
@@ -85,14 +94,15 @@ def _measure(survey: Survey, analytic: AnalyticPart, element: str) -> Solute:
         fact = f"{phase.name} is given as a line, and its solubility is not tested yet"
         advice = f"resume with `quorum phases {survey.system.file.path}`"
         return solute._replace(failure=Reason(Kind.HOMOGENEITY_RANGE, fact, advice))
-    # a crystal may change above the states that have passed, and a melt only freezes below them
-    failed = [x for x in tests if x not in good and x.temperature_K > kelvins.max(initial=0.0)]
+    # Henry's law still applies where the test has only melted a crystal, or frozen a melt
+    failed = [x for x in tests if not good or kind_of(tests[x]["change"]) == Kind.DISORDERS]
     if not failed:
         return solute
     change = tests[failed[0]]["change"]
+    colder_K = kelvins[kelvins < failed[0].temperature_K]
     fact = f"{phase.name} is given as a line, but with some {element} on other sites {change}"
     reason = Reason(Kind.HOMOGENEITY_RANGE, fact, "give it fractions, under a new name")
-    return solute._replace(failure=reason, failed_K=kelvins.max(initial=0.0))
+    return solute._replace(failure=reason, failed_K=colder_K.max(initial=0.0))
 
 
 def _estimate_energy_eV(survey: Survey, state: State, block: Block, reach: float) -> float:

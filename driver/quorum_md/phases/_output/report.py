@@ -231,7 +231,9 @@ def why_none(survey: Survey) -> Reason:
     if survey.states:
         change = survey.change_of_anchors
         if phase.is_solution and not phase.is_melt and not survey.store.all_blocks("anchor"):
-            change = Reason(Kind.NOT_RUN, "it is unstable as a pure element", level="invalid")
+            where = "at its stoichiometry" if phase.is_ordered else "as a pure element"
+            where = "at both ends of the section" if phase.shared else where
+            change = Reason(Kind.NOT_RUN, f"it is unstable {where}", level="invalid")
         advice = "raise the range" if phase.is_melt else "let the range begin lower"
         if survey.system.finds_range:
             low_K, high_K = survey.system.temperatures_K

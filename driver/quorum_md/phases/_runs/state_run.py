@@ -83,7 +83,7 @@ def run_with_solute(
         block = _attempt(bench, state._replace(fraction=target), number, n_steps, None, kind=kind)
     except QuorumError as error:  # the line itself needs no swaps
         block = {"change": change_by(error), "steps": 0}
-    return {**block, "target": target}
+    return {**block, "target": target, "second_element": phase.axis[1]}
 
 
 def has_swapped(fractions: Array, factor: int = 1) -> bool:
