@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
+from scipy import ndimage
 
 from ...arrays import Array
 from ...errors import warn
@@ -60,6 +61,9 @@ class BinaryFigure:
         self._view = view
         self._convert = partial(view.convert, diagram.domain)
         self._regions = trace_regions(self._binary.hulls)
+        self._extended = self._regions  # with the extrapolated phases
+        if self._binary.extrapolated is not self._binary.hulls:
+            self._extended = trace_regions(self._binary.extrapolated)
         self._lines: list[Array] = []  # these and the markers are in the units of the axes
         self._markers: list[Array] = []
 
@@ -69,8 +73,6 @@ class BinaryFigure:
         self._set_axes()
         self._draw_unknown()
         self._draw_bands()
-        if self._binary.extrapolated is not hulls:
-            self._draw_extrapolated()
         for line in _list_lines(hulls, self._regions):
             self._plot(line)
         for point in self._diagram.transitions_in_range:
@@ -93,7 +95,7 @@ class BinaryFigure:
     def _choose_temperatures_K(self) -> tuple[float, float]:
         """Return the range of the axis. It leaves out most of what one phase fills at the top."""
         low_K, high_K = self._diagram.domain.temperatures_K
-        tops_K = [x.kelvins[-1] for x in self._regions if len(x.phases) == 2]
+        tops_K = [x.kelvins[-1] for x in self._extended if len(x.phases) == 2]
         tops_K += [x.mean + x.sampling_error for x in self._diagram.transitions]
         tops_K += [x.temperatures_K[1] for x in self._diagram.unknown_fields]
         if not tops_K or self._view.overlays:
@@ -121,16 +123,20 @@ class BinaryFigure:
                 ax.annotate(name, (side, 0), (0, -2.1), ha="center", va="top", **place)
 
     def _draw_unknown(self) -> None:
+        """Shade the unknown fields, and draw the extrapolated boundaries within them."""
         kelvins = np.linspace(*self._diagram.domain.temperatures_K, 301)
         fractions = np.linspace(*self._binary.span, 401)
         across, up = self._convert(np.stack(np.meshgrid(fractions, kelvins), -1)).transpose(2, 0, 1)
-        shade_unknown(self._ax, across, up, self._binary.mark_unknown(kelvins, fractions))
-
-    def _draw_extrapolated(self) -> None:
-        hulls = self._binary.extrapolated
-        for boundary in list_boundaries(hulls, trace_regions(hulls)):
-            self._plot(boundary.points, ls=_DASHES)
-        self._ax.plot([], [], color=DARK, lw=_WIDTH_PT, ls=_DASHES, label="extrapolated")
+        is_unknown = self._binary.mark_unknown(kelvins, fractions)
+        shade_unknown(self._ax, across, up, is_unknown)
+        if self._extended is self._regions:
+            return
+        is_near = ndimage.maximum_filter(is_unknown, 3)
+        for line in _list_lines(self._binary.extrapolated, self._extended):
+            rows = np.searchsorted(kelvins[:-1], line[:, 1])
+            is_inside = is_near[rows, np.searchsorted(fractions[:-1], line[:, 0])]
+            if is_inside.any() and np.ptp(rows[is_inside]) > 3:
+                self._plot(line, ls=_DASHES, label="extrapolated")
 
     def _draw_bands(self) -> None:
         from matplotlib.patches import PathPatch
@@ -185,7 +191,7 @@ class BinaryFigure:
             canvas.block_line(line)
         for marker in self._markers:
             canvas.block_marker(marker)
-        write_labels(canvas, self._diagram, self._view, self._regions)
+        write_labels(canvas, self._diagram, self._view, self._extended)
 
 
 def _style_invariant(point: Transition) -> dict[str, Any]:
@@ -199,7 +205,7 @@ def _list_lines(hulls: Hulls, regions: list[Region]) -> Iterator[Array]:
     yield from (boundary.points for boundary in list_boundaries(hulls, regions))
     for region in regions:
         if len(region.phases) == 1 and not hulls.phases[region.phases[0]].is_solution:
-            yield region.trace_side(0)[[0, -1]]
+            yield region.trace_side(0)
 
 
 def _list_bands(diagram: Equilibria, regions: list[Region]) -> tuple[list[Array], list[Array]]:

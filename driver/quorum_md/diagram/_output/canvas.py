@@ -113,7 +113,7 @@ class Canvas:
                 return True
         return False
 
-    def write_beside(self, subject: Any, point: Any, *forms: Form, color: Any = None) -> None:
+    def write_beside(self, subject: Any, point: Any, *forms: Form) -> None:
         """Write the first form that fits next to a mask, near a point; else point at the mask."""
         (wanted,) = self._find_cells(point)
         for form in forms:
@@ -127,11 +127,11 @@ class Canvas:
                 path = np.transpose(self._trace(np.array([cell, target])))
                 outer = path[np.hypot(*(path - target).T) > 3.5]
                 if not (self._lines | self._texts)[tuple(outer.T)].any():  # no line lies between
-                    self._write(form, cell, color=color)
+                    self._write(form, cell)
                     return
-        self.write_with_leader(point, forms[-1], color)
+        self.write_with_leader(point, forms[-1])
 
-    def write_with_leader(self, point: Any, form: Form, color: Any = None) -> None:
+    def write_with_leader(self, point: Any, form: Form) -> None:
         """Write a label at the nearest free place, with a line to a point."""
         (target,) = np.clip(self._find_cells(point), -0.5, np.array(self._lines.shape) - 0.5)
         cells = np.argwhere(self._mark_room(form))
@@ -147,10 +147,10 @@ class Canvas:
                 yield len(path[0]) + 300 * self._texts[path].any() + 3 * self._lines[path].sum()
 
         cell = tried[np.argmin([*count_costs()])] if len(tried) else target
-        self._write(form, cell, target, color)
+        self._write(form, cell, target)
         self._lines[self._trace(np.array([cell, target]))] = True
 
-    def _write(self, form: Form, cell: Any, target: Any = None, color: Any = None) -> None:
+    def _write(self, form: Form, cell: Any, target: Any = None) -> None:
         place, aim = (
             self._origin + (x + 0.5) * self._steps
             for x in (cell, cell if target is None else target)
@@ -161,7 +161,6 @@ class Canvas:
             aim,
             place,
             size=form.size,
-            color=color,
             rotation=90 * form.is_upright,
             ha="center",
             va="center",

@@ -49,10 +49,11 @@ def write_labels(canvas: Canvas, diagram: Equilibria, view: View, regions: list[
                 forms = Form(name, "medium", is_upright=True), Form(name, is_upright=True)
                 canvas.write_beside(canvas.mark_line(ends), ends.mean(axis=0), *forms, Form(name))
             continue
-        mask = _mark_region(region, fractions, kelvins) & is_known
+        mask = _mark_region(region, fractions, kelvins)
         sizes = ("medium", "small")[len(phases) - 1 :]
-        tried = [*(Form(name, size) for size in sizes), Form(name.replace(" + ", " +\n"))]
-        if not canvas.write_within(mask, *tried, Form(name, is_upright=True)):
+        tried = [Form(name, size) for size in sizes]
+        tried += [Form(name.replace(" + ", " +\n")), Form(name, is_upright=True)]
+        if not any(canvas.write_within(room, *tried) for room in (mask & is_known, mask)):
             if (middle := _find_middle(diagram, region)) is not None:
                 small.append(_SmallField(name, len(phases), mask, view.convert(domain, middle)))
     _name_small_fields(canvas, small)
@@ -78,7 +79,7 @@ def _find_middle(diagram: Equilibria, region: Region) -> Array | None:
     """Return x and T of a point at which a field is wide; None for a grey one, or a mere speck."""
     widths = np.diff(region.ends)[:, 0] * ~region.is_open
     height = np.ptp(region.kelvins) / np.ptp(diagram.domain.temperatures_K)
-    if len(region.phases) == 2 and (max(height, widths.max()) < _SPECK or region.is_open.all()):
+    if len(region.phases) == 2 and (max(height, widths.max()) < _SPECK or sum(~region.is_open) < 3):
         return None
     low_K, high_K = region.kelvins[~region.is_open][[0, -1]]
     depths_K = np.minimum(region.kelvins - low_K, high_K - region.kelvins)
@@ -92,7 +93,7 @@ def _mark_region(region: Region, fractions: Array, kelvins: Array) -> Any:
     for column, kelvin in zip(mask.T, kelvins, strict=True):
         if region.kelvins[0] <= kelvin <= region.kelvins[-1]:
             distances_K = np.abs(region.kelvins - kelvin)
-            for low, high in region.ends[distances_K == distances_K.min()]:
+            for low, high in region.ends[(distances_K == distances_K.min()) & ~region.is_open]:
                 column |= (fractions >= low) & (fractions <= high)
     return mask
 
@@ -100,7 +101,8 @@ def _mark_region(region: Region, fractions: Array, kelvins: Array) -> Any:
 def _write_numbers(canvas: Canvas, diagram: Equilibria, view: View, point: Transition) -> None:
     """Write the temperature of an invariant point, and x of its solutions."""
     places = view.convert(diagram.domain, list_points(point))
-    lift = np.array([0, min(point.sampling_error, canvas.convert_points(1, 4))])  # above its band
+    lift = np.array([0, min(point.sampling_error, canvas.convert_points(1, 9))])  # off its band
+    line_height = np.array([0, canvas.convert_points(1, 6)])
     moving = [k for k, name in enumerate(point.phases) if diagram.phase(name).is_solution]
     fractions = [_format_fraction(x, view) for x in places[:, 0]]
     text = f"{places[0, 1]:.0f} {view.temperature_unit}".replace("-", "−")
@@ -108,15 +110,13 @@ def _write_numbers(canvas: Canvas, diagram: Equilibria, view: View, point: Trans
         text += f", {fractions[0]}"
     wider = int(np.diff(places[:, 0]).argmax()) if len(places) == 3 else 0
     middle = places[wider : wider + 2].mean(axis=0)
-    if len(places) < 3:
-        lift[1] = min(point.sampling_error, canvas.convert_points(1, 10))
-        places = np.array([middle, middle + lift])
-    canvas.write_beside(canvas.mark_line(places), middle + lift, Form(text, "x-small"))
+    subject = canvas.mark_line(places) | canvas.mark_line(places + lift)
+    canvas.write_beside(subject, middle + lift + line_height, Form(text, "x-small"))
     for k in moving if len(places) == 3 else ():
         inward = [canvas.convert_points(0, 6 * (1 - k)), 0]
-        subject = canvas.mark_line(places[k])
+        subject = canvas.mark_line([places[k], places[k] - lift])
         form = Form(fractions[k], "x-small")
-        canvas.write_beside(subject, places[k] - lift + inward, form, color="0.35")
+        canvas.write_beside(subject, places[k] - lift - line_height + inward, form)
 
 
 def _format_fraction(value: float, view: View) -> str:
