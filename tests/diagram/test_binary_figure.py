@@ -128,6 +128,7 @@ def test_measured_points_in_any_spelling(text):
         ("T_K,x\n1000,0,25\n", "line 2.*2 cells"),
         ("T_K;x\n1,000;0,25\n", "line 2.*may be"),
         ("T_K,x\n1000,\n", "line 2"),
+        ("T_K,x\n# a comment\n#DIV/0!,0.25\n", "line 3"),
         ("T_K,x,wt% Ag\n1000,0.25,36\n", "one composition"),
         ("T_K,x\n", "no row"),
     ],

@@ -2,7 +2,7 @@
 
 from ..diagram._output.figure import make_figure
 from ..diagram._output.selection import list_remarks
-from ..learning._inner import DiagramLoop, VerifiedDiagram, diagram_report, model_of
+from ..learning._inner import BCC_MEV, DiagramLoop, VerifiedDiagram, diagram_report, model_of
 from ..verification._inner import shifts_in_model_errors
 from .content import Page, Picture, Row, Sentence, Table, count, listed
 from .free_energies import evidence_of_diagram, members_of, methods_of_diagram
@@ -79,12 +79,13 @@ def _methods_of_search(loop: DiagramLoop) -> list[Sentence]:
     numbers = {"common prototype": len(relaxed) - n_files, "given structure": n_files}
     pressures = listed([f"{x:.3g}" for x in loop.search.pressures_GPa])
     candidates = listed([count(n, noun) for noun, n in numbers.items() if n])
+    of_bcc = f", and bcc within {BCC_MEV:g} meV" if loop.search.keeps_bcc else ""
     return [
         Sentence(
             f"The crystals were chosen from {candidates}, by relaxation with "
             f"{_reference_of(loop)} at {pressures} GPa; those within "
             f"{settings.search.above_hull_meV:g} meV per atom of the convex hull of the static "
-            "enthalpies were kept"
+            f"enthalpies were kept{of_bcc}"
         )
     ]
 

@@ -2,6 +2,7 @@
 
 from ._diagram import report as diagram_report
 from ._diagram.loop import DiagramLoop
+from ._diagram.search import BCC_MEV
 from ._diagram.start import opened_and_run
 from ._diagram.template import for_formula
 from ._diagram.verified import VerifiedDiagram
@@ -15,6 +16,7 @@ from ._state.rounds import model_of
 from .input import LearnFile, read_learn
 
 __all__ = [
+    "BCC_MEV",
     "DiagramLoop",
     "Folder",
     "LearnFile",

@@ -102,7 +102,7 @@ def _write_numbers(canvas: Canvas, diagram: Equilibria, view: View, point: Trans
     """Write the temperature of an invariant point, and x of its solutions."""
     places = view.convert(diagram.domain, list_points(point))
     lift = np.array([0, min(point.sampling_error, canvas.convert_points(1, 9))])  # off its band
-    line_height = np.array([0, canvas.convert_points(1, 6)])
+    clearance = np.array([0, canvas.convert_points(1, 4)])
     moving = [k for k, name in enumerate(point.phases) if diagram.phase(name).is_solution]
     fractions = [_format_fraction(x, view) for x in places[:, 0]]
     text = f"{places[0, 1]:.0f} {view.temperature_unit}".replace("-", "−")
@@ -111,12 +111,12 @@ def _write_numbers(canvas: Canvas, diagram: Equilibria, view: View, point: Trans
     wider = int(np.diff(places[:, 0]).argmax()) if len(places) == 3 else 0
     middle = places[wider : wider + 2].mean(axis=0)
     subject = canvas.mark_line(places) | canvas.mark_line(places + lift)
-    canvas.write_beside(subject, middle + lift + line_height, Form(text, "x-small"))
+    canvas.write_beside(subject, middle + lift + clearance, Form(text, "x-small"))
     for k in moving if len(places) == 3 else ():
         inward = [canvas.convert_points(0, 6 * (1 - k)), 0]
         subject = canvas.mark_line([places[k], places[k] - lift])
         form = Form(fractions[k], "x-small")
-        canvas.write_beside(subject, places[k] - lift - line_height + inward, form)
+        canvas.write_beside(subject, places[k] - lift - clearance + inward, form)
 
 
 def _format_fraction(value: float, view: View) -> str:

@@ -49,8 +49,8 @@ def read_points(path: str, domain: Domain) -> dict[str, Array]:
     for line_number, line in enumerate(lines[start + 1 :], start + 2):
         where = f"{path}: line {line_number}"
         (cells,) = csv.reader([line], delimiter=delimiter, skipinitialspace=True)
-        cells = [cell.strip() for cell in cells]
-        if not any(cells) or cells[0].startswith("#"):
+        cells = [unicodedata.normalize("NFKC", cell).strip() for cell in cells]
+        if not any(cells) or re.match("#(?![A-Z][A-Z0/]+[!?]?$)", cells[0]):  # #N/A is no comment
             continue
         expect(not any(cells[len(head) :]), where, line, f"{len(head)} cells, as the heading has")
         cells += [""] * len(head)

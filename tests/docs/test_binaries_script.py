@@ -1,0 +1,75 @@
+"""The script behind the table of eight binaries."""
+
+import json
+import sys
+from pathlib import Path
+
+import numpy as np
+import pytest
+from ase.build import bulk
+
+from quorum_md.cli import main
+from quorum_md.phases._system import read_system
+
+FOLDER = Path(__file__).parents[2] / "examples" / "12-validation"
+sys.path.append(str(Path(__file__).parents[1] / "diagram"))
+from made_up_binaries import write_system  # noqa: E402
+
+
+@pytest.fixture
+def binaries(monkeypatch):
+    monkeypatch.syspath_prepend(FOLDER)
+    before = {*sys.modules}
+    import binaries
+
+    yield binaries
+    for name in {*sys.modules} - before:
+        if Path(getattr(sys.modules[name], "__file__", None) or "").parent == FOLDER:
+            del sys.modules[name]
+
+
+def test_every_job_is_a_valid_run_file_with_default_boxes(binaries, tmp_path, monkeypatch):
+    monkeypatch.setattr(binaries, "read_kim_table", lambda _: b"table")
+    assert len(binaries.JOBS) == 8
+    for name, job in binaries.JOBS.items():
+        binaries.write_files(tmp_path / name, job, "")
+        system = read_system(str(tmp_path / name / "phases.toml"))
+        assert list(system.axis) == job["elements"][:2]
+        assert not any(word in job["input"] for word in ("atoms", "[goal]", "[run]"))
+        assert "published" in job or {*job["check"]["phases"]} <= {x.name for x in system.phases}
+
+
+def test_the_fractions_of_a_crystal_beside_its_melt(binaries):
+    tie_line = sys.modules["tie_line"]
+    box = bulk("H", "fcc", 3.6, cubic=True) * (4, 4, 16)  # a dump has types for atomic numbers
+    is_melt = box.positions[:, 2] > 28
+    tie_line.set_fraction(box, is_melt, ("H", "He"), 0.4)
+    box.rattle(0.15)
+    box.positions[is_melt, :2] = np.random.default_rng(0).uniform(0, 14.4, (is_melt.sum(), 2))
+    crystal, melt = tie_line.measure_fractions(box, np.array([0, 8]))
+    assert (crystal, melt) == (0, pytest.approx(0.4, abs=0.04))
+
+
+@pytest.mark.slow
+def test_a_run_gives_its_rows_and_is_not_repeated(binaries, tmp_path, monkeypatch, capsys):
+    starts = []
+
+    def run_made_up(work, ranks, *options):
+        starts.append(work)
+        monkeypatch.chdir(work)
+        return main(["phases", write_system(monkeypatch, work, "narrowed"), *options]), 120
+
+    monkeypatch.setattr(binaries, "read_kim_table", lambda _: b"table")
+    monkeypatch.setattr(binaries, "run_phases", run_made_up)
+    monkeypatch.setattr(binaries, "run_coexistence", lambda *_: [[0.03, 0.002], [np.nan, np.nan]])
+    monkeypatch.setitem(binaries.JOBS["cu-ag"], "check", {"phases": ["alpha", "liquid"]})
+    monkeypatch.setattr(binaries, "STORED", tmp_path / "measured.json")
+    for option in ("--later", "--store"):
+        monkeypatch.setattr(sys, "argv", ["", "cu-ag", "--folder", str(tmp_path), option])
+        binaries.main()
+    outcome = json.loads(binaries.STORED.read_text())["cu-ag"]
+    assert (len(starts), outcome["code"], outcome["differences"]) == (1, 0, [])
+    table = binaries.format_table({"cu-ag": outcome})
+    assert table in capsys.readouterr().out
+    assert "| eutectic: liquid → alpha + beta |" in table and "missed" not in table
+    assert "coexistence: 0.030 ± 0.002, vanished" in table
