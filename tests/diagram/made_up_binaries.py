@@ -15,6 +15,7 @@ from quorum_md._material.stability import FREEZES, MELTS
 from quorum_md.phases import analyse, run
 
 sys.path.append(str(Path(__file__).parents[1] / "phases"))
+import test_phases_pseudo_binary as salts
 from made_up_ordered import Ordered, use_ordered
 from made_up_phases import Alone, K, Model, use_in_memory, write
 
@@ -155,10 +156,14 @@ SYSTEMS = {
         },
     ),
 }
+NAMES = *SYSTEMS, "salts"
 
 
 def write_system(monkeypatch, folder, name):
-    """Write the run file of one of the `SYSTEMS`, let its models act, and return its path."""
+    """Write the run file of one of the `NAMES`, let its models act, and return its path."""
+    if name == "salts":
+        salts.use_salts(monkeypatch, salts.make_salts(0.07))
+        return salts.write(folder, salts.SALT + salts.MELT, "temperatures_K = [700, 1100]")
     kelvins, phases = SYSTEMS[name]
     for formula, lattice in (("Cu3Ag", "fcc"), ("CuAg3", "fcc"), ("CuAg4Cu", "bcc")):
         cell = bulk("Cu", lattice, 3.6, cubic=True) * (1, 1, 3 if lattice == "bcc" else 1)
@@ -174,7 +179,7 @@ def write_system(monkeypatch, folder, name):
 
 @cache
 def make_diagram(name):
-    """Return the diagram of one of the `SYSTEMS`, as a file gives it."""
+    """Return the diagram of one of the `NAMES`, as a file gives it."""
     with pytest.MonkeyPatch.context() as monkeypatch, tempfile.TemporaryDirectory() as folder:
         path = write_system(monkeypatch, Path(folder), name)
         assert run(path, Alone()) == 0

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from made_up_binaries import SYSTEMS, make_diagram, write_system
+from made_up_binaries import NAMES, make_diagram, write_system
 from matplotlib.path import Path as Outline
 from matplotlib.text import Text
 
@@ -63,7 +63,7 @@ def test_elements_fields_and_invariant_points_are_named(plain_axes):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", SYSTEMS)
+@pytest.mark.parametrize("name", NAMES)
 def test_every_tie_line_is_in_a_named_field_and_no_labels_overlap(name):
     diagram = make_diagram(name)
     ax = diagram.plot("a.png")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from made_up_binaries import SYSTEMS, make_diagram
+from made_up_binaries import NAMES, make_diagram
 from scipy.optimize import minimize
 from scipy.special import xlogy
 
@@ -26,7 +26,7 @@ def compare(diagram, path):
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param(x, marks=() if x in QUICK else pytest.mark.slow) for x in SYSTEMS]
+    "name", [pytest.param(x, marks=() if x in QUICK else pytest.mark.slow) for x in NAMES]
 )
 def test_pycalphad_finds_the_invariant_points_and_no_other_phase(name, tmp_path):
     diagram = make_diagram(name)

@@ -207,7 +207,8 @@ def test_a_eutectic_and_its_liquidus(prepare):
             lambda x: potentials(truths["melt"], kelvin, x)[side] - crystal_eV, 0.01, 0.99
         )
 
-    code, numbers = run_phases("--plot", "phases.png")
+    code, numbers = run_phases("--plot", "phases.png", "--report", "report.html")
+    assert "mixing of melt at 950 K" in Path("report.html").read_text()
     (eutectic,) = (x["dft"] for x in numbers["transitions"])
     exact_K = brentq(lambda T: find_liquidus("Cu", T) - find_liquidus("Ag", T), 750, 950)
     assert code == 0 and Path("phases/free_energy.tdb").exists()
