@@ -94,16 +94,13 @@ def first_columns(phase: Phase, system: System) -> dict[tuple[float, float], lis
     if phase.is_ordered:
         inner = _list_ordered_fractions(phase)
         low = high = phase.stoichiometry
+    first = 0
+    if phase.table.widen and high in phase.reference_fractions:  # a new column shifts no other one
+        first = -sum(x < high for x in inner)
     columns: dict[tuple[float, float], list[float]] = {}
     for pressure in np.unique(np.linspace(*system.pressures_GPa, 3)).tolist():
         columns |= {(pressure, x): kelvins for x in (low, high)}
-        # a column keeps its temperatures when the run adds another one below it
-        n_before = (
-            -sum(x < phase.reference_fractions[-1] for x in inner)
-            if phase.table.widen and (phase.is_ordered or high == 1)
-            else 0
-        )
-        for k, x in enumerate(inner, n_before):
+        for k, x in enumerate(inner, first):
             some = {kelvins[0], *kelvins[k % 2 :: 2], kelvins[-1]}
             columns[pressure, x] = sorted(some)
     return dict(sorted(columns.items()))
