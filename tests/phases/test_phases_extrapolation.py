@@ -5,10 +5,12 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from made_up_dft import MadeUpDft
 from made_up_phases import K, Model, diagram_of, rms, use_in_memory, write
 from scipy.optimize import brentq, fsolve
 from test_phases_binary import molten, potentials, regular
 from test_phases_dft import changed, dft, drawn_sample, ignore_deficits
+from test_phases_loop import prepare, run_phases  # noqa: F401
 
 from quorum_md import Diagram, QuorumError
 from quorum_md._material.stability import DOES_NOT_FLOW, MELTS, SEPARATES, SHEARS, Watch
@@ -16,6 +18,7 @@ from quorum_md.diagram._boundaries.continuation import continue_phase
 from quorum_md.diagram._combination import LinearCombination
 from quorum_md.diagram._surface import make_states
 from quorum_md.files import read_json, write_json
+from quorum_md.learning._diagram.free_energies import read_widened_fractions
 from quorum_md.phases import analyse
 from quorum_md.phases._system import read_system
 from quorum_md.verification import _correction, _phase_cells, verify_transitions
@@ -303,3 +306,23 @@ def test_a_corrected_diagram_extrapolates_too(run, monkeypatch, tmp_path, end_K)
     assert point.verdict == "doubtful" and abs(score(point, exact_K)) < 2.5
     assert "extrapolated" in corrected.tie_lines(exact_K + 10)[0].fractions[0].reason_kinds
     assert corrected.unknown_fields[0].temperatures_K[0] == pytest.approx(point.mean, abs=11)
+
+
+@pytest.mark.slow
+def test_the_rounds_of_dft_widen_a_solution(prepare):  # noqa: F811
+    models = {"bcc": PERITECTIC["bcc"], "melt": PERITECTIC["melt"]}
+    made_up = MadeUpDft({"bcc": -0.002}, seed=1)
+    phases = write_peritectic(", widen = true").split("\n")[0] + "\n" + MELT
+    prepare(made_up, "", phases, models, "[state]\ntemperatures_K = [1100, 1300]")
+    code, numbers = run_phases()
+    truths = made_up.make_truths(models).values()
+    assert code == 0 and len(numbers["tie_lines_of_dft"]) == 21
+    for line in numbers["tie_lines_of_dft"]:
+
+        def compute_gaps_eV(x, kelvin=line["temperature_K"]):
+            return np.subtract(*map(potentials, truths, [kelvin] * 2, x))
+
+        for end, x in zip(line["fractions"], fsolve(compute_gaps_eV, [0.15, 0.6]), strict=True):
+            assert end["verdict"] == "ok" and abs(end["mean"] - x) < 3 * end["sampling_error"]
+    (model,) = sorted(Path("phases").glob("round-*/model.pt"))[-1:]
+    assert read_widened_fractions(model.parent)["bcc"][1] >= 0.2
