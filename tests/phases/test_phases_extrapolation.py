@@ -288,6 +288,7 @@ def test_a_crystal_melts_in_part_on_cooling(run):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end_K", [1050, 900], ids=["for both", "only for DFT"])
 def test_a_corrected_diagram_extrapolates_too(run, monkeypatch, tmp_path, end_K):
     monkeypatch.setattr(_phase_cells, "sample_of", drawn_sample)

@@ -19,7 +19,7 @@ from .._free_energy import FreeEnergy
 from .._results import MetastablePhase, TieLine, Transition
 from .._surface import FRACTION, TEMPERATURE, make_states
 from .compositions import SMALLER_ERROR, judge_solubility, make_end_response
-from .extrapolation import Extrapolation, measure_height
+from .extrapolation import Extrapolation, Threat, measure_height
 from .hull import Field, Hulls
 from .reactions import find_reactions
 from .transitions import make_transition
@@ -190,7 +190,10 @@ class Binary:
             height = measure_height(phase, state[None], [self.phases[k] for k in numbers], states)
             origin = replace(self.origin, name=f"{phase.name} above the hull", unit="eV")
             distance = height.make_result(origin, height.value[0], is_judged=not self._is_rough)
-            distance = doubted(distance, *self._judge_rivals(numbers, states))
+            reasons = self._judge_rivals((left.phase, number, right.phase), states)
+            if distance.mean < 2 * distance.sampling_error:
+                reasons.append(Threat(phase, state, distance.mean, distance.sampling_error).reason)
+            distance = doubted(distance, *reasons)
             found.append(MetastablePhase(phase.name, kelvin, x, distance, height))
         return found
 

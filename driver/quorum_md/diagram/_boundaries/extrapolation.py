@@ -18,6 +18,7 @@ from ..._reasons import Kind, Problem, Reason
 from ...arrays import Array
 from .._combination import LinearCombination
 from .._free_energy import FreeEnergy
+from .._reference import ReferenceCorrection
 from .._results import UnknownField
 from .._surface import FRACTION, TEMPERATURE, make_states
 from .compositions import SMALLER_ERROR
@@ -186,9 +187,8 @@ class Extrapolation:
         ends = self.phases[numbers[0]], self.phases[numbers[-1]]
         for number, phase in enumerate(self.phases):
             tried = self._whole.make_grid(number, np.array(kelvin))
-            is_rival = (number not in numbers) & (
-                ~phase.has_held(tried) | (number in self.stable_nowhere)
-            )
+            is_rival = ~phase.has_held(tried) | (number in self.stable_nowhere)
+            is_rival &= number not in numbers and not _lacks_single_points(phase)
             is_followed = self._followed[number][rows].any(axis=0)
             is_tried = np.where(phase.is_known(tried), is_rival, is_followed)
             if not np.ptp(states[:, FRACTION]):  # one composition has no common tangent
@@ -262,3 +262,9 @@ def _describe_unknown(
         return Problem(f"{fact}no phase was sampled as (meta)stable there", "add one that is")
     fact += f"{' and '.join(advice)} would be stable beyond the states that were sampled"
     return Problem(fact, "; ".join(text for texts in advice.values() for text in texts))
+
+
+def _lacks_single_points(phase: FreeEnergy) -> bool:
+    """Return True if DFT has not seen a phase. `CorrectedBoundaries` judges such a rival."""
+    references = (x for x in phase.corrections if isinstance(x, ReferenceCorrection))
+    return any(phase.name not in x.measured_phases for x in references)
