@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import warnings
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -91,17 +90,15 @@ class Comparison:
             if any(abs(kelvin - x.mean) < x.sampling_error for x in diagram.transitions):
                 continue
             lines = diagram.tie_lines(kelvin)
-            ours = [line.phases[0] for line in lines] + [line.phases[1] for line in lines[-1:]]
-            rows = self.compute(kelvin, fractions)
-            pairs = {tuple(name for _, name, _ in row) for row in rows} - {()}
-            if unknown := [
-                x for x in diagram.unknown_fields if is_within(kelvin, x.temperatures_K)
-            ]:
-                known = {*itertools.chain(*(x.phases for x in [*lines, *unknown]))}
-                others = {name for pair in pairs for name in pair} - known if lines else set()
-            else:
-                others = pairs - {*((name,) for name in ours), *(line.phases for line in lines)}
-                others = others if lines or len(pairs) > 1 else set()
+            ours = [name for line in lines for name in line.phases]
+            grey = [x for x in diagram.unknown_fields if is_within(kelvin, x.temperatures_K)]
+            known = [x for x in fractions if not any(is_within(x, y.fractions) for y in grey)]
+            rows = self.compute(kelvin, known) if known else []
+            found = {tuple(name for _, name, _ in row) for row in rows} - {()}
+            ours += [name for field in grey for name in field.phases]
+            others = found - {*((name,) for name in ours), *(line.phases for line in lines)}
+            if not lines and len(found) == 1 and len(*found) == 1:  # one phase fills the row
+                others = set()
             if others:
                 yield f"at {kelvin:.0f} K it also has {sorted(others)}"
             for line in (x for x in lines if all(end.verdict == "ok" for end in x.fractions)):
@@ -112,4 +109,4 @@ class Comparison:
 
 
 def is_within(value: float, limits: Sequence[float]) -> bool:
-    return limits[0] <= value <= limits[1]
+    return limits[0] - 0.01 <= value <= limits[1] + 0.01

@@ -2,16 +2,25 @@
 
 import re
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 import pytest
-from made_up_binaries import NAMES, make_diagram
+from made_up_binaries import NAMES, K, make_diagram
 from scipy.optimize import minimize
 from scipy.special import xlogy
 
+from quorum_md import Diagram
+from quorum_md.diagram._antisites import Antisites, AntisiteSeries
+from quorum_md.diagram._bases import Constant
+from quorum_md.diagram._correction import Term
+from quorum_md.diagram._domain import SampledRange
+from quorum_md.diagram._equilibria import Equilibria
+from quorum_md.diagram._free_energy import ElementFractions
 from quorum_md.diagram._output.calphad import make_tdb_names
 from quorum_md.diagram._output.sublattices import _fit_above_bounds
+from quorum_md.diagram._surface import FRACTION, Surface, make_states
 
 sys.path.append(str(Path(__file__).parents[2] / "examples" / "12-validation"))
 from tdb_check import Comparison
@@ -87,3 +96,41 @@ def test_the_fit_above_bounds_is_the_constrained_minimum():
     )
     assert np.abs(constraint["fun"](exact.x)).min() < 1e-8
     assert _fit_above_bounds(rows, values, bound_rows, bounds) == pytest.approx(exact.x, abs=1e-5)
+
+
+def give_range(line, fractions, pair_eV):
+    """Return a compound with a range: antisites with this pair energy, which also interact."""
+    antisites = Antisites(line.fractions[0], pair_eV, -2 * K)
+    series = AntisiteSeries(antisites, Constant(), 2)
+    coefficients_eV = np.array([0.5, 0.0, 0.15, -0.05, 0.1])
+    term = Term(
+        "runs", f"antisites of {line.name}", Surface(series, coefficients_eV, 0.01 * np.eye(5))
+    )
+    composition = ElementFractions(("Cu", "Ag"), ())
+    return replace(
+        line,
+        analytic=replace(line.analytic, composition=composition, antisites=antisites),
+        own_terms=(*line.own_terms, term),
+        fractions=fractions,
+        sampled=SampledRange(FRACTION, np.array(fractions), line.sampled.limits_K[[0, 0]]),
+        held_states=make_states(line.held_states[:, :1], 0, fractions).reshape(-1, 3),
+        solutes=(),
+    )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pair_eV", [1.4, 2.0])
+def test_ordered_phases_with_unequal_sublattices_and_few_antisites(pair_eV, tmp_path):
+    data = make_diagram("compounds")._equilibria.data
+    ranges = {"Cu3Ag": (0.15, 0.35), "CuAg": (0.35, 0.62)}
+    phases = (
+        give_range(x, ranges[x.name], pair_eV) if x.name in ranges else x for x in data.phases
+    )
+    diagram = Diagram(Equilibria(replace(data, phases=tuple(phases))))
+    diagram.to_tdb(tmp_path / "g.tdb")
+    assert "PHASE CU3AG % 2 0.75 0.25 !" in (tmp_path / "g.tdb").read_text()
+    comparison = compare(diagram, tmp_path / "g.tdb")
+    assert {*ranges} <= {name for point in diagram.transitions for name in point.phases}
+    for point in diagram.transitions:
+        assert abs(comparison.locate(point) - point.mean) < 0.5 * point.sampling_error, point
+    assert not [*comparison.find_differences()]

@@ -116,12 +116,12 @@ class Canvas:
     def write_beside(self, subject: Any, point: Any, *forms: Form) -> None:
         """Write the first form that fits next to a mask, near a point; else point at the mask."""
         (wanted,) = self._find_cells(point)
+        targets = np.argwhere(subject)
         for form in forms:
             reach = np.add(self._measure(form), 2 * _NEAR_PT)
             cells = np.argwhere(self._mark_room(form) & ndimage.maximum_filter(subject, reach))
             gaps = np.maximum(np.abs(cells - wanted) - np.divide(self._measure(form), 2), 0)
             order = np.argsort(np.hypot(*gaps.T) + 0.2 * np.hypot(*(cells - wanted).T))
-            targets = np.argwhere(subject)
             for cell in cells[order[:_N_TRIED]]:
                 target = targets[np.hypot(*(targets - cell).T).argmin()]
                 path = np.transpose(self._trace(np.array([cell, target])))
@@ -129,7 +129,8 @@ class Canvas:
                 if not (self._lines | self._texts)[tuple(outer.T)].any():  # no line lies between
                     self._write(form, cell)
                     return
-        self.write_with_leader(point, forms[-1])
+        nearest = targets[np.hypot(*(targets - wanted).T).argmin()]
+        self.write_with_leader(self._origin + (nearest + 0.5) * self._steps, forms[-1])
 
     def write_with_leader(self, point: Any, form: Form) -> None:
         """Write a label at the nearest free place, with a line to a point."""

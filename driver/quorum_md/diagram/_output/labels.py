@@ -16,6 +16,7 @@ from .regions import Region, list_points
 from .view import View, convert_fractions, name_components
 
 _MOST_LEADERS = 2  # two-phase fields that are named from outside; more get letters and a key
+_LINE = 0.005  # in x: an ordered phase that stays so near its stoichiometry looks like a line
 _SPECK = 0.005  # of both axes: a smaller two-phase field cannot be seen
 
 
@@ -38,16 +39,22 @@ def write_labels(canvas: Canvas, diagram: Equilibria, view: View, regions: list[
         fractions = convert_fractions(domain, fractions / 100, to_mass=False)
     is_known = ~diagram.binary.mark_unknown(kelvins, fractions).T
     for point in diagram.transitions_in_range:
-        _write_numbers(canvas, diagram, view, point)
+        _write_temperature(canvas, diagram, view, point)
+    for point in (x for x in diagram.transitions_in_range if len(x.phases) == 3):
+        _write_fractions(canvas, diagram, view, point)
     small = []
     for region in sorted(regions, key=lambda x: len(x.phases)):
         phases = [diagram.free_energies[k] for k in region.phases]
         name = " + ".join(number_twins([typeset(phase.name) for phase in phases]))
-        if len(phases) == 1 and not phases[0].is_solution:
+        is_compound = not phases[0].is_solution or phases[0].stoichiometry is not None
+        if len(phases) == 1 and is_compound and np.ptp(region.ends) < 2 * _LINE:
             ends = view.convert(domain, region.trace_side(0)[[0, -1]])
             if phases[0].name not in name_components(domain):  # which the axis names
                 forms = Form(name, "medium", is_upright=True), Form(name, is_upright=True)
-                canvas.write_beside(canvas.mark_line(ends), ends.mean(axis=0), *forms, Form(name))
+                middle = ends.mean(axis=0)
+                canvas.write_beside(
+                    canvas.mark_line((ends + middle) / 2), middle, *forms, Form(name)
+                )
             continue
         mask = _mark_region(region, fractions, kelvins)
         sizes = ("medium", "small")[len(phases) - 1 :]
@@ -98,25 +105,41 @@ def _mark_region(region: Region, fractions: Array, kelvins: Array) -> Any:
     return mask
 
 
-def _write_numbers(canvas: Canvas, diagram: Equilibria, view: View, point: Transition) -> None:
-    """Write the temperature of an invariant point, and x of its solutions."""
+def _list_moving(diagram: Equilibria, point: Transition) -> list[int]:
+    """Return the places of those phases of a point whose name does not tell their x."""
+    pairs = enumerate(zip(map(diagram.phase, point.phases), point.fractions, strict=True))
+    return [k for k, (y, x) in pairs if y.is_solution and abs(x - (y.stoichiometry or -1)) > _LINE]
+
+
+def _measure_lifts(canvas: Canvas, point: Transition) -> Array:
+    """Return the steps (2, 2) from a point to the edge of its band, and to a label beyond that."""
+    edge = min(point.sampling_error, canvas.convert_points(1, 9))
+    return np.array([[0, edge], [0, edge + canvas.convert_points(1, 4)]])
+
+
+def _write_temperature(canvas: Canvas, diagram: Equilibria, view: View, point: Transition) -> None:
+    """Write T of an invariant point; of a congruent or a critical one also its x."""
     places = view.convert(diagram.domain, list_points(point))
-    lift = np.array([0, min(point.sampling_error, canvas.convert_points(1, 9))])  # off its band
-    clearance = np.array([0, canvas.convert_points(1, 4)])
-    moving = [k for k, name in enumerate(point.phases) if diagram.phase(name).is_solution]
-    fractions = [_format_fraction(x, view) for x in places[:, 0]]
     text = f"{places[0, 1]:.0f} {view.temperature_unit}".replace("-", "−")
-    if len(moving) == len(places) < 3 and point.kind != "transition":
-        text += f", {fractions[0]}"
+    if len(_list_moving(diagram, point)) == len(places) < 3 and point.kind != "transition":
+        fraction = _format_fraction(places[0, 0], view)
+        text += f", {fraction} %" if view.weight_percent else f", x = {fraction}"
     wider = int(np.diff(places[:, 0]).argmax()) if len(places) == 3 else 0
-    middle = places[wider : wider + 2].mean(axis=0)
-    subject = canvas.mark_line(places) | canvas.mark_line(places + lift)
-    canvas.write_beside(subject, middle + lift + clearance, Form(text, "x-small"))
-    for k in moving if len(places) == 3 else ():
+    to_edge, to_label = _measure_lifts(canvas, point)
+    subject = canvas.mark_line(places) | canvas.mark_line(places + to_edge)
+    wanted = places[wider : wider + 2].mean(axis=0) + to_label
+    canvas.write_beside(subject, wanted, Form(text, "x-small"))
+
+
+def _write_fractions(canvas: Canvas, diagram: Equilibria, view: View, point: Transition) -> None:
+    """Write x of the solutions below an invariant line."""
+    places = view.convert(diagram.domain, list_points(point))
+    to_edge, to_label = _measure_lifts(canvas, point)
+    for k in _list_moving(diagram, point):
         inward = [canvas.convert_points(0, 6 * (1 - k)), 0]
-        subject = canvas.mark_line([places[k], places[k] - lift])
-        form = Form(fractions[k], "x-small")
-        canvas.write_beside(subject, places[k] - lift - clearance + inward, form)
+        subject = canvas.mark_line([places[k], places[k] - to_edge])
+        form = Form(_format_fraction(places[k, 0], view), "x-small")
+        canvas.write_beside(subject, places[k] - to_label + inward, form)
 
 
 def _format_fraction(value: float, view: View) -> str:
