@@ -1,5 +1,6 @@
 """The figure, the tables and the report of a T–x diagram."""
 
+import html
 import itertools
 import re
 import sys
@@ -192,11 +193,12 @@ def test_enthalpies_are_those_of_the_models():
 
 @pytest.mark.slow
 def test_the_report_has_curves_and_enthalpies_and_each_reason_once(monkeypatch):
-    path = write_system(monkeypatch, Path(), "eutectoid")
+    path = write_system(monkeypatch, Path(), "frozen")
     assert main(["phases", path, "--report", "a.html", "--plot", "a.svg", "--celsius"]) < 2
     page = Path("a.html").read_text()
     assert page.count("<img") == 2 and "°C" in Path("a.svg").read_text()
-    assert "eutectoid: bcc → hcp + Ag" in page and "mixing of liquid at 1700 K" in page
+    assert "eutectic: liquid → Cu + Ag" in page and "mixing of liquid at 1400 K" in page
+    assert page.count(html.escape(make_diagram("frozen").unknown_fields[0].sentence)) == 1
     assert page.count('href="#reason-1"') > 1
     reasons = re.findall(
         r"<li[^>]*>([^<]*)</li>", page.partition("Evidence of convergence</h2>")[0]
