@@ -115,6 +115,13 @@ def measure_antisites(diagram, kelvins, x):
     return values_eV, np.linalg.norm(rows @ phase.fit.root, axis=1)
 
 
+def test_a_range_that_ends_at_the_stoichiometry_is_run_on_both_sides(tmp_path, monkeypatch):
+    use_ordered(monkeypatch, {"B2": COMPOUND})
+    use_in_memory(monkeypatch, {"B2": COMPOUND})
+    diagram_of(tmp_path, B2.replace("0.58", "0.5"), RANGE).save(tmp_path / "saved.json")
+    assert Diagram.load(tmp_path / "saved.json").gibbs("B2", 650, fraction=0.53).verdict == "ok"
+
+
 def test_a_compound_that_loses_its_order_has_no_sound_tie_lines_there(tmp_path, monkeypatch):
     diagram = make_diagram(tmp_path, monkeypatch, replace(COMPOUND, highest_K=650))
     assert [x.fractions[0].verdict for x in diagram.tie_lines(570)] == ["ok", "ok"]

@@ -25,7 +25,7 @@ from ._domain import Domain
 from ._free_energy import FreeEnergy
 from ._reference import ReferenceCorrection
 from ._results import MeltingRange, MetastablePhase, TieLine, Transition, TriplePoint, UnknownField
-from ._surface import TEMPERATURE, make_states
+from ._surface import FRACTION, TEMPERATURE, make_states
 from ._vacancy import VacancyEnergy
 
 
@@ -266,9 +266,11 @@ class Equilibria:
                 advice = "give a plain number, and of a result its mean"
                 raise QuorumError(f"{key}: got {type(value).__name__}, expected numbers; {advice}")
         values = []
+        # an ordered phase is run on both sides of its stoichiometry, also beyond its fractions
+        known = np.r_[self.phase(phase).fractions, self.phase(phase).held_states[:, FRACTION]]
         for key, value, (low, high) in (
             ("pressure_GPa", pressure_GPa, self.domain.pressures_GPa),
-            ("fraction", fraction, self.phase(phase).fractions),
+            ("fraction", fraction, (known.min(), known.max())),
         ):
             value = low if value is None and low == high else value
             if value is None or not low - 1e-9 <= np.min(value) <= np.max(value) <= high + 1e-9:
