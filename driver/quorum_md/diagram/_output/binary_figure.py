@@ -157,8 +157,10 @@ class BinaryFigure:
             (of_model, of_sampling), BANDS.items(), strict=True
         ):
             # as parts of one path, bands are no darker where they overlap
-            parts = [Outline(self._convert([*x, x[0]]), closed=True) for x in polygons if len(x)]
-            outline = Outline.make_compound_path(*parts)
+            triangles = [_cut_into_triangles(self._convert(x)) for x in polygons if len(x)]
+            outline = Outline.make_compound_path_from_polys(
+                np.vstack([np.empty((0, 3, 2)), *triangles])
+            )
             self._ax.add_artist(PathPatch(outline, color=color, alpha=alpha, lw=0, gid=error))
 
     def _draw_overlays(self) -> None:
@@ -208,8 +210,20 @@ def _list_lines(hulls: Hulls, regions: list[Region]) -> Iterator[Array]:
             yield region.trace_side(0)
 
 
+def _cut_into_triangles(polygon: Array) -> Array:
+    """Return a band, which runs along one side and back along the other, as triangles (n, 3, 2).
+
+    All are anticlockwise, so that a wide band leaves no holes where it folds over itself.
+    """
+    first, second = polygon[: len(polygon) // 2], polygon[::-1][: len(polygon) // 2]
+    corners = (first[:-1], first[1:], second[1:]), (first[:-1], second[1:], second[:-1])
+    triangles = np.vstack([np.stack(x, axis=1) for x in corners])
+    is_clockwise = np.linalg.det(triangles[:, 1:] - triangles[:, :1]) < 0
+    return np.where(is_clockwise[:, None, None], triangles[:, ::-1], triangles)
+
+
 def _list_bands(diagram: Equilibria, regions: list[Region]) -> tuple[list[Array], list[Array]]:
-    """Return the anticlockwise polygons of the model error, and those of the sampling error."""
+    """Return the polygons of the model error, and those of the sampling error."""
     assert diagram.binary
     hulls = diagram.binary.hulls
     pairs = [outline_bands(hulls, boundary) for boundary in list_boundaries(hulls, regions)]
