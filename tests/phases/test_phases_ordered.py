@@ -21,6 +21,7 @@ from test_phases_swaps import LAYERS, SECOND_EV, ising, slope_scores
 
 from quorum_md import Diagram, QuorumError
 from quorum_md._reasons import kind_of
+from quorum_md.diagram._boundaries.continuation import continue_phase
 from quorum_md.diagram._surface import make_states
 from quorum_md.phases import analyse, run
 from quorum_md.phases._fit.solutes import _along_axis, _estimate_energy_eV
@@ -120,6 +121,8 @@ def test_a_range_that_ends_at_the_stoichiometry_is_run_on_both_sides(tmp_path, m
     use_in_memory(monkeypatch, {"B2": COMPOUND})
     diagram_of(tmp_path, B2.replace("0.58", "0.5"), RANGE).save(tmp_path / "saved.json")
     assert Diagram.load(tmp_path / "saved.json").gibbs("B2", 650, fraction=0.53).verdict == "ok"
+    (phase,) = analyse(tmp_path / "phases.toml")._landscape.free_energies
+    assert continue_phase(phase, (0.0, 0.7)).fractions == (0.25, 0.7)
 
 
 def test_a_compound_that_loses_its_order_has_no_sound_tie_lines_there(tmp_path, monkeypatch):

@@ -106,6 +106,11 @@ def continue_phase(phase: FreeEnergy, span: tuple[float, float]) -> ContinuedFre
     for kind in (x for x in ("shifts", "third") if given[x] is not None):
         given[kind] = _continue_surface(given[kind], phase)
     given["fractions"] = span if phase.is_solution else phase.fractions
+    if (x := phase.stoichiometry) is not None:
+        # far from its stoichiometry, or beyond a column that has failed, it has no order left
+        has_failed = np.isnan(phase.sampled.limits_K[[0, -1], 0])
+        ends = np.where(has_failed, phase.fractions, np.clip([x / 2, (1 + x) / 2], *span))
+        given["fractions"] = tuple(ends.tolist())
     return ContinuedFreeEnergy(**given, original=phase)
 
 
