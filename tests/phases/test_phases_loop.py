@@ -237,7 +237,7 @@ def test_the_range_of_an_ordered_phase(prepare, monkeypatch):
         exact = ordered.find_end(line["temperature_K"]) - 0.5
         scores.append((abs(end["mean"] - 0.5) - exact) / end["sampling_error"])
     assert code == 0 and len(scores) >= 18 and rms(scores) < 2
-    counts = {x.symbols.count("Ag") / len(x) for x in dft.fits[0] if x.info["config_type"] == "B2"}
+    counts = {x.symbols.count("Ag") / len(x) for x in dft.fits[0] if "B2" in x.info["config_type"]}
     assert min(counts) < 0.45 and max(counts) > 0.55
 
 
