@@ -17,14 +17,15 @@ from ..errors import QuorumError
 from ._boundaries.binary import Binary
 from ._boundaries.compositions import add_compositions
 from ._boundaries.corrected import CorrectedBoundaries
+from ._boundaries.lines import judge_point, judge_tie_line
 from ._boundaries.transitions import find_transitions, find_triple_points
 from ._combination import LinearCombination
 from ._correction import Correction
 from ._domain import Domain
 from ._free_energy import FreeEnergy
 from ._reference import ReferenceCorrection
-from ._results import MeltingRange, TieLine, Transition, TriplePoint
-from ._surface import TEMPERATURE, make_states
+from ._results import MeltingRange, MetastablePhase, TieLine, Transition, TriplePoint, UnknownField
+from ._surface import FRACTION, TEMPERATURE, make_states
 from ._vacancy import VacancyEnergy
 
 
@@ -143,6 +144,7 @@ class Equilibria:
             points = self._corrected.pair_transitions(points, self.of_model.transitions)
         if self._is_rough or not self.binary:
             return points
+        points = [judge_point(point, self.free_energies) for point in points]
         # a point beyond the range has the fractions of the model, which have no errors here
         in_range = [point._balance for point in self.transitions_in_range]
         return [add_compositions(x) if x._balance in in_range else x for x in points]
@@ -158,6 +160,27 @@ class Equilibria:
         """See `Diagram.melting_ranges`."""
         return [*self._data.melting_ranges]
 
+    @cached_property
+    def metastable_phases(self) -> list[MetastablePhase]:
+        """See `Diagram.metastable_phases`."""
+        return self.binary.find_metastable_phases() if self.binary else []
+
+    @cached_property
+    def unknown_fields(self) -> list[UnknownField]:
+        """See `Diagram.unknown_fields`."""
+        return self.binary.extrapolation.find_unknown_fields() if self.binary else []
+
+    @property
+    def range_notes(self) -> list[str]:
+        """Sentences on the ends of the temperatures at which a T–x diagram cuts off the melting."""
+        cut = self.binary.find_cut_ends() if self.binary else {}
+        return [
+            f"{name} is still stable at {self.domain.temperatures_K[end]:g} K, so that invariant "
+            f"points may lie {('below', 'above')[end]} the range; a wider temperatures_K in the "
+            "same folder keeps what has run"
+            for end, name in cut.items()
+        ]
+
     def tie_lines(self, temperature_K: float) -> list[TieLine]:
         """Return the pairs of phases of a T–x diagram that are in equilibrium at a temperature."""
         low_K, high_K = self.domain.temperatures_K
@@ -168,6 +191,8 @@ class Equilibria:
             lines = self.binary.find_tie_lines(kelvin) if self.binary else []
             if self.reference:
                 lines = [*map(self._corrected.judge_tie_line, lines)]
+            if not self._is_rough:
+                lines = [judge_tie_line(line, self.free_energies) for line in lines]
             self._tie_lines[kelvin] = lines
         return [*self._tie_lines[kelvin]]
 
@@ -241,9 +266,11 @@ class Equilibria:
                 advice = "give a plain number, and of a result its mean"
                 raise QuorumError(f"{key}: got {type(value).__name__}, expected numbers; {advice}")
         values = []
+        # an ordered phase is run on both sides of its stoichiometry, also beyond its fractions
+        known = np.r_[self.phase(phase).fractions, self.phase(phase).held_states[:, FRACTION]]
         for key, value, (low, high) in (
             ("pressure_GPa", pressure_GPa, self.domain.pressures_GPa),
-            ("fraction", fraction, self.phase(phase).fractions),
+            ("fraction", fraction, (known.min(), known.max())),
         ):
             value = low if value is None and low == high else value
             if value is None or not low - 1e-9 <= np.min(value) <= np.max(value) <= high + 1e-9:

@@ -60,7 +60,7 @@ class Boundary:
         response = point._balance if isinstance(point, Transition) else point._responses[0]
         weights: dict[Place, float] = defaultdict(float)
         for phase, stencil in response.parts:
-            n_atoms = len(cells.starts[phase.name].atoms)
+            n_atoms = cells.count_mixing_sites(phase.name)
             for x, weight in zip(stencil.states[0, :, FRACTION], stencil.weights[0], strict=True):
                 count = round(x * n_atoms, 9) if phase.is_solution else 0
                 for n in {math.floor(count), math.ceil(count)}:
@@ -74,8 +74,8 @@ def list_boundaries(cells: SmallCells) -> list[Boundary]:
     diagram = cells.diagram
     triples = [Boundary(x, [cells.state_near(*_get_node(x))]) for x in diagram.triple_points]
     stable = [x for x in diagram.transitions if x.is_stable and x.kind != "critical"]
-    if not diagram.domain.is_plane:
-        return [make_boundary(transition, cells) for transition in stable]
+    if not diagram.domain.is_plane:  # a small cell would not last where a large one has not
+        return [make_boundary(x, cells) for x in stable if not x.is_extrapolated]
     lines = defaultdict(list)
     for point in stable:
         lines[point.phases, point.unit].append(point)

@@ -60,7 +60,13 @@ from .fits import (
     predict_lasting_force_error,
 )
 from .fitter import Fitter, read_cutoff_A
-from .free_energies import FreeEnergies, NoDiagram, goals_of, stable_transitions
+from .free_energies import (
+    FreeEnergies,
+    NoDiagram,
+    goals_of,
+    read_widened_fractions,
+    stable_transitions,
+)
 from .input import system_for, with_phases
 from .moments import read_file_moments
 from .runs import ShortRuns, n_runs_of
@@ -74,7 +80,15 @@ from .state import (
     find_changed_dft,
     ignores_file_moments,
 )
-from .statics import PERFECT, USUAL_ATOMS, Static, check_shapes, static_crystals, submit_volumes
+from .statics import (
+    PERFECT,
+    USUAL_ATOMS,
+    Static,
+    check_shapes,
+    list_static_fractions,
+    static_crystals,
+    submit_volumes,
+)
 from .verified import VerifiedDiagram
 from .words import lines_of, sentence_on, value_lines
 
@@ -167,7 +181,9 @@ class DiagramLoop(Loop):
         n_finer = 0
         for phase in system.phases:
             n_cells = _CELLS_OF_SOLUTION if phase.is_solution else 2 * n_pressures - 1
-            n_static += 0 if phase.is_melt else _OF_STATIC * len({*phase.fractions}) * n_pressures
+            n_static += (
+                0 if phase.is_melt else _OF_STATIC * len(list_static_fractions(phase)) * n_pressures
+            )
             n_small += n_first_of(phase) + n_cells * (
                 self.settings.dft.single_points + plan.n_spare
             )
@@ -256,7 +272,10 @@ class DiagramLoop(Loop):
             x for x in frames if not x.info.get("config_type", "").endswith((MIXED, COLLIDING))
         ]
         limits = potential.n_members, largest_spread_eV(potential, usual), stiffness_eV_A2(frames)
-        return ShortRuns(self.cells(), model, *limits, self.settings.run.ranks, self._in_time)
+        cells = self.cells()
+        for earlier in range(1, number + 1):
+            cells.widened |= read_widened_fractions(model_of(self.file.folder, earlier).parent)
+        return ShortRuns(cells, model, *limits, self.settings.run.ranks, self._in_time)
 
     def _wanted(self, number: int) -> list[Atoms]:
         """The new structures of a round. After a verification costly DFT has given enough,
@@ -370,7 +389,7 @@ class DiagramLoop(Loop):
         guesses_K = runs.melting_guesses_K(before_K, self._rng(number, 1))
         highest_K: dict[float, float] = {}  # of the crystals of each composition
         for static, kelvin in zip(self.statics, guesses_K, strict=True):
-            if not static.phase.is_solution or static.fraction in (0, 1):
+            if not static.phase.has_swaps_at(static.fraction):
                 highest_K[static.fraction] = max(kelvin, highest_K.get(static.fraction, 0.0))
         ends_K = min(highest_K.values()), max(highest_K.values())
         if self.system.axis:

@@ -33,6 +33,7 @@ from .._plan import Aim, aims_of, further_jobs
 from .._runs.anchor_run import AGAINST_STICKING
 from .._spread import useful_ranks
 from .._system import System
+from .._widening import find_fatal_changes
 from .additions import (
     added_notes,
     added_shortfalls,
@@ -75,7 +76,7 @@ def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str
         )
     n_members = next(iter(facts.values()))["n_members"]
     committee = f"{n_members} members" if n_members > 1 else "no committee, so no model error"
-    axis = f"; x is the fraction of {system.axis[1]}" if system.axis else ""
+    axis = f"; x is the fraction of {system.components[1]}" if system.axis else ""
     molecules = "; volumes are per molecule, and first guesses" if system.size > 1 else ""
     return [
         *aligned(rows),
@@ -128,7 +129,7 @@ def status(diagram: Landscape) -> list[str]:
 def _left(diagram: Landscape) -> str:
     if not diagram.has_first_pass:
         return "Some states or thermodynamic integrations have not run"
-    if change := other_range(diagram):
+    if not (diagram.binary and has_spent(diagram)) and (change := other_range(diagram)):
         return f"The range is not found yet: {change[1]}"
     aims = aims_of(diagram)
     if left := left_to_add(diagram, aims):
@@ -164,10 +165,21 @@ def missing_phases(diagram: Landscape, other_ways: Mapping[str, str] | None = No
     """
     sentences: list[str] = []
     for survey in (x for x in diagram.surveys if x.phase.name not in diagram.phases):
+        if _is_dispensable(survey):
+            continue
         why, name = why_none(survey), survey.phase.name
         advice = ", or ".join(filter(None, [why.advice, (other_ways or {}).get(name)]))
         sentences.append(why.but(advice=advice).about(name))
     return [*sentences, *_unseen(diagram)]
+
+
+def _is_dispensable(survey: Survey) -> bool:
+    """Return whether an optional crystal has transformed or melted at all its reference states."""
+    phase = survey.phase
+    columns = [x for (_, at), x in survey.columns.items() if not phase.has_swaps_at(at)]
+    kinds = {change.kind for column in columns for change in column.changes.values()}
+    is_unstable = bool(kinds) and kinds <= {Kind.TRANSFORMS, Kind.MELTS}
+    return phase.table.optional and is_unstable and not any(column.held for column in columns)
 
 
 def _advice_on_allowances(aim: Aim, system: System) -> str:
@@ -190,7 +202,14 @@ def _advice_on_allowances(aim: Aim, system: System) -> str:
 
 
 def _unseen(diagram: Landscape) -> list[str]:
-    """Sentences on transitions of a single range that lie where a phase has not held."""
+    """Sentences on transitions that lie where a phase has not held."""
+    if names := [*dict.fromkeys(x.origin.name for x in diagram.transitions if x.is_extrapolated)]:
+        ends = [
+            f"at {state.words(x.phase, diagram.system)}, {x.phase.name} ends as {change}"
+            for x, state, change in find_fatal_changes(diagram)
+        ]
+        cause = f" ({'; '.join(ends)})" if ends else ""
+        return [f"{' and '.join(names)}: found only by extrapolation{cause}; see the unknown field"]
     return [
         f"{first.name} and {lost.name} "
         + (
@@ -212,7 +231,9 @@ def why_none(survey: Survey) -> Reason:
     if survey.states:
         change = survey.change_of_anchors
         if phase.is_solution and not phase.is_melt and not survey.store.all_blocks("anchor"):
-            change = Reason(Kind.NOT_RUN, "it is unstable as a pure element", level="invalid")
+            where = "at its stoichiometry" if phase.is_ordered else "as a pure element"
+            where = "at both ends of the section" if phase.shared else where
+            change = Reason(Kind.NOT_RUN, f"it is unstable {where}", level="invalid")
         advice = "raise the range" if phase.is_melt else "let the range begin lower"
         if survey.system.finds_range:
             low_K, high_K = survey.system.temperatures_K
@@ -259,6 +280,11 @@ def notes_on(diagram: Landscape) -> list[str]:
         for x in diagram.fits
         if (states := x.survey.left_out)
     ]
+    notes += [
+        f"{x.phase.name} is left out, as it is unstable in the whole range"
+        for x in diagram.surveys
+        if _is_dispensable(x)
+    ]
     seen = {name for x in stable for name in x.phases}
     for name, rival in {x.name: x for x in find_rivals(diagram.competing, stable)}.items():
         if name not in seen:
@@ -292,7 +318,7 @@ def notes_on(diagram: Landscape) -> list[str]:
     if system.size > 1 and diagram.phases:
         notes.append("energies, entropies and volumes are per molecule")
     if system.axis:
-        notes.append(f"x is the fraction of {system.axis[1]}")
+        notes.append(f"x is the fraction of {system.components[1]}")
     return [*notes, *chosen_notes(system), *alloy_notes(diagram), *added_notes(diagram)]
 
 
