@@ -15,6 +15,7 @@ import re
 import shutil
 import stat
 import tempfile
+import unicodedata
 import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -181,3 +182,9 @@ def plain_file(path: PathLike, recode: bool = False) -> Iterator[str]:
                     copy.writelines(line.encode("ascii", PLAIN) for line in text)
             copy.flush()
             yield copy.name
+
+
+def _spell_in_ascii(name: str) -> str:
+    """Return a name without Greek letters and primes: gamma_prime for γ′."""
+    spelled = re.sub("[α-ωΑ-ΡΣ-Ω]", lambda x: unicodedata.name(x[0]).split()[-1].lower(), name)
+    return spelled.replace("′", "_prime")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import unicodedata
 from dataclasses import dataclass, field
 from typing import Annotated
 
@@ -15,6 +14,7 @@ from .._material.potential import PotentialTable
 from ..checks import at_least, duration_s, expect, one_of
 from ..elements import _counts_of, formula
 from ..errors import QuorumError
+from ..text import _spell_in_ascii
 from ..toml_input import InputFile, _has_teacher, read_file
 from ..values import FilePath, either
 from ._alloy.formula import is_plain, sites_in
@@ -24,12 +24,6 @@ ICES = {"ice-ih": "Ih", "ice-ic": "Ic"}
 ORDERS = ("random", "equilibrium")
 _ATOMS = 200
 NUCLEI = ("classical", "first-order", "path-integrals")
-
-
-def spell_in_ascii(name: str) -> str:
-    """Return the name of a phase for its folders: gamma_prime for γ′."""
-    spelled = re.sub("[α-ωΑ-ΡΣ-Ω]", lambda x: unicodedata.name(x[0]).split()[-1].lower(), name)
-    return spelled.replace("′", "_prime")
 
 
 @dataclass(frozen=True)
@@ -286,11 +280,11 @@ class PhasesInput:
         if not self.phases:
             raise QuorumError('[phases]: is empty; add a line such as melt = { melt = "Cu" }')
         for name in self.phases:
-            good = bool(re.fullmatch(PHASE_NAME, spell_in_ascii(name), re.ASCII))
+            good = bool(re.fullmatch(PHASE_NAME, _spell_in_ascii(name), re.ASCII))
             expect(
                 good, "[phases]", name, "a name of ASCII letters, Greek ones, digits, ′, - and _"
             )
-        good = len({spell_in_ascii(name).lower() for name in self.phases}) == len(self.phases)
+        good = len({_spell_in_ascii(name).lower() for name in self.phases}) == len(self.phases)
         expect(
             good, "[phases]", [*self.phases], "names that differ in more than capitals and script"
         )

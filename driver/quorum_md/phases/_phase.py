@@ -16,9 +16,10 @@ from ..arrays import Integers
 from ..diagram._free_energy import ElementFractions
 from ..files import _fingerprint
 from ..structures import _ice
+from ..text import _spell_in_ascii
 from ._alloy.sites import Alloy, Transmutation, transmutations
 from ._alloy.solution import Shared
-from ._input import ICES, PhaseTable, spell_in_ascii
+from ._input import ICES, PhaseTable
 from ._molecular.molecules import Molecule
 
 _SLOWNESS = {False: {"state": 2, "anchor": 2}, True: {"state": 10, "anchor": 4}}  # by `is_melt`
@@ -47,7 +48,7 @@ class Phase:
     @property
     def stem(self) -> str:
         """Its name as the names of folders have it."""
-        return spell_in_ascii(self.name)
+        return _spell_in_ascii(self.name)
 
     @property
     def is_melt(self) -> bool:

@@ -229,9 +229,8 @@ def _list_bands(diagram: Equilibria, regions: list[Region]) -> tuple[list[Array]
     pairs = [outline_bands(hulls, boundary) for boundary in list_boundaries(hulls, regions)]
     for point in (x for x in diagram.transitions_in_range if x.kind != "transition"):
         across = np.repeat([point.fractions[0], point.fractions[-1]], 2)
-        if (
-            len(point.phases) < 3 and not point.is_extrapolated
-        ):  # it closes the gap between the bands on its two sides
+        if len(point.phases) < 3 and not point.is_extrapolated:
+            # it closes the gap between the bands on its two sides
             across = across + _TIP * np.array([-1, -1, 1, 1])
         errors_K = np.nan_to_num([point.model_error, point.sampling_error])
         ups = (point.mean + error_K * np.array([1, -1, -1, 1]) for error_K in errors_K)

@@ -10,10 +10,11 @@ from collections.abc import Iterator, Sequence
 from ...arrays import Array
 from ...elements import mass_Da
 from ...errors import QuorumError
+from ...text import _spell_in_ascii
 from .._equilibria import Equilibria
 from .._free_energy import FreeEnergy
 from .._surface import TEMPERATURE
-from .names import format_fractions, name_reaction, spell_in_ascii
+from .names import format_fractions, name_reaction
 from .sublattices import TERMS, Series, fit_series, list_sublattices
 
 _WIDTH = 78  # of a line, for Thermo-Calc
@@ -69,7 +70,7 @@ def format_tdb(diagram: Equilibria) -> str:
 
 def _comment(text: str) -> list[str]:
     """Return lines of a comment in ASCII."""
-    text = unicodedata.normalize("NFKC", spell_in_ascii(text).translate(_ASCII))
+    text = unicodedata.normalize("NFKC", _spell_in_ascii(text).translate(_ASCII))
     text = text.encode("ascii", "replace").decode()
     return textwrap.wrap(text, _WIDTH, initial_indent="$ ", subsequent_indent="$ ")
 
@@ -78,7 +79,7 @@ def make_tdb_names(names: Sequence[str]) -> list[str]:
     """Return names of phases in the letters that TDB allows, all different."""
     allowed: list[str] = []
     for name in names:
-        name = spell_in_ascii(name).upper().replace("-", "_")
+        name = _spell_in_ascii(name).upper().replace("-", "_")
         name = name if name[0].isalpha() else f"PHASE_{name}"
         while name in allowed:
             name += "_"

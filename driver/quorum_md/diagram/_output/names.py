@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import unicodedata
 from collections.abc import Sequence
 
 from ...figures import plain
@@ -28,12 +27,6 @@ def typeset(name: str) -> str:
             part = re.sub(pattern, lambda x: x[1] + x[2].translate(_LOWERED), part)
         parts.append(part)
     return "-".join(parts)
-
-
-def spell_in_ascii(name: str) -> str:
-    """Return a name without Greek letters and primes: gamma_prime for γ′."""
-    spelled = re.sub("[α-ωΑ-ΡΣ-Ω]", lambda x: unicodedata.name(x[0]).split()[-1].lower(), name)
-    return spelled.replace("′", "_prime")
 
 
 def format_label(text: str) -> str:

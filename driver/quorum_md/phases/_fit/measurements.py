@@ -151,11 +151,10 @@ def measure_slope(phase: Phase, planned: State, blocks: Sequence[Block]) -> Mean
     if "occupancies" in blocks[0]:
         shares = [1 - phase.stoichiometry, phase.stoichiometry]
         sublattices = np.array([shares, rows_of(blocks, "occupancies").mean(axis=0)])
-    fractions, mu_eV = rows_of(blocks, "fraction"), float(blocks[0]["mu_eV"])
-    mean, share = (
-        _of_swaps(planned, fractions, mu_eV, phase.n_mixing, sublattices),
-        phase.mixing_share,
-    )
+    fractions = rows_of(blocks, "fraction")
+    mu_eV = float(blocks[0]["mu_eV"])
+    mean = _of_swaps(planned, fractions, mu_eV, phase.n_mixing, sublattices)
+    share = phase.mixing_share
     return mean._replace(value_eV=share * mean.value_eV, variance_eV2=share**2 * mean.variance_eV2)
 
 

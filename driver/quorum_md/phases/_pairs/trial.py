@@ -78,7 +78,7 @@ def run_trial(bench: Bench, state: State, number: int, _: int, start: Block) -> 
     try:
         load_kernel()
     except QuorumError as error:
-        warn(f"the free energies take several times longer without the {error}")
+        warn(f"the free energies take several times longer without pair potentials: {error}")
         return block
     with open_evaluator(bench, PAIR_TRIAL, state, number, Frame.last_of(start)) as box:
         trial = _Trial(box, start, bench.generator(PAIR_TRIAL, state, number))
