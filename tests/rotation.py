@@ -35,6 +35,7 @@ LONGEST_FILES = """
     test_verify.py test_swaps.py test_kernel.py test_fix_swap.py test_runs.py test_weights.py
     test_potential_table.py test_released_types.py
     test_logged_members.py test_corrections.py test_phase_diagram.py
+    test_phases_extrapolation.py test_phases_ordered.py test_phases_pseudo_binary.py
 """.split()
 
 

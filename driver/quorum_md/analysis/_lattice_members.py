@@ -56,7 +56,7 @@ class _Sample(NamedTuple):
     gaps: Array  # (n, K) energies of the members minus that of their mean, in kT
 
     def select(self, rows: Integers) -> _Sample:
-        return _Sample(*(x[rows] for x in self))
+        return _Sample._make(x[rows] for x in self)
 
 
 class _Prediction(NamedTuple):
@@ -152,7 +152,9 @@ class LatticeMembers:
         rng = np.random.default_rng(0)
         halves = np.array_split(np.argsort(times, kind="stable"), 2)
         early, late = (_predict_half(lattice, sample.select(rows), rng) for rows in halves)
-        mean = _Prediction(*((a + b) / 2 for a, b in zip(early, late, strict=True)))
+        mean = _Prediction._make(
+            np.mean(np.array(x), axis=0) for x in zip(early, late, strict=True)
+        )
         noise = _centre(early.shifts - late.shifts).std(axis=0) / 2
         _check_fit(mean, noise)
         return mean, noise
@@ -230,7 +232,7 @@ def _regress(counts: Array, values: Array, weights: Array) -> tuple[Array, float
     values = roots * (values - weights @ values)
     slopes, _, rank, _ = np.linalg.lstsq(roots * counts, values, rcond=1e-4)
     unexplained = np.sum((values - roots * counts @ slopes) ** 2) / max(np.sum(values**2), 1e-300)
-    return slopes, float(1 - unexplained / (1 - rank * np.sum(weights**2)))
+    return np.asarray(slopes, float), float(1 - unexplained / (1 - rank * np.sum(weights**2)))
 
 
 def _check_fit(found: _Prediction, noise: Array) -> None:

@@ -7,6 +7,7 @@ shell and unlike pair of elements; at a fixed composition, like pairs need none.
 from __future__ import annotations
 
 import ctypes
+from typing import Any
 
 import numpy as np
 from scipy.sparse import csr_matrix
@@ -62,7 +63,7 @@ class Lattice:
         """The number P of pair energies."""
         return self.n_shells * len(self._unlike[0])
 
-    def _count_neighbours(self, arrangements: Integers) -> tuple[Array, Array]:
+    def _count_neighbours(self, arrangements: Integers) -> tuple[Any, Any]:
         """Return the occupations (n, N, S), and the neighbours (n, shells, N, S) by element."""
         occupied = np.eye(self._n_elements, dtype=np.float32)[arrangements.T]
         columns = occupied.reshape(self.n_sites, -1)
