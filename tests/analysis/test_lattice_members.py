@@ -167,6 +167,25 @@ def test_the_command_says_that_it_used_a_lattice_model(tmp_path, capsys):
     write_run(path := tmp_path / "run.extxyz", n_frames=500)
     words = ["reweight", str(path), "--temperature", "800", "--trajectory", str(path)]
     outputs = ["--plot", str(tmp_path / "order.png"), "--report", str(tmp_path / "order.html")]
-    assert main([*words, "--observable", ORDER, *outputs]) == 0
-    assert "members by a lattice model" in capsys.readouterr().out
+    assert main([*words, "--observable", ORDER, "--explain", *outputs]) == 0
+    printed = " ".join(capsys.readouterr().out.split())
+    assert "members by a lattice model" in printed and "by a cumulant expansion" not in printed
     assert "fitted lattice model" in (tmp_path / "order.html").read_text()
+
+
+@pytest.mark.parametrize("lattice, other", [("fcc", "bcc"), ("bcc", "fcc")])
+def test_the_shells_of_another_lattice_are_invalid(tmp_path, lattice, other):
+    crystal = bulk("Cu", lattice, a={"fcc": 3.8, "bcc": 3.0}[lattice], cubic=True).repeat(3)
+    rng = np.random.default_rng(0)
+    frames = [crystal.copy() for _ in range(60)]
+    for step, atoms in enumerate(frames):
+        atoms.symbols = rng.permutation(np.resize(["Cu", "Au"], len(atoms)))
+        atoms.positions += rng.normal(0, 0.1, atoms.positions.shape)
+        atoms.info = {"step": step, "energy": rng.normal()}
+    write(path := tmp_path / "run.extxyz", frames)
+    right, wrong = (
+        quorum_md.average(load(path), f"short_range_order:{name}", trajectories=path)
+        for name in (lattice, other)
+    )
+    assert "wrong_symmetry" not in right.reason_kinds
+    assert (wrong.verdict, wrong.reason_kinds) == ("invalid", ["wrong_symmetry"])

@@ -186,7 +186,8 @@ def test_enthalpies_are_those_of_the_models():
         ("fcc", "formation", 0.75): 0.25 * 0.06 + 0.1 * 0.1875,
     }
     for (name, kind, x), value_eV in exact_eV.items():
-        result = found[name].compute(diagram, x)
+        result = found[name].compute(diagram, x, is_judged=True)
+        assert result.verdict != "invalid"  # that of the melt is at the end of the range
         assert found[name].kind == kind
         assert abs(result.mean - KJ_MOL * value_eV) < 3 * result.sampling_error < 1
 

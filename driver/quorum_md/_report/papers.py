@@ -76,6 +76,11 @@ CUMULANTS = Paper(
     "integration",
     "Proc. R. Soc. A", 468, "2", 2012, "10.1098/rspa.2011.0413",
 )
+PSEUDO_LIKELIHOOD = Paper(
+    "Besag1975", "Besag, J.",
+    "Statistical analysis of non-lattice data",
+    "The Statistician", 24, "179", 1975, "10.2307/2987782",
+)
 CALIBRATION = Paper(
     "Musil2019", "Musil, F. and Willatt, M. J. and Langovoy, M. A. and Ceriotti, M.",
     "Fast and accurate uncertainty estimation in chemical machine learning",

@@ -159,10 +159,8 @@ def _reweighting(sections: Sequence[Section]) -> Iterator[Sentence]:
     else:
         yield Sentence("There was no committee, and so there is no model error")
         return
-    methods = {
-        _method(x): papers.REWEIGHTING if x.method == "direct" else papers.CUMULANTS
-        for x in results
-    }
+    sources = {"direct": papers.REWEIGHTING, "lattice": papers.PSEUDO_LIKELIHOOD}
+    methods = {_method(x): sources.get(x.method, papers.CUMULANTS) for x in results}
     yield Sentence(
         f"{start} obtained by {' or '.join(methods)}", [*dict.fromkeys(methods.values())]
     )

@@ -47,6 +47,10 @@ class _RefusedError(Exception):
     """The reason why the lattice model is not used, as a clause."""
 
 
+class _FewFramesError(_RefusedError):
+    """A refusal that more frames would answer."""
+
+
 class _Sample(NamedTuple):
     """Frames of one state."""
 
@@ -112,19 +116,20 @@ class LatticeMembers:
         try:
             mean, noise = self._predict(steps, run, observable)
         except (_RefusedError, QuorumError) as refusal:  # the latter without a compiler
-            note = f"no lattice model replaces the cumulant expansion, as {refusal}"
-            return replace(result, notes=[*notes, note if is_doubted else Detail(note)])
+            note = f"no lattice model checks the cumulant expansion, as {refusal}"
+            matters = is_doubted or isinstance(refusal, _FewFramesError)
+            return replace(result, notes=[*notes, note if matters else Detail(note)])
         higher = _rms(_centre(mean.shifts - mean.first)) ** 2 - _rms(noise) ** 2
         bend = np.sqrt(max(higher, 0.0)) / _rms(mean.first)
         if not is_doubted and bend < SECOND_TO_FIRST_DOUBTFUL:
-            return result
+            note = f"a lattice model confirms the first order, to {100 * bend:.0f} %"
+            return replace(result, notes=[*notes, Detail(note)])
         shifts = mean.shifts.reshape(result.members.shape)
         variances = np.broadcast_to(noise.reshape(shifts.shape[1:]) ** 2, shifts.shape)
         model_error, uncorrected, model_noise = spread(shifts, variances)
-        note = (
-            "the members are from Monte Carlo on a lattice model of these frames, which gives "
-            f"higher orders of {100 * bend:.0f} % of the first"
-        )
+        why = f"its higher orders are {100 * bend:.0f} % of the first"
+        why = "the cumulant expansion is in doubt" if is_doubted else why
+        note = f"the members are from Monte Carlo on a lattice model of these frames, as {why}"
         return replace(
             result,
             method=METHOD,
@@ -148,7 +153,7 @@ class LatticeMembers:
         sample, times = self._collect(steps, arrangements, run, observable)
         n_frames = sample.weights.sum() ** 2 / (sample.weights**2).sum()
         if n_frames < (fewest := 2 * _FRAMES_PER_ENERGY * lattice.n_energies):
-            raise _RefusedError(f"it needs {fewest} frames with positions, not {n_frames:.0f}")
+            raise _FewFramesError(f"it needs {fewest} frames with positions, not {n_frames:.0f}")
         rng = np.random.default_rng(0)
         halves = np.array_split(np.argsort(times, kind="stable"), 2)
         early, late = (_predict_half(lattice, sample.select(rows), rng) for rows in halves)

@@ -80,6 +80,14 @@ def explain(
     else:
         method = f"a cumulant expansion to {'second' if result.order == 2 else 'first'} order"
         method = "direct reweighting" if result.method == "direct" else method
+        limits = (
+            f"Direct reweighting needs {EFFECTIVE_DOUBTFUL:.0f} independent ones, the expansion a "
+            f"second order below {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} % of the first, or within "
+            f"the sampling error: here it is {100 * _second_to_first(result):.0f} %."
+        )
+        if result.method == "lattice":
+            method = "Monte Carlo on a lattice model of the frames"
+            limits = "The lattice model needs neither these nor a small second order."
         driving = f"member {reference}" if reference.isdecimal() else reference
         driving = "the mean of the members" if reference == "mean" else driving
         samples = result.effective_samples
@@ -91,10 +99,7 @@ def explain(
             "model only if the committee is calibrated (quorum calibrate).",
             f"Members differ from what drove the run by up to {_number(result.sigma_h.max())} kT, "
             f"which leaves {_number(samples.min())} to {_number(samples.max())} of {n} frames as "
-            f"effective samples. Direct reweighting needs {EFFECTIVE_DOUBTFUL:.0f} independent "
-            f"ones, the expansion a second order below {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} % of "
-            "the first, or within the sampling error: here it is "
-            f"{100 * _second_to_first(result):.0f} %.",
+            f"effective samples. {limits}",
             f"{relative} A longer run reduces only the sampling error, with the root of its "
             "length. A better model reduces only the model error: add training data where the "
             "members disagree, and calibrate.",

@@ -15,7 +15,7 @@ from ..averages._result import PlainResult, from_members
 from ..averages.verdict import SECOND_TO_FIRST_DOUBTFUL, SECOND_TO_FIRST_INVALID
 from ._correction import RUNS, Correction
 from ._free_energy import FreeEnergy
-from ._surface import FRACTION, Stencil
+from ._surface import FRACTION, TEMPERATURE, Stencil
 
 
 class LinearCombination:
@@ -169,6 +169,8 @@ def list_states(stencil: Stencil) -> Array:
     """Return the distinct states (n, 3) of a stencil; one stands for those of a derivative."""
     has_fractions = np.ptp(stencil.states[..., FRACTION]) > 1e-3
     states = stencil.states if has_fractions else stencil.states[:, :1]
+    steps = np.abs(states - states[:, :1]) < [1e-3 * states[0, 0, TEMPERATURE], 0, 0]
+    states = np.where(steps, states[:, :1], states)  # a derivative in T may reach beyond the range
     return np.unique(states.reshape(-1, 3).round(4), axis=0)
 
 

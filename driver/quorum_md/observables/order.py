@@ -16,6 +16,7 @@ from ..neighbours import perpendicular_widths
 from ..structures.frames import Frames, check_periodic
 from ..structures.trajectory import first_structure
 from ..values import FilePath, either
+from ._crystal import UnitCells, crystal_named
 from .frames import Axis, Bonds, PerFrame, Series, nearest_neighbours, neighbours_within
 from .structure import check_cutoff, pair_counts, pairs_of
 
@@ -74,9 +75,11 @@ def short_range_order(
     columns = np.searchsorted(edges, windows[:, 0])
     a, b, labels = pairs_of(first.elements, "all")
     crystal = assignment is None and lattice in ("bcc", "fcc")  # True until a frame has melted
+    last = first
 
     def evaluate(frames: Frames) -> Array:
-        nonlocal crystal
+        nonlocal crystal, last
+        last = frames.part(slice(-1, None))
         crystal = crystal and _is_crystal(frames, str(lattice))
         if assignment is None:
             histograms = pair_counts(frames, edges, np.cbrt(frames.volumes_A3 / ideal.volumes_A3))
@@ -110,6 +113,8 @@ def short_range_order(
     was_crystal = crystal
 
     def finish(series: Series) -> Series:
+        if reason := _judge_lattice(last, lattice):
+            return replace(series, notes=(*series.notes, reason))
         if crystal == was_crystal:
             return series
         advice = "leave out what has melted, or give windows_A"
@@ -117,6 +122,15 @@ def short_range_order(
         return replace(series, notes=(*series.notes, melted))
 
     return PerFrame(evaluate, "1", axes, tuple(notes), finish=finish)
+
+
+def _judge_lattice(frame: Frames, lattice: str | None) -> Reason | None:
+    """Return a reason if a frame is fcc in place of bcc, or the reverse."""
+    other = {"bcc": "fcc", "fcc": "bcc"}.get(str(lattice))
+    if other is None or np.isnan(UnitCells(crystal_named(other))(frame)).any():
+        return None
+    fact = f"the last frame is {other}, so that the shells of {lattice} mean nothing"
+    return Reason(Kind.WRONG_SYMMETRY, fact, f"give {other}", "invalid")
 
 
 def _is_crystal(frames: Frames, lattice: str) -> bool:

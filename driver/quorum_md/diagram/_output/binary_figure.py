@@ -169,20 +169,19 @@ class BinaryFigure:
         markers = itertools.cycle(_MARKERS)
         for path in self._view.overlays:
             if _is_database(path):
-                style: dict[str, Any] = {"color": next(colors), "lw": _WIDTH_PT, "zorder": 1.5}
+                style: dict[str, Any] = {"color": next(colors), "lw": _WIDTH_PT, "zorder": 3}
+                style["dashes"] = 4, 2  # our own boundary shows between them
                 for line in trace_database(path, self._diagram):
                     self._ax.plot(*self._convert(line).T, **style)
                 self._ax.plot([], [], label=plain(Path(path).name).lstrip("_"), **style)
                 continue
             lows, highs = np.transpose([self._binary.span, domain.temperatures_K])
             for label, points in read_points(path, domain).items():
-                if (
-                    n_outside := ((points < lows - 1e-9) | (points > highs + 1e-9))
-                    .any(axis=1)
-                    .sum()
-                ):
+                is_outside = (points < lows - 1e-9) | (points > highs + 1e-9)
+                if n_outside := is_outside.any(axis=1).sum():
                     warn(f"{path}: {n_outside} of the points of {label} lie outside the axes")
                 style = {"marker": next(markers), "color": next(colors), "ls": "none", "zorder": 4}
+                style["clip_on"] = bool(n_outside)  # those of the pure components lie on the axes
                 self._ax.plot(*self._convert(points).T, label=plain(label).lstrip("_"), **style)
                 self._markers += [*self._convert(points)]
 

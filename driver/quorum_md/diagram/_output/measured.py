@@ -87,7 +87,8 @@ def _find_head(
                 return start, delimiter, columns
     second = components[1]
     raise QuorumError(
-        f"{path}: has no heading with a temperature and a composition; expected two columns, such "
+        f"{path}: has no heading with a temperature and a composition; expected two columns with "
+        f"their unit and one of {' and '.join(components)}, such "
         f'as "T_K" or "T_C", and "x_{second}", "at% {second}" or "wt% {second}"'
     )
 

@@ -62,6 +62,8 @@ def select(
             reason = "without commands, as on the screen: give the log"
         elif table.command not in commands:
             reason = f"no molecular dynamics: {table.command}"
+        elif lacking and not table.unread and len(table.values) <= 2 and table is not tables[-1]:
+            reason = "a preparation without rows of the members"
         elif lacking and not table.unread:
             reason = f"without {lacking[0]}: {how_to_print(table.script)}"
         elif temperature_K and kelvin and abs(kelvin / temperature_K - 1) > 1e-3:
