@@ -93,7 +93,7 @@ def test_the_rounding_of_a_box_is_corrected_on_its_sublattice():
         (RICH_IN_NICKEL, "Ni0.9Ti0.1", "", 'give "Al0.4Ni3.6"'),
         (PARTLY_ORDERED_B2, "Fe0.6Co0.4", "", 'give "FeCo"'),
         (GAMMA_PRIME, "Ni0.78Al0.22", ', order = "equilibrium"', 'take order = "random"'),
-        (RICH_IN_NICKEL, "NiAl", ", fractions = [0, 1]", "a solution mixes on all sites"),
+        (RICH_IN_NICKEL, "NiAl", ", fractions = [0, 1]", "give an ordered cell of that formula"),
     ],
 )
 def test_a_cell_does_not_lose_its_order(rows, formula, keys, advice):

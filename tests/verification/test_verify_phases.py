@@ -66,7 +66,7 @@ def test_a_small_solution_swaps_its_atoms(tmp_path, monkeypatch):
     )
     atoms = bulk("Ar", a=5.4, cubic=True) * 2
     atoms.symbols[:10] = "Kr"
-    cell = _cells.Cell("fcc", tmp_path / "fcc", atoms, "volume", 40.0, 0.0, 0.0, 0.0, True)
+    cell = _cells.Cell("fcc", tmp_path / "fcc", atoms, "volume", 40.0, 0, 0, 0, ("Ar", "Kr"))
     frames = _cells.sample_of(engine, cell, lambda _: None, 1).frames.structures
     assert {x.get_chemical_formula() for x in frames} == {"Ar22Kr10"}
     assert np.mean([x.symbols[0] == "Kr" for x in frames]) == pytest.approx(10 / 32, abs=0.25)

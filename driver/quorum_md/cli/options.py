@@ -110,7 +110,7 @@ def _add_view(parser: Parser) -> None:
     add = parser.add_argument_group("figure of a T–x diagram").add_argument
     add("--celsius", action="store_true", help="temperatures in °C")
     add("--weight-percent", action="store_true", help="compositions in weight per cent")
-    drawn = "draw measured points (CSV) or an assessed database (.tdb) over it; repeatable"
+    drawn = "measured points (CSV) or an assessed database (.tdb) to draw over it; repeatable"
     add("--overlay", action="append", metavar="FILE", help=drawn)
 
 
