@@ -124,6 +124,7 @@ def test_every_new_public_name_is_a_decision():
         ("nbmotaw2", "ead4d9140306815cbb7e3920157237caea81b6ffbbf9e3370e9e42ced711b8e2"),
         ("nbmotaw3", "0c13da4c7d32acf2a0e3248b5349d418c539f7be42b1c0e6a553f0997e877e39"),
         ("hea25", "69f24a1d2b1e939edd84a01a783799401a4b491789f9b558dfb57d518c0685bd"),
+        ("hea25v2", "4ff07a7205fdd4cab115bdf3ef7ca6e88306b699c2d81b350597cbaa49fa66d2"),
         ("water", "a5f507b136ab49a7c871b2cd0c31375bde2b374a7c9df433fff2fed2d22c5702"),
     ],
 )
