@@ -180,7 +180,10 @@ def test_composition_term_of_bound_ions(n_pairs, n_cations):
 def test_a_molten_salt_has_one_free_energy_in_boxes_of_two_sizes(tmp_path, monkeypatch):
     phases = "\n".join(f'n{n} = {{ melt = "NaCl", atoms = {n} }}' for n in (96, 432))
     state = "temperatures_K = 1500\npressure_GPa = 0.5"
-    path = write(tmp_path, SALT, state, phases, "[goal]\nerror_meV = 0.75", OF_SALT)
+    # a goal for both would leave the large box as uncertain as the small one is by its size
+    path = write(tmp_path, SALT, state, phases.split("\n")[1], "[goal]\nerror_meV = 0.35", OF_SALT)
+    run(path, MPI.COMM_WORLD)
+    write(tmp_path, SALT, state, phases, "[goal]\nerror_meV = 0.75", OF_SALT)
     run(path, MPI.COMM_WORLD)
     gap = analyse(path).difference("n96", "n432", 1500)
     monkeypatch.setattr(Survey, "_compute_composition_term_eV", lambda *_: 0.0)
