@@ -382,7 +382,7 @@ def test_swaps_of_any_pair_style_give_the_ideal_solution(tmp_path):
         ARGON,
         "temperatures_K = [30, 31]",
         phases,
-        "[run]\natoms = 256",
+        "[goal]\nerror_meV = 0.01\n[run]\natoms = 256",
         'elements = ["Ar", "Kr"]',
     )
     gaps_kT, errors_kT = [], []
