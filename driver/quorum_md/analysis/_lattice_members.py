@@ -172,7 +172,9 @@ class LatticeMembers:
         observable: Observable,
     ) -> tuple[_Sample, Array]:
         """Return the frames that carry weight, and the place of each in its run, from 0 to 1."""
-        rows, found, times = [], [], []
+        rows = []
+        found = []
+        times = []
         n_before = 0
         for k, own in steps.items():
             sampled = self._samples[k]

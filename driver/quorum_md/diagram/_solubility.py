@@ -1,4 +1,4 @@
-"""What a phase that is given at one composition would dissolve, by Henry's law."""
+"""The solubility, by Henry's law, in a phase that is given at one composition."""
 
 from __future__ import annotations
 

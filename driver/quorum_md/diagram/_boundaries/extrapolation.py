@@ -1,4 +1,4 @@
-"""What the hull of the sampled states may lack: phases that would be stable beyond these states.
+"""Phases that would be stable beyond their sampled states, and so are missing from the hull.
 
 A phase is followed away from its sampled states as long as it approaches that hull or lies below
 it. If it came down again elsewhere, that would be another phase, which the diagram does not name.

@@ -41,7 +41,7 @@ class Reaction(NamedTuple):
 
     @property
     def key(self) -> tuple[Any, ...]:
-        """What the same reaction has in the diagram of another potential."""
+        """The key that identifies this reaction in the diagram of another potential."""
         return self.name, self.numbers, self.fractions[0] if self.name == "transition" else None
 
 

@@ -1,4 +1,4 @@
-"""What an assessor checks first in a T–x diagram: G(x), and the enthalpies of mixing and formation.
+"""Gibbs energies G(x) and enthalpies of mixing and formation of the phases of a T–x diagram.
 
 All are per mole of atoms.
 """

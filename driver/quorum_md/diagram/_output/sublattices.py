@@ -86,7 +86,7 @@ class Series:
 
 
 class _Data(NamedTuple):
-    """What a series has to meet at n states."""
+    """The target values to which a series is fitted at n states."""
 
     states: Array
     values_J_mol: Array

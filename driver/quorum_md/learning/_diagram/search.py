@@ -39,7 +39,9 @@ from .prototypes import POLYTYPES, elements_in, fits, prototypes_of
 from .relaxation import Candidate, Relaxation, measure_above_hull_eV, relax_all
 
 # Version 1 has one pressure. Up to version 2, a search `has_former_rules`.
-FOLDER, FILE, FORMAT = "search", "search.json", Format("quorum-md search", 3)
+FOLDER = "search"
+FILE = "search.json"
+FORMAT = Format("quorum-md search", 3)
 _N_PRESSURES = 5  # at which the crystals are relaxed, across a range
 _N_BETWEEN = 8  # steps from one of these to the next, at which the hull is interpolated
 _SAME_MEV = 1.5  # two relaxed crystals of one space group and composition are the same within this

@@ -22,7 +22,9 @@ from .survey import Survey
 _DEGREE, _N_FITS = 5, 4
 # Expected sizes in kT: of the slope ∂g/∂x, of a change of the pair energy, and of their changes
 # over the range. Those of the interactions are chosen by the data, with their rise per degree.
-_SLOPE_KT, _PAIR_KT, _THERMAL_KT = 1e4, 10.0, 10.0
+_SLOPE_KT = 1e4
+_PAIR_KT = 10.0
+_THERMAL_KT = 10.0
 _INTERACTIONS_KT, _RISES = (2.0, 5.0, 12.0), (0.7, 1.5, 3.0)
 _BINDINGS = (15.0, 150.0)  # factor for unlike antisites, which may form bound pairs
 _RAREST = 1e-7  # product of the two site fractions, if the runs have seen only one kind
