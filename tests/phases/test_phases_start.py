@@ -60,18 +60,6 @@ def test_the_reference_gets_two_batches(prepare, monkeypatch):  # noqa: F811
     assert all("kpts" in x.info for x in dft.inputs)
     assert not any("kpts" in x.info for x in cheap.inputs)
     assert all("calculation" in x.info for x in dft.fits[-1] if x.info.get("held_out"))
-    assert_has_error_of_small_melt(report.opened("phases.toml").result())
-
-
-def assert_has_error_of_small_melt(verified):
-    """It is 3 ε kT for the 32 atoms, over the entropy of fusion."""
-    (whole,) = verified.results
-    verified.study.cells.melt_error_kT = 0.0
-    (rest,) = verified.study.judged().results.values()
-    own = whole.of_model
-    expected_K = 3 * verified.verification.force_error * own.mean / (32 * own.entropy_k)
-    added_K = np.sqrt(whole.sampling_error**2 - rest.sampling_error**2)
-    assert whole.mean == rest.mean and added_K == pytest.approx(expected_K, rel=0.1)
 
 
 @pytest.mark.slow

@@ -134,7 +134,7 @@ def _diagram(
         raise QuorumError(f"{path}: {found}; give the run file of `quorum phases`")
     own = folder_of_cells(folder / f"of-{layer.file.digest[:8]}" / Path(path).stem, n_atoms)
     try:
-        cells = small_cells(path, own, n_atoms, tell)
+        cells = small_cells(path, own, n_atoms, tell, runs_supercells=False)
     except NoCells as error:
         fact = problem_in(error).fact
         raise QuorumError(f"{path}: {fact}; tune averages of runs of its phases") from None

@@ -1,10 +1,11 @@
 """Runs of a phase in a cell that is small enough for DFT, by LAMMPS.
 
 A small melt freezes within some 10 ps at its melting point. So each cell has several short runs,
-and those that leave their phase are dropped.
+and those that leave their phase are dropped. One run of a supercell gives the bulk's structure.
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -39,6 +40,9 @@ PATIENT_RUNS = 64  # a melt of 32 copper atoms lasts in one run of four
 HOT = 2.5  # temperature at which a melt is made, over that of its run
 MELT_EDGES = 1 / 1.12, 1.0, 1.12  # a small melt soon freezes in a box that fits the crystal
 NEAR = 0.02  # cells are kept while their transition is within this part of their temperature
+_BULK_WIDTH = 5.0  # least width of a supercell, over the cube root of the volume per atom
+_SUPERCELL_ATOMS = 256  # a larger one has fewer steps, down to half
+_SUPERCELL_TRIES = 3
 
 
 class UselessCells(QuorumError):
@@ -61,6 +65,14 @@ class Cell(NamedTuple):
     seed_offset: int = 0
     may_flip: bool = False  # LAMMPS may flip its box, which can be skew
     sublattices: Integers | None = None  # of an ordered phase: the elements of its perfect crystal
+    runs_supercell: bool = True  # False takes only a stored run of it
+    n_copies: int = 1  # of the small cell, if this is its supercell
+
+    @property
+    def n_steps(self) -> int:
+        """The steps of a run that have frames."""
+        part = np.clip(_SUPERCELL_ATOMS / len(self.atoms), 0.5, 1) if self.n_copies > 1 else 1
+        return _STRIDE * int(part * _STEPS / _STRIDE)
 
 
 def folder_of_cells(folder: PathLike, n_atoms: int) -> Path:
@@ -136,10 +148,48 @@ def sample_of(potential: ForceField, cell: Cell, tell: Tell, most_runs: int) -> 
                 subject="--atoms",
             )
         )
+    sample = _read_sample(cell, kept)
+    supercell = make_supercell(cell)
+    if supercell.n_copies == 1:
+        return sample
+    return replace(sample, is_small=True, supercell=_sample_supercell(potential, supercell, tell))
+
+
+def make_supercell(cell: Cell) -> Cell:
+    """Return a cell repeated until it is wide enough for the structure of the bulk."""
+    spacing_A = np.cbrt(cell.atoms.get_volume() / len(cell.atoms))
+    repeats = np.ceil(_BULK_WIDTH * spacing_A * cell.atoms.cell.reciprocal().lengths() - 1e-6)
+    n_copies = int(repeats.prod())
+    return cell._replace(
+        stem=cell.stem.with_name(f"supercell-{cell.stem.name}"),
+        atoms=cell.atoms.repeat(repeats.astype(int)),
+        sublattices=None if cell.sublattices is None else np.tile(cell.sublattices, n_copies),
+        seed_offset=cell.seed_offset + PATIENT_RUNS,
+        n_copies=n_copies,
+    )
+
+
+def _sample_supercell(potential: ForceField, cell: Cell, tell: Tell) -> Sample | None:
+    """Return the frames of the first run of a supercell that stays in its phase, if any does."""
+    for seed in range(1, _SUPERCELL_TRIES + 1):
+        stem = cell.stem.with_name(f"{cell.stem.name}-{seed:02d}")
+        if cell.runs_supercell and not _has_ended(stem):
+            tell(f"{cell.name}: a supercell of {len(cell.atoms)} atoms, which needs no DFT")
+            _run_of(potential, cell, stem, cell.seed_offset + seed).run(cell.name)
+        if _has_ended(stem):
+            (run,) = load_runs(stem.with_suffix(".log"), discard=0)
+            if _has_held(cell, run, stem.with_suffix(".dump")):
+                return _read_sample(cell, {stem.with_suffix(".dump"): run})
+    return None
+
+
+def _read_sample(cell: Cell, kept: Mapping[Path, Run]) -> Sample:
+    """Return the frames of runs, which are given by their dumps."""
+    kT_eV = [*kept.values()][-1].kT_eV
     frames = read_run_frames([*kept.values()], [Trajectory(dump) for dump in kept])
     energies_eV = driving_energies_eV(frames, [*kept.values()])
-    model = _model_in_files(kept, frames)
-    return Sample(cell.name, frames, energies_eV, run.kT_eV, model, pressure_GPa=cell.pressure_GPa)
+    model = _model_in_files(kept, frames) if cell.n_copies == 1 else None
+    return Sample(cell.name, frames, energies_eV, kT_eV, model, pressure_GPa=cell.pressure_GPa)
 
 
 def _has_ended(stem: Path) -> bool:
@@ -167,20 +217,32 @@ def shuffled(
 
 
 def swaps_of(
-    potential: ForceField, atoms: Atoms, pair: Sequence[str], kelvin: float, seed: int
+    potential: ForceField,
+    atoms: Atoms,
+    pair: Sequence[str],
+    kelvin: float,
+    seed: int,
+    n_copies: int = 1,
 ) -> str:
-    """The command that swaps the two elements of a solution; "" unless it has both."""
+    """The command that swaps the two elements of a solution; "" unless it has both.
+
+    A supercell of `n_copies` small cells gets as many attempts per atom as these.
+    """
     present = {*pair} & {*atoms.symbols}
     types = [str(k) for k, x in enumerate(potential.table.elements, 1) if x in present]
-    command = f"fix swaps all atom/swap 20 3 {seed} {kelvin:.10g} ke no types {' '.join(types)}"
-    return command if len(types) > 1 else ""
+    if len(types) < 2:
+        return ""
+    attempts = f"20 {3 * n_copies} {seed} {kelvin:.10g}"
+    if n_copies > 1 and potential.is_model_alone:  # evaluates only the neighbours of a swap
+        return f"fix swaps all quorum/swap {attempts} pairs {' '.join(types)} 1"
+    return f"fix swaps all atom/swap {attempts} ke no types {' '.join(types)}"
 
 
 def _run_of(potential: ForceField, cell: Cell, stem: Path, seed: int) -> PlainRun:
     """One run of a cell. A solution begins in a random arrangement, and swaps its atoms."""
     kelvin, mixed = cell.temperature_K, [cell.swapped] if cell.swapped else cell.mixed
     atoms = shuffled(cell.atoms, mixed, np.random.default_rng(seed), cell.sublattices)
-    swaps = swaps_of(potential, atoms, cell.swapped, kelvin, seed)
+    swaps = swaps_of(potential, atoms, cell.swapped, kelvin, seed, cell.n_copies)
     return PlainRun(
         potential,
         stem,
@@ -189,21 +251,22 @@ def _run_of(potential: ForceField, cell: Cell, stem: Path, seed: int) -> PlainRu
         cell.pressure_GPa,
         cell.freedom,
         seed,
-        steps=_STEPS,
+        steps=cell.n_steps,
         frame_steps=_STRIDE,
         start_K=cell.melt_K or kelvin,
         row_steps=_STRIDE,
         settling_steps=_SETTLING,
         may_flip=cell.may_flip,
         swaps=swaps,
-        has_forces=True,
+        has_forces=cell.n_copies == 1,
     )
 
 
 def _has_held(cell: Cell, run: Run, dump: Path) -> bool:
     """True if a run has the enthalpy of its phase throughout, and a crystal its Bragg peaks."""
     enthalpies_eV = run.energies_eV[:, 0] + (run.pressure_bar or 0.0) / EV_A3_BAR * volumes_A3(run)
-    sampled_eV, is_melt = enthalpies_eV[-(_STEPS // _STRIDE) :] / len(cell.atoms), bool(cell.melt_K)
+    sampled_eV = enthalpies_eV[-(cell.n_steps // _STRIDE) :] / len(cell.atoms)
+    is_melt = bool(cell.melt_K)
     if change_of_enthalpy(sampled_eV, cell.limit_eV, is_melt):
         return False
     if cell.sublattices is not None:

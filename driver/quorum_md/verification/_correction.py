@@ -39,6 +39,7 @@ from ..diagram._surface import (
     make_states,
 )
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
+from ._finite_size import can_correct_size, estimate_size_error_eV
 from ._phase_cells import Place, SmallCells
 from ._reference_terms import (
     MESH_REMAINDER,
@@ -92,7 +93,8 @@ def measure_deficits(
 
     Returns:
         (cells, 2) the enthalpy in eV and the volume in eV/GPa per atom that each cell lacks, and
-        (cells,) the change of its ΔG that would go with this, by the slope among the small runs.
+        (cells,) the change of its ΔG that would go with this, by the slope among the small runs;
+        0 for a cell with a finite-size correction.
     """
     axes = cells.diagram.domain.axes
     deficits = np.zeros((len(samples), 2))
@@ -106,7 +108,8 @@ def measure_deficits(
             fit = cells.diagram.phase(place.phase).fit
             large = volume.apply(fit)[0] if axis == PRESSURE else cells.enthalpy_eV(place)
             deficits[k, axis] = large - small[k]
-    return deficits, slopes[axes[0]] * deficits[:, axes[0]]
+    is_corrected = [can_correct_size(x, x.difference(n_points)) for x in samples.values()]
+    return deficits, np.where(is_corrected, 0.0, slopes[axes[0]] * deficits[:, axes[0]])
 
 
 def _add_margin(slope_factor: float, curvature_kT: float) -> list[float]:
@@ -126,9 +129,7 @@ class _CorrectionFit:
         self.measured = [per_atom(sample, n_points) for sample in self.samples]
         self.force_error = max(x.difference(n_points).force_error for x in self.samples)
         self.deficits, self.size_effects_eV = measure_deficits(cells, samples, n_points)
-        self.melt_errors_eV = np.array([
-            cells.melt_error_kT * self.force_error * x.kT_eV / x.n_atoms for x in self.samples
-        ]) * [self.diagram.phase(name).is_melt for name in self.names]  # fmt: skip
+        self.size_errors_eV = np.array([estimate_size_error_eV(x, n_points) for x in self.samples])
         self.point_errors_eV = np.array([x.shift.point_error[0] for x in self.measured])
         self.run_errors_eV = np.array([x.shift.run_error[0] for x in self.measured])
         self.errors_eV = np.hypot(self.point_errors_eV, self.run_errors_eV) + 1e-7
@@ -278,7 +279,7 @@ class _CorrectionFit:
         misfit = gains * self.errors_eV * np.sqrt(self.fit.widening**2 - 1)
         meshes = [measure_mesh(sample) or MeshCorrection(0.0, 0.0) for sample in self.samples]
         mesh_changes_eV, mesh_errors_eV = np.transpose(meshes)
-        # the cells of a phase share the error that the finer mesh leaves
+        # the cells of a phase share the errors that the finer mesh and the supercell leave
         by_phase = self.names[:, None] == np.unique(self.names)
         remainders_eV = MESH_REMAINDER * mesh_changes_eV[:, None] * by_phase
         run_errors_eV = np.sqrt(np.maximum(self.run_errors_eV**2 - mesh_errors_eV**2, 0.0))
@@ -287,8 +288,9 @@ class _CorrectionFit:
             SMALL_CELLS: np.column_stack([gains * run_errors_eV, gains @ self.size_effects_eV]),
             INTERPOLATION: np.hstack([prior, misfit]),
         }
-        if self.melt_errors_eV.any():
-            roots[SMALL_CELLS] = np.column_stack([roots[SMALL_CELLS], gains @ self.melt_errors_eV])
+        if self.size_errors_eV.any():
+            of_size = gains @ (self.size_errors_eV[:, None] * by_phase)
+            roots[SMALL_CELLS] = np.hstack([roots[SMALL_CELLS], of_size])
         if mesh_changes_eV.any():
             roots[K_POINTS] = np.hstack([gains * mesh_errors_eV, gains @ remainders_eV])
         return roots

@@ -61,6 +61,7 @@ class Difference(NamedTuple):
     has_forces: bool  # else `force_error` is estimated from the energies
     # (n,) estimates of the variance that `rest_eV` has because only two beads were computed
     bead_noise_eV2: Array | float = 0.0
+    fold_weights: Array | None = None  # (folds, P) of the features, even if the fit is dropped
 
     @property
     def energies_eV(self) -> Array:
@@ -91,6 +92,7 @@ def difference_of(
     computed = np.array([x.features for x in beads]) if beads else features[rows]
     computed, features = computed - features.mean(axis=0), features - features.mean(axis=0)
     weights = _weights(forces, features, computed, energies_eV, virials_eV, kT_eV, n_atoms)
+    plain = plain._replace(fold_weights=weights[:_N_FOLDS])
     rest_eV = energies_eV - np.sum(computed * weights, axis=1)
     if not rest_eV.var() < _MOST_LEFT * energies_eV.var():
         return plain

@@ -86,9 +86,10 @@ def small_starts(system: System, n_atoms: int, is_tight: bool = False) -> dict[s
 
 
 class SmallCells:
-    """The runs of small cells for a diagram, in a folder for each state and phase."""
+    """The runs of small cells for a diagram, in a folder for each state and phase.
 
-    melt_error_kT = 0.0  # further error of ΔG of a whole molten cell, over the relative force error
+    Without `runs_supercells`, only the stored runs of supercells are used.
+    """
 
     def __init__(
         self,
@@ -96,7 +97,9 @@ class SmallCells:
         starts: Mapping[str, Start],
         folder: Path,
         tell: Tell,
+        runs_supercells: bool = True,
     ) -> None:
+        self.runs_supercells = runs_supercells
         self.diagram, self.system, self.starts = diagram, diagram.system, starts
         self.folder, self.tell = folder, tell
         kept = map(read_cells, sorted(folder.glob(f"*/*/{CELLS}")))
@@ -181,6 +184,7 @@ class SmallCells:
             swapped=phase.axis if phase.is_solution else (),
             sublattices=start.atoms.numbers if phase.is_ordered else None,
             mixed=start.mixed,
+            runs_supercell=self.runs_supercells,
             seed_offset=100
             * (zlib.crc32(f"{folder.parent.name}/{folder.name}".encode()) % 100_000),
         )

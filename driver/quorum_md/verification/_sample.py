@@ -52,6 +52,8 @@ class Sample:
     ordered_below_K: float = 0.0  # as in `Reference`
     phase: str = ""  # of a cell of a diagram
     calculator_name: str = ""  # as in `Reference`
+    is_small: bool = False  # it stands for a bulk phase, but is too narrow to have its structure
+    supercell: "Sample | None" = None  # frames of several such cells in one box
 
     @property
     def method(self) -> str:
@@ -206,7 +208,7 @@ class Sample:
     def difference(self, n: int | None = None) -> Difference:
         """DFT less the model, from the first n single points or from all."""
         points = [self.points[row] for row in self.rows[:n]]
-        table = self._table if all(point.forces for point in points) else None
+        table = self.feature_table if all(point.forces for point in points) else None
         return difference_of(points, len(self.energies_eV), table, self.kT_eV, self.n_atoms)
 
     @cached_property
@@ -214,12 +216,22 @@ class Sample:
         return Features(self.frames.structures[0])
 
     @cached_property
-    def _table(self) -> Array:
+    def feature_table(self) -> Array:
         """(M, P) features of all frames, as means over beads. The last is the model's energy."""
+        return self._tabulate(self._features)
+
+    @cached_property
+    def supercell_features(self) -> Array:
+        """(P,) the mean of the same features in the `supercell`, for the atoms of one cell."""
+        assert self.supercell is not None
+        means = self.supercell._tabulate(self._features).mean(axis=0)
+        return np.asarray(means * self.n_atoms / self.supercell.n_atoms)
+
+    def _tabulate(self, features: Features) -> Array:
         rows = []
         with progress(len(self.energies_eV), self.name, "frames") as bar:
             for row in range(len(self.energies_eV)):
-                rows.append(np.mean([self._features.values(x) for x in self._ring(row)], axis=0))
+                rows.append(np.mean([features.values(x) for x in self._ring(row)], axis=0))
                 bar.update()
         return np.column_stack([rows, self.energies_eV])
 

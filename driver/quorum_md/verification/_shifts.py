@@ -39,15 +39,27 @@ class Barostat(NamedTuple):
     volumes_A3: Array
 
 
-def shift_of_free_energy(difference: Difference, kT_eV: float) -> Shift:
-    """The shift of the free energy of the whole cell, in eV. The points must be spread evenly."""
+def shift_of_free_energy(
+    difference: Difference, kT_eV: float, mean_of_fit: Shift | None = None
+) -> Shift:
+    """The shift of the free energy of the whole cell, in eV. The points must be spread evenly.
+
+    `mean_of_fit` is ⟨g⟩ from another run, which then replaces the mean over this one and its error.
+    """
     rest, parts = _rest_of_free_energy(difference, kT_eV)
     h = difference.fit_eV[:, None] / kT_eV
     second = rest - difference.rest_eV.mean() - kT_eV * h.var() / 2
     size = _NEXT_ORDER * difference.force_error * np.abs([second])
     series, following = kT_eV * (h - h * h / 2), kT_eV * (h**3 - 3 * h.var() * h) / 6
-    of_fit, run_error = _with_next_order(series, following, size)
-    return Shift(rest + of_fit, parts, run_error)
+    if mean_of_fit is None:
+        of_fit, run_error = _with_next_order(series, following, size)
+        return Shift(rest + of_fit, parts, run_error)
+    of_fit, run_error = _with_next_order(series - kT_eV * h, following, size)
+    return Shift(
+        rest + of_fit + mean_of_fit.value,
+        np.vstack([parts, mean_of_fit.parts]),
+        np.hypot(run_error, mean_of_fit.run_error),
+    )
 
 
 def shift_of_average(

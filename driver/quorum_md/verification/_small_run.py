@@ -1,5 +1,6 @@
 """The shifts of a small run, observable by observable, for a program that computes DFT itself."""
 
+import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -13,6 +14,7 @@ from ..runs.run import Run
 from ..tables import PathLike
 from ..units import EV_A3_GPA
 from . import _averages
+from ._finite_size import can_correct_size, compute_size_correction, estimate_size_error_eV
 from ._reference_terms import judge_settings, measure_mesh
 from ._results import doubts_on, doubts_on_choice
 from ._sample import Sample
@@ -46,6 +48,9 @@ def per_atom(sample: Sample, n: int | None = None) -> Judged:
     difference = sample.difference(n)
     shift = shift_of_free_energy(difference, sample.kT_eV)
     doubts = doubts_on(sample, difference, shift) + doubts_on_choice(sample)
+    if can_correct_size(sample, difference):
+        correction = compute_size_correction(sample, difference)
+        shift = shift_of_free_energy(difference, sample.kT_eV, correction)
     shift = Judged(shift, []).times(1 / sample.n_atoms).shift
     if mesh := measure_mesh(sample):
         run_error_eV = np.hypot(shift.run_error, mesh.error_eV)
@@ -56,11 +61,10 @@ def per_atom(sample: Sample, n: int | None = None) -> Judged:
 def error_of_size(
     terms: Sequence[tuple[Sample, float]], n: int | None, kelvin: float
 ) -> tuple[float, list[Reason]]:
-    """The error of a transition's shift because small cells lack a part of its latent heat, and
-    the doubts on it.
+    """The finite-size error of a transition's shift, and the doubts on it.
 
     A small melt orders in part, in some runs more than in others. These runs tell how ΔV follows
-    the enthalpy, and the error is what that slope gives for the heat that is lacking.
+    the enthalpy. Without a supercell, the error has what that slope gives for the lacking heat.
 
     Args:
         terms: samples, with the factor of their free energy per atom in the shift.
@@ -70,14 +74,18 @@ def error_of_size(
     samples, factors = zip(*terms, strict=True)
     heats_eV, slope = heats_and_slope(samples, n, of_volumes=False)
     small_K = float(heats_eV @ factors)
-    return float(abs(slope * (kelvin - small_K))), judge_latent_part(small_K / kelvin)
+    errors_K = [factor * estimate_size_error_eV(sample, n) for sample, factor in terms]
+    return math.hypot(slope * (kelvin - small_K), *errors_K), judge_latent_part(small_K / kelvin)
 
 
 def heats_and_slope(
     samples: Sequence[Sample], n: int | None, *, of_volumes: bool
 ) -> tuple[Array, float]:
     """The enthalpy per atom of each sample, less the kinetic energy, and how ΔV follows that of
-    the single runs. With `of_volumes`, volumes in eV/GPa take its place."""
+    the single runs. With `of_volumes`, volumes in eV/GPa take its place.
+
+    The slope is that of the samples without a finite-size correction, or else 0.
+    """
     heats_eV, products = [], np.zeros(2)
     for sample in samples:
         difference, runs = sample.difference(n), sample.frames.runs
@@ -85,6 +93,8 @@ def heats_and_slope(
         if not of_volumes:
             series = sample.energies_eV + sample.pressure_GPa * series
         heats_eV.append(series.mean() / sample.n_atoms)
+        if can_correct_size(sample, difference):
+            continue
         own = runs == runs[difference.rows, None]  # (n, M) the run of each point
         x, y = (own @ values / own.sum(axis=1) for values in (series, difference.fit_eV))
         x, y = x - x.mean(), y + difference.rest_eV - difference.rest_eV.mean()

@@ -90,7 +90,9 @@ def verify_transitions(
     return verified(samples, study.judged, dft, n, error, most, tell, is_transition=True)
 
 
-def small_cells(path: PathLike, folder: Path, n_atoms: int, tell: Tell) -> SmallCells:
+def small_cells(
+    path: PathLike, folder: Path, n_atoms: int, tell: Tell, runs_supercells: bool = True
+) -> SmallCells:
     """The small cells of a finished phases.toml, before they run; raises `QuorumError`."""
     diagram = read_landscape(str(path))
     if not diagram.has_first_pass:
@@ -103,7 +105,7 @@ def small_cells(path: PathLike, folder: Path, n_atoms: int, tell: Tell) -> Small
         raise NoCells(Problem("molecular phases have no small cells", advice, str(path)))
     starts = small_starts(diagram.system, n_atoms)
     _check_alloys(diagram, starts)
-    return SmallCells(diagram, starts, folder, tell)
+    return SmallCells(diagram, starts, folder, tell, runs_supercells)
 
 
 def _study(

@@ -20,7 +20,7 @@ from ..._dft.labeller import N_ATTEMPTS
 from ..._dft.naming import name_method
 from ..._dft.reference import Reference
 from ..._dft.store import NAME
-from ...phases._inner import Landscape, Phase
+from ...phases._inner import Phase
 from ...structures.read import read_frames
 from ...units import EV_A3_GPA
 from ...verification._inner import MOST_FORCE_ERROR, read_free_energy_eV
@@ -37,14 +37,10 @@ from .search import FOLDER, Relaxed, Search
 from .state import NEEDS_DATA, Round
 from .statics import Static, build_two_shapes, build_volume_scan, check_shapes, prepare_static
 from .transfer import Transfer
-from .verified import VerifiedDiagram
 
 _RANKED_MEV = 150.0  # above the cheap model's hull, up to which the reference computes a crystal
 _HELD_OUT = 4  # one in so many frames judges the fit
 _N_PERFECT = 7  # calculations for the tests of cutoff and k-points
-# A committee that has seen so few results of the reference misses it by other amounts in a small
-# melt and in a large one: by about this times the relative force error, for the whole small cell.
-_SMALL_MELT_KT = 3.0
 
 
 def make_loop(
@@ -221,10 +217,3 @@ class ExploredLoop(DiagramLoop):
             return super()._is_ready(entry)
         is_close = all(x.force_part <= MOST_FORCE_ERROR for x in entry.fits.values())
         return is_close and self._has_sound_runs(entry)
-
-    # --- The verification -------------------------------------------------------------------------
-
-    def verified_diagram(self, diagram: Landscape, n_atoms: int, number: int) -> VerifiedDiagram:
-        verified = super().verified_diagram(diagram, n_atoms, number)
-        verified.study.cells.melt_error_kT = _SMALL_MELT_KT
-        return verified

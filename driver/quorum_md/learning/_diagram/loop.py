@@ -593,6 +593,7 @@ class DiagramLoop(Loop):
             lambda _: self._in_time(),
             self.method,
             self.system.measurements,
+            runs_supercells=not self.labels.only_kept,
         )
         verified.doubt(self.search.doubts)
         if ignores_file_moments(self.file):

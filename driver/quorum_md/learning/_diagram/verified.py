@@ -47,10 +47,13 @@ class VerifiedDiagram:
         tell: Callable[[str], None],
         method: str,
         measurements: tuple[Measurement, ...] = (),
+        runs_supercells: bool = True,
     ) -> None:
         self._measurements = measurements
         self.diagram, self._cells, self.n_points = diagram, cells, 0
-        self._small = SmallCells(diagram, cells.molten_starts(frames), folder, tell)
+        self._small = SmallCells(
+            diagram, cells.molten_starts(frames), folder, tell, runs_supercells
+        )
         self.study = DiagramStudy(
             self._small, list_boundaries(self._small), places_of_tie_lines(self._small), method
         )

@@ -1,0 +1,116 @@
+"""The finite-size correction of small cells, with runs of argon by LAMMPS."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from ase.build import bulk
+from ase.calculators.singlepoint import SinglePointCalculator
+
+from argon_tools import POTENTIAL, argon
+from quorum_md._material.potential import ForceField, PotentialTable
+from quorum_md.neighbours import NeighborList
+from quorum_md.verification import _cells
+from quorum_md.verification._finite_size import estimate_size_error_eV
+from quorum_md.verification._results import notes_on
+from quorum_md.verification._small_run import per_atom
+
+# The reference has a further pair energy near half the edge of the small cell.
+BUMP_EV, BUMP_A, BUMP_WIDTH_A = 2e-4, 6.2, 0.45
+
+
+def make_melt(folder, repeats=2, **more):
+    atoms = _cells.with_volume(bulk("Ar", cubic=True) * repeats, 46.0, True)
+    return _cells.Cell("melt", folder / "run", atoms, "volume", 110, 0.0915, 300, -1.0, **more)
+
+
+def run_cell(cell):
+    cell.stem.parent.mkdir(exist_ok=True)
+    table = PotentialTable(script="-", elements=("Ar",))
+    potential = ForceField(table, cell.stem.parent, (), POTENTIAL, {})
+    return _cells.sample_of(potential, cell, lambda _: None, _cells.MOST_RUNS)
+
+
+def compute_bump(atoms):
+    """Return its energy, forces and stress."""
+    finder = NeighborList(cutoff=BUMP_A + 4 * BUMP_WIDTH_A, full_list=True)
+    first, vectors_A = finder.compute(atoms.positions, atoms.cell.array, atoms.pbc, "iD")
+    distances_A = np.linalg.norm(vectors_A, axis=1)
+    x = (distances_A - BUMP_A) / BUMP_WIDTH_A
+    energies_eV = BUMP_EV * np.exp(-x * x / 2)
+    gradients = (-x * energies_eV / BUMP_WIDTH_A / distances_A)[:, None] * vectors_A
+    forces = np.zeros((len(atoms), 3))
+    np.add.at(forces, first.astype(int), gradients)
+    return energies_eV.sum() / 2, forces, gradients.T @ vectors_A / (2 * atoms.get_volume())
+
+
+def add_results(sample, depth=1.0, bump=1.0):
+    for key, atoms in sample.wanted(20):
+        atoms.calc = argon(1.0, depth)
+        energy_eV, forces, stress = compute_bump(atoms)
+        atoms.calc = SinglePointCalculator(
+            atoms,
+            energy=atoms.get_potential_energy() + bump * energy_eV,
+            forces=atoms.get_forces() + bump * forces,
+            stress=atoms.get_stress(voigt=False) + bump * stress,
+        )
+        sample.add(key, atoms)
+    return sample
+
+
+def measure_shift_eV(sample):
+    """Return ΔG per atom and its whole error."""
+    shift = per_atom(sample).shift
+    errors_eV = shift.point_error[0], shift.run_error[0], estimate_size_error_eV(sample, None)
+    return shift.value[0], np.linalg.norm(errors_eV)
+
+
+def measure_bulk_shift_eV(folder):
+    """Return ΔG per atom from the reference's own energies in runs of 500 atoms."""
+    sample = run_cell(make_melt(folder, 5))
+    assert not sample.is_small and not estimate_size_error_eV(sample, None)
+    gaps_eV = np.array([compute_bump(x)[0] for x in sample.frames.structures])
+    return (gaps_eV.mean() - gaps_eV.var() / (2 * sample.kT_eV)) / sample.n_atoms
+
+
+@pytest.mark.slow
+def test_small_melts_give_the_shift_of_the_bulk_over_seeds(tmp_path):
+    bulk_eV = measure_bulk_shift_eV(tmp_path / "bulk")
+    cells = [make_melt(tmp_path / str(k), seed_offset=100 * k) for k in range(1, 13)]
+    samples = [add_results(run_cell(cell)) for cell in cells]
+    shifts_eV, errors_eV = np.transpose([*map(measure_shift_eV, samples)])
+    assert 0.5 < np.sqrt(np.mean(((shifts_eV - bulk_eV) / errors_eV) ** 2)) < 1.5
+    uncorrected = [measure_shift_eV(replace(x, supercell=None)) for x in samples]
+    uncorrected_eV, wider_eV = np.mean(uncorrected, axis=0)
+    assert 3 * errors_eV.mean() < abs(uncorrected_eV - bulk_eV) < 2 * wider_eV
+
+
+def test_a_harmonic_crystal_gets_the_modes_that_its_small_cell_lacks(tmp_path):
+    """ΔV = 0.03 V raises each mode by ln(1.03) kT/2. Eight atoms lack an eighth of the modes."""
+    atoms = bulk("Ar", a=5.3, cubic=True)
+    cell = _cells.Cell("fcc", tmp_path / "run", atoms * (1, 1, 2), "fixed", 2, 0, 0, np.inf)
+    sample = add_results(run_cell(cell), depth=1.03, bump=0.0)
+    shift_eV, error_eV = measure_shift_eV(sample)
+    atoms.calc = argon()
+    static_eV = 0.03 * atoms.get_potential_energy() / len(atoms)
+    thermal_eV = 1.5 * sample.kT_eV * np.log(1.03)
+    assert abs(shift_eV - static_eV - thermal_eV) < 3 * error_eV < 0.5 * thermal_eV / 8
+
+
+def test_a_supercell_has_the_composition_and_the_sublattices_of_its_cell(tmp_path):
+    atoms = bulk("NiAl", "cesiumchloride", a=2.9) * (1, 2, 4)
+    cell = make_melt(tmp_path)._replace(atoms=atoms, sublattices=atoms.numbers)
+    supercell = _cells.make_supercell(cell)
+    assert supercell.atoms.cell.lengths() == pytest.approx([4 * 2.9] * 3)
+    assert supercell.n_copies == 8 and (supercell.sublattices == supercell.atoms.numbers).all()
+
+
+def test_stored_cells_say_that_they_lack_a_supercell_and_can_get_it(tmp_path, monkeypatch):
+    monkeypatch.setattr(_cells, "_N_RUNS", 1)
+    stored = make_melt(tmp_path, runs_supercell=False)
+    sample = add_results(run_cell(stored))
+    assert not [*tmp_path.glob("supercell*")]
+    assert "size is not corrected" in notes_on(sample, sample.difference())[-1]
+    (tmp_path / "supercell-run-01.log").write_text("LAMMPS")  # as after a kill
+    run_cell(make_melt(tmp_path))
+    assert run_cell(stored).supercell.n_atoms == 256
