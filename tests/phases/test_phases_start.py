@@ -107,6 +107,11 @@ def test_cheap_results_are_carried_to_a_stiffer_reference():
         assert after.get_stress()[:3].mean() == pytest.approx(
             truth.get_stress()[:3].mean(), abs=2e-3
         )
+    cheap[-1].info["temperature_K"] = 1000.0
+    assert len(transfer.estimate_all(cheap, is_first_fit=False)) == 9
+    unrelated = Transfer(cheap[:7], exact[1:8])
+    assert transfer.force_error < 0.05 and unrelated.force_error > 0.5
+    assert [len(unrelated.estimate_all(cheap, is_first)) for is_first in (True, False)] == [9, 8]
 
 
 @pytest.mark.slow

@@ -24,6 +24,7 @@ from quorum_md.models.load import output_named
 from quorum_md.phases._fit import free_energy, measurements
 from quorum_md.phases._inner import Survey
 from quorum_md.units import thermal_energy_eV
+from quorum_md.verification import _finite_size
 
 ARCHIVES = sorted(Path(__file__).parent.glob("*/workflows/*.tar.xz"))
 LEARN = "learn learn.toml --status", "learn learn.toml"
@@ -182,11 +183,13 @@ def stored(request, tmp_path, monkeypatch):
     """The kind of a folder, which becomes the working one, and its expected results.
 
     Releases up to 0.3.0 fitted narrow fractions with the prior of the whole axis. They lacked the
-    finite-size term of a mixed melt, and the bias of a molecular one.
+    finite-size term of a mixed melt, the bias of a molecular one, and the error of small cells.
     """
     if request.param.parents[1].name in BEFORE_CORRECTIONS:
         monkeypatch.setattr(free_energy, "_shrink_with_fractions", lambda _: 1.0)
         monkeypatch.setattr(measurements, "_GAS_BIAS", 0.0)
+        monkeypatch.setattr(_finite_size, "_RESIDUAL_PART", 0.0)
+        monkeypatch.setattr(_finite_size, "_SECOND_ORDER_PART", 0.0)
         monkeypatch.setattr(Survey, "_compute_composition_term_eV", lambda *_: 0.0)
     monkeypatch.chdir(unpacked(request.param, tmp_path))
     kind = kind_of(request.param)
@@ -212,6 +215,18 @@ def test_a_molecular_melt_has_the_bias_of_its_switches_in_its_error(tmp_path, mo
     (now,) = results_of(PHASES[0]).values()
     assert now["mean"] == pytest.approx(before["mean"])
     assert 1.2 < np.divide(now["sampling_error"], before["sampling_error"]) < 2
+
+
+@pytest.mark.slow
+def test_cells_without_a_supercell_get_a_wider_error_and_no_run(tmp_path, monkeypatch, capsys):
+    archive = Path(__file__).parent / "0.3.0/workflows/phases_dft.tar.xz"
+    monkeypatch.chdir(unpacked(archive, tmp_path))
+    name = f"{PHASES[0]}: 0: /transitions/0/dft"
+    before = json.loads(archive.with_name("phases_dft.json").read_text())["opened"][name]
+    now = results_of(PHASES[0])[name]
+    assert now["mean"] == pytest.approx(before["mean"], rel=1e-5)
+    assert now["sampling_error"] > 1.001 * before["sampling_error"]
+    assert "supercell" in capsys.readouterr().out and not [*Path().rglob("supercell*")]
 
 
 def test_narrow_fractions_get_no_false_miscibility_gap(tmp_path, monkeypatch):

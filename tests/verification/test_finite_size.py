@@ -8,11 +8,15 @@ from ase.build import bulk
 from ase.calculators.singlepoint import SinglePointCalculator
 
 from argon_tools import POTENTIAL, argon
-from quorum_md._material.potential import ForceField, PotentialTable
+from quorum_md._material.potential import ForceField, PotentialTable, force_field_of_model
+from quorum_md.lammps.plugin import build
+from quorum_md.models.potential import find_model
 from quorum_md.neighbours import NeighborList
 from quorum_md.verification import _cells
+from quorum_md.verification._difference import Forces, Point, difference_of
 from quorum_md.verification._finite_size import estimate_size_error_eV
-from quorum_md.verification._results import notes_on
+from quorum_md.verification._reference_terms import write_notes
+from quorum_md.verification._shifts import shift_of_free_energy
 from quorum_md.verification._small_run import per_atom
 
 # The reference has a further pair energy near half the edge of the small cell.
@@ -110,7 +114,42 @@ def test_stored_cells_say_that_they_lack_a_supercell_and_can_get_it(tmp_path, mo
     stored = make_melt(tmp_path, runs_supercell=False)
     sample = add_results(run_cell(stored))
     assert not [*tmp_path.glob("supercell*")]
-    assert "size is not corrected" in notes_on(sample, sample.difference())[-1]
+    assert "size is not corrected" in write_notes([sample])[0]
     (tmp_path / "supercell-run-01.log").write_text("LAMMPS")  # as after a kill
     run_cell(make_melt(tmp_path))
     assert run_cell(stored).supercell.n_atoms == 256
+
+
+def test_a_fit_does_not_extrapolate_to_a_rare_frame():
+    """The second feature is nearly absent from the single points, so noise decides its weight."""
+    rng = np.random.default_rng(1)
+    sizes = np.array([1.0, 1e-4])
+    features = rng.normal(size=(1000, 2)) * sizes
+    features[-1, 1] = 10.0
+    points = []
+    for row in range(20):
+        design = rng.normal(size=(96, 2)) * sizes
+        missed = 0.5 * design[:, 0] + rng.normal(0, 0.1, 96)
+        forces = Forces(design.T @ design, design.T @ missed, missed @ missed, 96.0, np.zeros(2))
+        points.append(Point(row, 0.5 * features[row, 0], forces=forces))
+    shift = shift_of_free_energy(difference_of(points, 1000, features, 1.0, 32), 1.0)
+    error = np.hypot(shift.point_error[0], shift.run_error[0])
+    assert abs(shift.value[0] + 0.5**2 / 2) < 3 * error < 1.0
+
+
+@pytest.mark.slow
+def test_the_supercell_of_a_committee_swaps_its_atoms(tmp_path, monkeypatch):
+    monkeypatch.setattr(_cells, "_N_RUNS", 2)
+    build()
+    potential = force_field_of_model(find_model("hea25"), tmp_path, ["Nb", "Mo"], 5.0)
+    atoms = bulk("Nb", a=3.24, cubic=True) * 3
+    atoms.symbols[:27] = "Mo"
+    cell = _cells.Cell("bcc", tmp_path / "run", atoms, "volume", 1200, 0, 0, np.inf, ("Nb", "Mo"))
+    sample = _cells.sample_of(potential, cell, lambda _: None, 2)
+    assert "quorum/swap" in (tmp_path / "supercell-run-01.in").read_text()
+    first, *_, last = sample.supercell.frames.structures
+    assert (
+        last.get_chemical_formula() == "Mo216Nb216" and np.mean(first.numbers != last.numbers) > 0.3
+    )
+    small_eV, large_eV = (x.energies_eV.mean() / x.n_atoms for x in (sample, sample.supercell))
+    assert large_eV == pytest.approx(small_eV, abs=0.01)

@@ -118,7 +118,8 @@ def _files(words: list[str], folders: list[Path]) -> Iterator[Path]:
     words = [os.path.expanduser(word) for word in dict.fromkeys(words)]
 
     def places(bases: list[Path]) -> list[Path]:
-        return [Path(os.path.normpath(base / word)) for base in bases for word in words]
+        names = (os.path.normpath(os.path.join(x, word)) for x in map(str, bases) for word in words)
+        return [Path(name) for name in names if os.access(name, os.F_OK)]
 
     named = [path for path in dict.fromkeys(places(folders)) if os.path.isdir(path)]
     for path in dict.fromkeys(places([*folders, *named])):

@@ -43,6 +43,8 @@ class Polynomials:
         return self.of_enthalpy and self.degrees[0] > 0
 
     def _evaluate_along(self, axis: int, values: Array) -> Array:
+        if not self.degrees[axis]:
+            return np.ones((*values.shape, 1))
         low = self.lows[axis]
         high = self.highs[axis]
         places = (2 * values - low - high) / (high - low or 1.0)

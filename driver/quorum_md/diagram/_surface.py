@@ -28,7 +28,11 @@ _MISFIT_CHANCE = 0.01  # of χ²
 
 def make_states(temperature_K: Any, pressure_GPa: Any, fraction: Any) -> Array:
     """Return states (…, 3) from numbers or arrays, which are broadcast."""
-    return np.stack(np.broadcast_arrays(temperature_K, pressure_GPa, fraction), -1).astype(float)
+    columns = temperature_K, pressure_GPa, fraction
+    states = np.empty((*np.broadcast(*columns).shape, 3))
+    for axis, column in enumerate(columns):
+        states[..., axis] = column
+    return states
 
 
 class Stencil(NamedTuple):

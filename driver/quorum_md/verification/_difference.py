@@ -12,7 +12,10 @@ from scipy.linalg import cho_factor, cho_solve
 from ..arrays import Array, Integers
 
 _N_FOLDS = 5
-_RIDGE = 1e-6  # relative to what one frame says about a feature
+# Relative to what one frame says about a feature. The next one is taken if the fit scatters so many
+# times more in the run than ΔV in the single points: it then extrapolates in rare frames.
+_RIDGES = 1e-6, 1e-4, 1e-2
+_MOST_SCATTER = 3.0
 _ENERGY_WEIGHT, _VIRIAL_WEIGHT = 30.0, 0.3  # in force components of the same thermal size
 _MOST_LEFT = (
     0.7  # a fit is dropped if it leaves more of the variance in frames that it has not seen
@@ -91,7 +94,12 @@ def difference_of(
         return plain
     computed = np.array([x.features for x in beads]) if beads else features[rows]
     computed, features = computed - features.mean(axis=0), features - features.mean(axis=0)
-    weights = _weights(forces, features, computed, energies_eV, virials_eV, kT_eV, n_atoms)
+    for ridge in _RIDGES:
+        weights = _weights(
+            forces, features, computed, energies_eV, virials_eV, kT_eV, n_atoms, ridge
+        )
+        if np.std(features @ weights.mean(axis=0)) < _MOST_SCATTER * energies_eV.std(ddof=1):
+            break
     plain = plain._replace(fold_weights=weights[:_N_FOLDS])
     rest_eV = energies_eV - np.sum(computed * weights, axis=1)
     if not rest_eV.var() < _MOST_LEFT * energies_eV.var():
@@ -122,6 +130,7 @@ def _weights(
     virials_eV: Array,
     kT_eV: float,
     n_atoms: int,
+    relative_ridge: float,
 ) -> Array:
     """(n, P) weights of the features for each point, from a fit to the other folds.
 
@@ -134,7 +143,9 @@ def _weights(
     grams = [np.sum([x.gram for x in forces[k::_N_FOLDS]], axis=0) for k in range(_N_FOLDS)]
     whole, overlaps = np.sum(grams, axis=0), np.array([x.overlap for x in forces])
     stretches = np.array([x.virials_eV for x in forces])
-    ridge = _RIDGE * (np.diag(whole) / len(forces) + per_length2 * np.mean(features**2, axis=0))
+    ridge = relative_ridge * (
+        np.diag(whole) / len(forces) + per_length2 * np.mean(features**2, axis=0)
+    )
     scale, weights = (ridge + 1e-12) ** -0.5, []
     for k in range(_N_FOLDS):
         seen = folds != k

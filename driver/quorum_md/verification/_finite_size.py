@@ -7,8 +7,11 @@ calculation of the reference. Only the residual ΔV − g keeps its finite-size 
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import numpy as np
 
+from ..errors import few
 from ._difference import Difference
 from ._sample import Sample
 from ._shifts import Shift
@@ -28,11 +31,13 @@ def compute_size_correction(sample: Sample, difference: Difference) -> Shift:
 
     The error of the fit is a jackknife over its folds. That of the run follows from the scatter of
     the independent small runs, which also shows disorder that is frozen within one run.
+    It is at least that of uncorrelated frames of the supercell.
     """
     supercell = sample.supercell
     weights = difference.fold_weights
     assert supercell is not None and weights is not None
-    changes_eV = weights @ (sample.supercell_features - sample.feature_table.mean(axis=0))
+    series_eV = (sample.supercell_features - sample.feature_table.mean(axis=0)) @ weights.T
+    changes_eV = series_eV.mean(axis=0)
     parts_eV = (changes_eV - changes_eV.mean()) * np.sqrt(1 - 1 / len(weights))
     runs = sample.frames.runs
     lengths = np.bincount(runs)
@@ -40,6 +45,8 @@ def compute_size_correction(sample: Sample, difference: Difference) -> Shift:
     n_cells = supercell.n_atoms / sample.n_atoms
     n_equivalent_runs = n_cells * len(supercell.energies_eV) / lengths.mean()
     run_error_eV = means_eV.std(ddof=1, keepdims=True) / np.sqrt(n_equivalent_runs)
+    least_error_eV = series_eV.mean(axis=1).std(ddof=1) / np.sqrt(len(series_eV))
+    run_error_eV = np.maximum(run_error_eV, least_error_eV)
     return Shift(changes_eV.mean(keepdims=True), parts_eV[:, None], run_error_eV)
 
 
@@ -56,3 +63,10 @@ def estimate_size_error_eV(sample: Sample, n_points: int | None) -> float:
     second_order_eV = difference.fit_eV.var() / (2 * sample.kT_eV)
     errors_eV = _RESIDUAL_PART * residuals_eV.std(ddof=1), _SECOND_ORDER_PART * second_order_eV
     return float(np.hypot(*errors_eV) / sample.n_atoms)
+
+
+def describe_uncorrected(samples: Sequence[Sample]) -> list[str]:
+    """Return a sentence on the small cells that have no usable run of their supercell, if any."""
+    names = [x.name for x in samples if x.is_small and x.supercell is None]
+    fact = "no usable run of a supercell, so the finite size is not corrected and ± run is wider"
+    return [f"{few(names)}: {fact}"] if names else []

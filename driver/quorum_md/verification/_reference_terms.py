@@ -21,6 +21,7 @@ from .._reasons import Kind, Reason
 from ..diagram._reference import MissingElectrons
 from ..errors import few
 from ..structures._dft_settings import SETTINGS_KEY, parse_settings
+from ._finite_size import describe_uncorrected
 from ._sample import Sample, read_free_energy_eV
 
 Terms = Sequence[tuple[Sample, float]]
@@ -185,11 +186,11 @@ def describe_cells(samples: Sequence[Sample]) -> list[dict[str, Any]]:
 
 
 def write_notes(samples: Sequence[Sample]) -> list[str]:
-    """Return sentences on the code, the electrons and the k-points of the single points."""
+    """Return sentences on the size of the cells, and on code, electrons and k-points."""
+    notes = describe_uncorrected(samples)
     results = [x for sample in samples for x in _list_dft_results(sample)]
     if not results:
-        return ["the reference states no smearing, so no electronic free energy is added"]
-    notes = []
+        return [*notes, "the reference states no smearing, so no electronic free energy is added"]
     if settings := parse_settings(results[0]):
         code = settings.pop("the code", "an unknown code")
         parts = [f"{x} {y}" for x, y in settings.items() if x not in electrons.WIDTH_SETTINGS]

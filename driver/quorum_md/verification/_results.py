@@ -294,11 +294,6 @@ def notes_on(sample: Sample, difference: Difference) -> list[str]:
     unused = [unpaired] if sample.n_unpaired else []
     if sample.failed:
         unused.append(f"{sample.name}: left out, as DFT has failed: {few(sample.failed)}")
-    if sample.is_small and sample.supercell is None:
-        unused.append(
-            "a small cell has no usable run of its supercell, so that its size is not corrected "
-            "and ± run is wider"
-        )
     if difference.has_forces:
         return ["; ".join([*facts, f"forces are off by {error:.0%}"]), *unused]
     missing = "--model, the potential that drove the run"

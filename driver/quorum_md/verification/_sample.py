@@ -222,10 +222,9 @@ class Sample:
 
     @cached_property
     def supercell_features(self) -> Array:
-        """(P,) the mean of the same features in the `supercell`, for the atoms of one cell."""
+        """(frames, P) the same features in the `supercell`, for the atoms of one cell."""
         assert self.supercell is not None
-        means = self.supercell._tabulate(self._features).mean(axis=0)
-        return np.asarray(means * self.n_atoms / self.supercell.n_atoms)
+        return self.supercell._tabulate(self._features) * self.n_atoms / self.supercell.n_atoms
 
     def _tabulate(self, features: Features) -> Array:
         rows = []

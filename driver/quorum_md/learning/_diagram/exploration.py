@@ -207,7 +207,7 @@ class ExploredLoop(DiagramLoop):
         transfer = Transfer([both[x.info[NAME]] for x in fitted], fitted)
         for atoms in own:
             cheap.pop(atoms.info[NAME], None)
-        return [*map(transfer.estimate, cheap.values())]
+        return transfer.estimate_all([*cheap.values()], is_first_fit=not self.state.rounds)
 
     def _make_fitter(self) -> Fitter:
         return replace(super()._make_fitter(), is_explored=True)

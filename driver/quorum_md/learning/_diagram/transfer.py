@@ -14,7 +14,7 @@ from ase.calculators.singlepoint import SinglePointCalculator
 
 from ..._dft.inputs import bare
 from ...arrays import Array
-from ...verification._inner import Features, read_free_energy_eV
+from ...verification._inner import MOST_FORCE_ERROR, Features, read_free_energy_eV
 
 _ENERGY_WEIGHT_PER_A = 3.0
 _VIRIAL_WEIGHT_PER_A = 0.1
@@ -33,7 +33,10 @@ def _list_numbers(result: Atoms) -> Array:
 
 
 class Transfer:
-    """A fit to the results of both methods for the same structures."""
+    """A fit to the results of both methods for the same structures.
+
+    `force_error` is the rms error of its forces in these structures, over the rms force.
+    """
 
     def __init__(self, cheap: Sequence[Atoms], reference: Sequence[Atoms]) -> None:
         self._features = Features(max(reversed(cheap), key=lambda atoms: len({*atoms.numbers})))
@@ -54,6 +57,8 @@ class Transfer:
         rows = np.vstack([design, np.diag(np.sqrt(_RIDGE * sizes))])
         values = np.r_[weights * np.nan_to_num(gaps), np.zeros(len(sizes))]
         self._coefficients = np.linalg.lstsq(rows, values, rcond=1e-12)[0]
+        misses = (design @ self._coefficients - gaps)[is_force]
+        self.force_error = float(np.linalg.norm(misses) / np.linalg.norm(after[is_force]))
 
     def _make_design(self, atoms: Atoms) -> Array:
         """Return the numbers of `_list_numbers` for each feature and each element's zero."""
@@ -62,12 +67,22 @@ class Transfer:
         zeros[0] = np.sum(atoms.numbers[:, None] == self._elements, axis=0)
         return np.hstack([np.vstack([self._features.values(atoms), virials, forces]), zeros])
 
-    def estimate(self, cheap: Atoms) -> Atoms:
+    def estimate_all(self, cheap: Sequence[Atoms], is_first_fit: bool) -> list[Atoms]:
+        """Return the estimates that help a fit.
+
+        Poor estimates of frames from runs would keep a committee from passing its verification, so
+        only the first fit gets them. The other structures still teach later fits the repulsion.
+        """
+        if is_first_fit or self.force_error <= MOST_FORCE_ERROR:
+            return [*map(self.estimate, cheap)]
+        return [self.estimate(x, with_stress=False) for x in cheap if "temperature_K" not in x.info]
+
+    def estimate(self, cheap: Atoms, with_stress: bool = True) -> Atoms:
         """Return a structure with the estimated results of the reference, and a low weight."""
         change = self._make_design(cheap) @ self._coefficients
         numbers = self.scale * _list_numbers(cheap) + change
         results = {"energy": numbers[0], "forces": numbers[2:].reshape(-1, 3)}
-        if self._has_stress:
+        if with_stress and self._has_stress:
             pressure_eV_A3 = change[1] / (3 * cheap.get_volume())
             results["stress"] = self.scale * cheap.get_stress() - np.repeat([pressure_eV_A3, 0], 3)
         info = {key: cheap.info[key] for key in _KEPT_KEYS if key in cheap.info}
