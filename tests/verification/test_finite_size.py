@@ -1,6 +1,7 @@
 """The finite-size correction of small cells, with runs of argon by LAMMPS."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -9,6 +10,7 @@ from ase.calculators.singlepoint import SinglePointCalculator
 
 from argon_tools import POTENTIAL, argon
 from quorum_md._material.potential import ForceField, PotentialTable, force_field_of_model
+from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.lammps.plugin import build
 from quorum_md.models.potential import find_model
 from quorum_md.neighbours import NeighborList
@@ -115,6 +117,9 @@ def test_stored_cells_say_that_they_lack_a_supercell_and_can_get_it(tmp_path, mo
     sample = add_results(run_cell(stored))
     assert not [*tmp_path.glob("supercell*")]
     assert "size is not corrected" in write_notes([sample])[0]
+    with monkeypatch.context() as patch, pytest.warns(QuorumWarning, match="left out: no lmp"):
+        patch.setattr(_cells.PlainRun, "run", Mock(side_effect=QuorumError("no lmp")))
+        assert run_cell(make_melt(tmp_path)).supercell is None
     (tmp_path / "supercell-run-01.log").write_text("LAMMPS")  # as after a kill
     run_cell(make_melt(tmp_path))
     assert run_cell(stored).supercell.n_atoms == 256

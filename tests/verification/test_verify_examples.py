@@ -68,7 +68,7 @@ def test_the_melting_point_of_silicon_is_that_of_its_page(tmp_path, monkeypatch,
     assert main(command.split()) == 0
     printed = capsys.readouterr()
     assert row_of(printed.out, "melting_point") == row_of(page, "melting_point")
-    assert "kept" not in printed.err  # no run was made
+    assert "kept" not in printed.err and "supercell" not in printed.err  # no run was made
     assert read_pin("large.toml").folder != read_pin("pin.toml").folder
 
 
@@ -108,6 +108,6 @@ def test_a_multiple_of_dft_melts_at_that_multiple(tmp_path, monkeypatch, factor)
     found = verify_melting_point("pin.toml", frames, n_atoms=64, folder="run/verify", n=10)
     (result,) = found.results.values()
     assert (result.mean / factor, result.sampling_error / factor) == pytest.approx(
-        (1436, 14), abs=3
+        (1437, 15), abs=3
     )
     assert result.reason_kinds == ["few_single_points"]

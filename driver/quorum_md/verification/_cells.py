@@ -5,7 +5,6 @@ and those that leave their phase are dropped. One run of a supercell gives the b
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -22,7 +21,7 @@ from .._reasons import Problem
 from ..analysis import load_runs
 from ..arrays import Integers
 from ..checks import at_least
-from ..errors import QuorumError
+from ..errors import QuorumError, warn
 from ..files import CONTINUE, _fingerprint, write_json, writing
 from ..observables import Trajectory
 from ..runs.run import Run, volumes_A3
@@ -127,9 +126,11 @@ def read_cells(path: Path) -> dict[str, Any]:
 def sample_of(potential: ForceField, cell: Cell, tell: Tell, most_runs: int) -> Sample:
     """Frames of a cell. Its runs are made unless they are there; raises `UselessCells`."""
     kept, n_atoms = dict[Path, Run](), len(cell.atoms)
+    is_stored = True
     for seed in range(1, most_runs + 1):
         stem = cell.stem.with_name(f"{cell.stem.name}-{seed:02d}")
         if not _has_ended(stem):
+            is_stored = False
             tell(f"{cell.name}, {n_atoms} atoms: run {seed}, {len(kept)} kept")
             if failure := _run_of(potential, cell, stem, cell.seed_offset + seed).run(cell.name):
                 raise UselessCells(failure)
@@ -152,7 +153,14 @@ def sample_of(potential: ForceField, cell: Cell, tell: Tell, most_runs: int) -> 
     supercell = make_supercell(cell)
     if supercell.n_copies == 1:
         return sample
-    return replace(sample, is_small=True, supercell=_sample_supercell(potential, supercell, tell))
+    sample.is_small = True
+    try:
+        sample.supercell = _sample_supercell(potential, supercell, tell)
+    except QuorumError as error:
+        if not is_stored:  # stored cells stay of use where LAMMPS cannot run
+            raise
+        warn(f"{cell.name}: its supercell is left out: {error}")
+    return sample
 
 
 def make_supercell(cell: Cell) -> Cell:
