@@ -113,14 +113,14 @@ class SampledRange:
         index = np.interp(places, self.places, np.arange(len(self.places)))
         left = np.floor(index + 1e-9).astype(int)
         right = np.ceil(index - 1e-9).astype(int)
-        share = np.clip(index - left, 0, 1)[..., None]
-        between_K = (1 - share) * self.limits_K[left] + share * self.limits_K[right]
-        has_both = ~np.isnan(between_K[..., 0])
-        nearest_K = self.limits_K[np.rint(index).astype(int)]
-        limits_K = np.where(has_both[..., None], between_K, nearest_K)
-        low_K, high_K, lowest_K, highest_K = np.moveaxis(limits_K, -1, 0)
+        share = np.maximum(index - left, 0)
+        table_K = self.limits_K.T
+        between_K = (1 - share) * table_K.take(left, 1) + share * table_K.take(right, 1)
+        has_both = ~np.isnan(between_K[0])
+        nearest_K = table_K.take(np.rint(index).astype(int), 1)
+        low_K, high_K, lowest_K, highest_K = np.where(has_both, between_K, nearest_K)
         kelvins = states[..., TEMPERATURE]
         is_held = has_both & (kelvins > low_K - 1e-6) & (kelvins < high_K + 1e-6)
         is_near = (kelvins > lowest_K - 1e-6) & (kelvins < highest_K + 1e-6)
-        is_near &= np.abs(places - np.clip(places, *self.places[[0, -1]])) < 1e-9
+        is_near &= (places > self.places[0] - 1e-9) & (places < self.places[-1] + 1e-9)
         return np.where(is_near, np.where(is_held, HELD, NEAR), OUTSIDE)

@@ -185,7 +185,8 @@ class Hulls:
         corners = places[hull.blocks].tolist()
         owners = lowest[hull.blocks].tolist()
         ends = [float(x[0])]
-        ties = np.flatnonzero((np.diff(corners) > 1) | (np.diff(owners) != 0)).tolist()
+        is_tie = (np.diff(places[hull.blocks]) > 1) | (np.diff(lowest[hull.blocks]) != 0)
+        ties = np.flatnonzero(is_tie).tolist()
         ties = [k for k in ties if not self._is_kink(owners[k : k + 2], corners[k : k + 2])]
         for tie in ties:
             slope_eV = hull.x[hull.blocks[tie]]

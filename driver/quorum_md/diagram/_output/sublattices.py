@@ -260,9 +260,10 @@ def _fit_above_bounds(rows: Array, values: Array, bound_rows: Array, bounds: Arr
     This is the problem LSI of Lawson and Hanson, Solving Least Squares Problems, chapter 23.
     """
     sizes = np.linalg.norm(rows, axis=0)
-    q, r = np.linalg.qr(np.vstack([rows / sizes, 1e-10 * np.eye(len(sizes))]))
-    inverse = solve_triangular(r, np.eye(len(sizes))) / sizes[:, None]
-    best = inverse @ (q[: len(rows)].T @ values)
+    ridge = 1e-10 * np.eye(len(sizes), len(sizes) + 1)
+    triangle = np.linalg.qr(np.vstack([np.column_stack([rows / sizes, values]), ridge]), mode="r")
+    inverse = solve_triangular(triangle[:-1, :-1], np.eye(len(sizes))) / sizes[:, None]
+    best = inverse @ triangle[:-1, -1]
     lacks = bounds - bound_rows @ best
     if not (lacks > 0).any():
         return np.asarray(best)
@@ -272,5 +273,11 @@ def _fit_above_bounds(rows: Array, values: Array, bound_rows: Array, bounds: Arr
     scale = (lacks / lengths).max()
     dual = np.vstack([normals.T, lacks / scale]) / lengths
     unit = np.eye(len(dual))[-1]
-    residual = dual @ nnls(dual, unit, maxiter=50 * len(bounds))[0] - unit
+    residual = -unit
+    # few bounds are active, so only the most violated ones enter the problem
+    is_used = np.zeros(len(bounds), dtype=bool)
+    while (slacks := np.where(is_used, 0.0, residual @ dual)).min() < 0:
+        is_used[np.argsort(slacks)[: 4 * len(dual)]] = True
+        used = dual[:, is_used]
+        residual = used @ nnls(used, unit, maxiter=50 * len(bounds))[0] - unit
     return np.asarray(best - scale * inverse @ residual[:-1] / residual[-1])
