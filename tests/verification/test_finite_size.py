@@ -18,6 +18,7 @@ from quorum_md.verification import _cells
 from quorum_md.verification._difference import Forces, Point, difference_of
 from quorum_md.verification._finite_size import estimate_size_error_eV
 from quorum_md.verification._reference_terms import write_notes
+from quorum_md.verification._results import notes_on
 from quorum_md.verification._shifts import shift_of_free_energy
 from quorum_md.verification._small_run import per_atom
 
@@ -101,6 +102,7 @@ def test_a_harmonic_crystal_gets_the_modes_that_its_small_cell_lacks(tmp_path):
     static_eV = 0.03 * atoms.get_potential_energy() / len(atoms)
     thermal_eV = 1.5 * sample.kT_eV * np.log(1.03)
     assert abs(shift_eV - static_eV - thermal_eV) < 3 * error_eV < 0.5 * thermal_eV / 8
+    assert "a supercell of 256 atoms adds +0.00 meV" in notes_on(sample, sample.difference())[0]
 
 
 def test_a_supercell_has_the_composition_and_the_sublattices_of_its_cell(tmp_path):
@@ -123,6 +125,9 @@ def test_stored_cells_say_that_they_lack_a_supercell_and_can_get_it(tmp_path, mo
     (tmp_path / "supercell-run-01.log").write_text("LAMMPS")  # as after a kill
     run_cell(make_melt(tmp_path))
     assert run_cell(stored).supercell.n_atoms == 256
+    dump = tmp_path / "supercell-run-01.dump"
+    dump.write_bytes(dump.read_bytes()[:-100])
+    assert run_cell(stored).supercell is None
 
 
 def test_a_fit_does_not_extrapolate_to_a_rare_frame():

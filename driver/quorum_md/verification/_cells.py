@@ -181,10 +181,10 @@ def _sample_supercell(potential: ForceField, cell: Cell, tell: Tell) -> Sample |
     """Return the frames of the first run of a supercell that stays in its phase, if any does."""
     for seed in range(1, _SUPERCELL_TRIES + 1):
         stem = cell.stem.with_name(f"{cell.stem.name}-{seed:02d}")
-        if cell.runs_supercell and not _has_ended(stem):
+        if cell.runs_supercell and not _is_complete(cell, stem):
             tell(f"{cell.name}: a supercell of {len(cell.atoms)} atoms, which needs no DFT")
             _run_of(potential, cell, stem, cell.seed_offset + seed).run(cell.name)
-        if _has_ended(stem):
+        if _is_complete(cell, stem):
             (run,) = load_runs(stem.with_suffix(".log"), discard=0)
             if _has_held(cell, run, stem.with_suffix(".dump")):
                 return _read_sample(cell, {stem.with_suffix(".dump"): run})
@@ -203,6 +203,14 @@ def _read_sample(cell: Cell, kept: Mapping[Path, Run]) -> Sample:
 def _has_ended(stem: Path) -> bool:
     log = stem.with_suffix(".log")
     return log.exists() and "Total wall time" in log.read_text(errors="replace")[-300:]
+
+
+def _is_complete(cell: Cell, stem: Path) -> bool:
+    """Return whether a run has ended, and its dump still has all frames."""
+    dump = stem.with_suffix(".dump")
+    frames = dump.read_bytes().split(b"ITEM: ATOMS")[1:] if dump.exists() else []
+    has_all = len(frames) > cell.n_steps // _STRIDE and frames[-1].count(b"\n") > len(cell.atoms)
+    return has_all and _has_ended(stem)
 
 
 def shuffled(

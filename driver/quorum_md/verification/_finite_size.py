@@ -65,6 +65,16 @@ def estimate_size_error_eV(sample: Sample, n_points: int | None) -> float:
     return float(np.hypot(*errors_eV) / sample.n_atoms)
 
 
+def describe_size_correction(sample: Sample, difference: Difference) -> list[str]:
+    """Return a clause on what the supercell of a cell has given, if it has one."""
+    if sample.supercell is None:
+        return []
+    if not can_correct_size(sample, difference):
+        return ["the size of the cell cannot be corrected"]
+    change_meV = 1e3 * compute_size_correction(sample, difference).value[0] / sample.n_atoms
+    return [f"a supercell of {sample.supercell.n_atoms} atoms adds {change_meV:+.2f} meV per atom"]
+
+
 def describe_uncorrected(samples: Sequence[Sample]) -> list[str]:
     """Return a sentence on the small cells that have no usable run of their supercell, if any."""
     names = [x.name for x in samples if x.is_small and x.supercell is None]

@@ -16,6 +16,7 @@ from ..averages._result import PlainResult, Result
 from ..averages.verdict import MOST_OF_ALL
 from ..errors import few
 from ._difference import Difference
+from ._finite_size import describe_size_correction
 from ._reference_terms import describe_cells, write_notes
 from ._sample import Sample
 from ._shifts import Shift
@@ -294,6 +295,7 @@ def notes_on(sample: Sample, difference: Difference) -> list[str]:
     unused = [unpaired] if sample.n_unpaired else []
     if sample.failed:
         unused.append(f"{sample.name}: left out, as DFT has failed: {few(sample.failed)}")
+    facts += describe_size_correction(sample, difference)
     if difference.has_forces:
         return ["; ".join([*facts, f"forces are off by {error:.0%}"]), *unused]
     missing = "--model, the potential that drove the run"
