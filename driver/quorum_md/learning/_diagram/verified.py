@@ -146,8 +146,11 @@ class VerifiedDiagram:
             is_doubted = any(reason.kind not in OF_REFERENCE for reason in x.reason_details)
             is_beyond = is_doubted and x.of_model.verdict == "ok" and abs(x.shift) > goal
             is_noisy = x.sampling_error > max(goal, 1.3 * of_runs) and not _needs_k_points(x, goal)
-            if is_beyond or is_noisy:
+            if is_beyond:
                 return f"DFT moves {x.origin.name} by {x.shift:+.3g} {x.unit}"
+            if is_noisy:
+                error = f"{x.sampling_error:.3g} {x.unit}"
+                return f"{x.origin.name} has the error {error}, and the goal is {goal:.3g} {x.unit}"
         return ""
 
     def shortfalls(
