@@ -261,7 +261,8 @@ def _fit_above_bounds(rows: Array, values: Array, bound_rows: Array, bounds: Arr
     """
     sizes = np.linalg.norm(rows, axis=0)
     ridge = 1e-10 * np.eye(len(sizes), len(sizes) + 1)
-    triangle = np.linalg.qr(np.vstack([np.column_stack([rows / sizes, values]), ridge]), mode="r")
+    augmented = np.vstack([np.column_stack([rows / sizes, values]), ridge])
+    triangle = np.asarray(np.linalg.qr(augmented, mode="r"))
     inverse = solve_triangular(triangle[:-1, :-1], np.eye(len(sizes))) / sizes[:, None]
     best = inverse @ triangle[:-1, -1]
     lacks = bounds - bound_rows @ best
