@@ -30,7 +30,7 @@ class BuildWithPluginSources(build_py):
         copytree(SOURCES, package / "lammps" / "plugin_src", dirs_exist_ok=True)
         copytree(SOURCES.parents[1] / "inputs", package / "inputs", dirs_exist_ok=True)
         sys.path.insert(0, str(SOURCES.parents[1] / "driver"))
-        from quorum_md import native
+        from quorum_md._processes import native
 
         compiler = native.find_compiler()
         for name, sources in (("order", native.ORDER_SOURCES), ("tables", native._TABLES_SOURCES)):

@@ -13,18 +13,18 @@ from pathlib import Path
 from typing import Any, get_args, get_type_hints
 from unittest.mock import patch
 
-from quorum_md._spellings import Spellings
+from quorum_md._from_dft.input import DiagramInput
+from quorum_md._parsing.spellings import Spellings
+from quorum_md._parsing.values import describe, unit_of
 from quorum_md.averages._elasticity import SYMMETRIES, names_of
 from quorum_md.cli import COMMANDS, parser_of
 from quorum_md.exchange.input import RemdInput
-from quorum_md.learning._diagram.input import DiagramInput
 from quorum_md.learning.input import LearnInput
 from quorum_md.observables import _UNITS, RECIPES, _options_of
 from quorum_md.observables._unit_cell import UNITS as CELL_PARAMETERS
 from quorum_md.phases._input import PhasesInput
 from quorum_md.pinning.input import PinInput
 from quorum_md.runs._fluctuations import FLUCTUATIONS
-from quorum_md.values import describe, unit_of
 
 RUN_FILES = {
     "`quorum remd`: run.toml": RemdInput,

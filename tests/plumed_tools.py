@@ -5,16 +5,16 @@ from functools import cache
 
 import pytest
 
-from quorum_md import _plumed
+from quorum_md._processes import plumed
 
 needs_kernel = pytest.mark.skipif(
-    _plumed.find_kernel() is None, reason="no PLUMED kernel: `make test-plumed` brings one"
+    plumed.find_kernel() is None, reason="no PLUMED kernel: `make test-plumed` brings one"
 )
 
 
 @cache
 def _lacking():
-    return set(_plumed.describe(_plumed.find_kernel())[1])
+    return set(plumed.describe(plumed.find_kernel())[1])
 
 
 def need_actions(text):

@@ -1,4 +1,4 @@
-"""Plugin of pytest: the order of test files, and the rotation of slow tests in CI.
+"""Plugin of pytest: the times and the order of test files, and the rotation of slow tests in CI.
 
 slow_tests.tsv has the slow tests that were seen to pass, with their seconds. Only these are in the
 rotation. They are shared out in groups: whole files, since their tests share fixtures, or single
@@ -19,24 +19,15 @@ TABLE = Path(__file__).with_name("slow_tests.tsv")
 HEADER = (
     "# seconds of processor time, and slow tests that passed; `make test-slow-new` adds to it\n"
 )
+QUICK_TABLE = TABLE.with_name("quick_tests.tsv")
+QUICK_HEADER = (
+    "# seconds of processor time, and quick tests with all their cases; by `make test-times`\n"
+)
 # A commit picks one of n parts at random, so all have run after n (1 + 1/2 + … + 1/n) commits on
 # average: 5.5 for three parts, 8.3 for four.
 LEAST_PARTS = 3
 LONGEST_PART_S = 4500  # on two cores: 38 minutes
 SPLIT_FILES = {"tests/contract/test_damaged_files.py"}  # too long for one part
-# these files of `make test` start first, so that no process is left alone with one at the end
-LONGEST_FILES = """
-    test_fence.py test_readme.py test_fit.py
-    test_phases_lammps.py test_pin_run_jobs.py test_remd_laws.py test_remd_runs.py
-    test_ipi_exchange_laws.py test_magnetism.py test_phases_estimates.py test_ipi_runs.py
-    test_inputs.py test_python_members.py test_fix_swap_averages.py test_ipi_swap_laws.py
-    test_pin_run_ipi.py test_ipi_pressure.py test_ipi_oscillators.py
-    test_pinned_mean.py test_averaged.py test_phases_quantum.py test_verify_examples.py
-    test_verify.py test_swaps.py test_kernel.py test_fix_swap.py test_runs.py test_weights.py
-    test_potential_table.py test_released_types.py
-    test_logged_members.py test_corrections.py test_phase_diagram.py
-    test_phases_extrapolation.py test_phases_ordered.py test_phases_pseudo_binary.py
-""".split()
 
 
 def read_table(path=TABLE):
@@ -45,8 +36,8 @@ def read_table(path=TABLE):
     return {test: float(seconds) for seconds, test in rows}
 
 
-def write_table(seconds, path=TABLE):
-    path.write_text(HEADER + "".join(f"{seconds[x]:.1f}\t{x}\n" for x in sorted(seconds)))
+def write_table(seconds, path=TABLE, header=HEADER):
+    path.write_text(header + "".join(f"{seconds[x]:.1f}\t{x}\n" for x in sorted(seconds)))
 
 
 def cpu_s():
@@ -89,9 +80,12 @@ def pytest_addoption(parser):
     add("--slow-until", type=float, default=math.inf, metavar="TIME", help=late)
     new = "run the slow tests that slow_tests.tsv lacks, and add those that pass"
     add("--slow-new", action="store_true", help=new)
+    add("--times", action="store_true", help="record the times of quick tests in quick_tests.tsv")
 
 
 def pytest_configure(config):
+    if config.option.times:
+        config.pluginmanager.register(Times())
     if config.option.slow_new:
         if getattr(config.option, "numprocesses", None):
             raise pytest.UsageError("--slow-new writes one table: leave out -n")
@@ -110,16 +104,41 @@ def keep(config, items, is_wanted):
 
 
 class LongestFirst:
-    """Order for several processes: `LONGEST_FILES`, then files by their number of tests."""
+    """Starts the longest files first, so that no process is left alone with one at the end."""
 
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, config, items):
-        if hasattr(config, "workerinput"):
-            places = {name: k for k, name in enumerate(LONGEST_FILES)}
-            counts = Counter(item.path for item in items)
-            items.sort(
-                key=lambda x: (places.get(x.path.name, len(places)), -counts[x.path], x.path)
-            )
+        if hasattr(config, "workerinput") and QUICK_TABLE.exists():
+            seconds = files_of(read_table(QUICK_TABLE))
+            items.sort(key=lambda x: (-seconds[file_of(x.nodeid)], x.path))
+
+
+class Times:
+    """Records the time of each quick test. A shared fixture counts for the first that uses it."""
+
+    def __init__(self):
+        self.seconds = Counter()
+        self.start_s = 0.0
+
+    def pytest_runtest_logstart(self):
+        self.start_s = cpu_s()
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_makereport(self, item, call):
+        if call.when == "teardown" and not item.get_closest_marker("slow"):
+            item.user_properties.append(("cpu_s", cpu_s() - self.start_s))
+
+    def pytest_runtest_logreport(self, report):
+        if "cpu_s" in (properties := dict(report.user_properties)):
+            self.seconds[report.nodeid.partition("[")[0]] += properties["cpu_s"]
+
+    def pytest_sessionfinish(self, session):
+        if not hasattr(session.config, "workerinput"):
+            before = read_table(QUICK_TABLE) if QUICK_TABLE.exists() else {}
+            others = {*map(file_of, before)} - {*map(file_of, self.seconds)}
+            others = {name for name in others if (session.config.rootpath / name).exists()}
+            kept = {test: x for test, x in before.items() if file_of(test) in others}
+            write_table(kept | self.seconds, QUICK_TABLE, QUICK_HEADER)
 
 
 class Part:

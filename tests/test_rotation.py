@@ -83,6 +83,9 @@ def test_only_tests_that_passed_are_in_the_rotation(tmp_path):
     # with a worker, as the Makefile has them
     workers = "-p xdist.plugin -n 1 --dist loadfile --no-loadscope-reorder".split()
     assert run("--slow-part", "d", "--slow-until", "inf", *workers) == (0, [passing[1]])
-    (tests / "test_readme.py").write_text(SUITE)  # a long file
+    (tests / "test_readme.py").write_text(SUITE)
+    times = tests / rotation.QUICK_TABLE.name
+    rotation.write_table({"tests/test_readme.py::test_long": 9, "tests/gone.py::test": 1}, times)
     quick = [f"tests/test_{name}.py::test_quick" for name in ("readme", *"abc")]
-    assert run("-m", "not slow", *workers) == (0, quick)
+    assert run("-m", "not slow", "--times", *workers) == (0, quick)
+    assert [*rotation.read_table(times)] == sorted(quick)

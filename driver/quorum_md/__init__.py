@@ -11,10 +11,11 @@ import importlib
 import os
 from typing import TYPE_CHECKING, Any
 
-from . import former
+from ._compat import former
 from ._version import __version__ as __version__
 
 if TYPE_CHECKING:
+    from ._phase_diagram.interface import phase_diagram
     from .analysis import average, averages_of, combine, load_runs, locate
     from .analysis.score import score
     from .analysis.select import select_frames
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from .averages import Result, reweight
     from .diagram import Diagram
     from .errors import QuorumError, UnfinishedError
-    from .learning import learn, phase_diagram
+    from .learning import learn
     from .models import load_potential
     from .models.calibrate import calibrate
     from .models.density.fit import fit_potential
@@ -33,11 +34,12 @@ _MODULES = {
     **dict.fromkeys(("average", "averages_of", "combine", "load_runs", "locate"), "analysis"),
     **dict.fromkeys(("Result", "reweight"), "averages"),
     **dict.fromkeys(("QuorumError", "UnfinishedError"), "errors"),
-    **dict.fromkeys(("learn", "phase_diagram"), "learning"),
     "Diagram": "diagram",
     "calibrate": "models.calibrate",
     "fit_potential": "models.density.fit",
+    "learn": "learning",
     "load_potential": "models",
+    "phase_diagram": "_phase_diagram.interface",
     "score": "analysis.score",
     "select_frames": "analysis.select",
     "transport_of": "analysis.transport",
@@ -69,6 +71,8 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
+    if name in former.MODULES:
+        return importlib.import_module(f".{name}", __name__)
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(importlib.import_module(f".{_MODULES[name]}", __name__), name)
@@ -80,4 +84,4 @@ def __dir__() -> list[str]:
 
 former.install()
 if "PLUMED_KERNEL" in os.environ or "CONDA_PREFIX" in os.environ:  # before numpy is imported
-    importlib.import_module("._plumed", __name__).load_runtime()
+    importlib.import_module("._processes.plumed", __name__).load_runtime()

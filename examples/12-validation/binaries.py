@@ -21,12 +21,12 @@ from typing import Any
 import numpy as np
 from ase.build import bulk
 from measure import HERE, QUORUM, launcher
+from quorum_md.files import write_atomically
 from tdb_check import Comparison
 from tie_line import run_coexistence, run_partition
 from validate import line_of
 
 from quorum_md.diagram import Diagram
-from quorum_md.files import write_atomically
 
 JOBS = tomllib.loads((HERE / "binaries" / "jobs.toml").read_text(encoding="utf-8"))
 STORED = HERE / "binaries" / "measured.json"

@@ -20,7 +20,6 @@ from typing import Any
 
 import first_tries
 import free_energies
-import from_dft
 import measure
 import model_errors
 import numpy as np
@@ -28,10 +27,11 @@ import verified
 import water
 from measure import HERE, QUORUM, Result, call
 from numpy.typing import ArrayLike
+from quorum_md.files import write_atomically
 
+import from_dft
 from quorum_md import figures
 from quorum_md.figures.draw import draw_across
-from quorum_md.files import write_atomically
 
 PAGE = HERE.parents[1] / "docs" / "validation.md"
 HEADER = "quantity", "system", "published", "method and source", "ours", "z", "minutes"

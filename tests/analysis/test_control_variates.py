@@ -9,12 +9,12 @@ from ase.build import bulk
 
 from lammps_tools import run_lammps
 from quorum_md import average, load_runs
+from quorum_md._io.tables import Column, Table
 from quorum_md.analysis import _control_variates
 from quorum_md.analysis._control_variates import ControlVariates
 from quorum_md.runs.ipi import WORDS
 from quorum_md.runs.run import Run
 from quorum_md.structures.frames import Frames
-from quorum_md.tables import Column, Table
 from quorum_md.units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
 
 SITES = bulk("Cu", a=3.6, cubic=True) * 2

@@ -9,9 +9,9 @@ import lammps_like
 import quorum_md
 from exact_series import ar1, assert_unit_normal
 from lammps_tools import run_lammps
+from quorum_md._io.tables import Column
 from quorum_md.errors import QuorumError
 from quorum_md.runs.records import read_records, write_records
-from quorum_md.tables import Column
 
 VOLUME_A3, KT_EV = 2000.0, 300 * 8.617333262e-5
 # ε − 1 of a variance of 1 (e Å)², in SI units: var M/(ε₀ V kT)

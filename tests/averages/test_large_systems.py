@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from quorum_md._reasons import OF_MEMBERS
+from quorum_md._messages.reasons import OF_MEMBERS
 from quorum_md.averages import reweight
 from quorum_md.averages._uniformity import harmonic_size
 from quorum_md.averages.ensemble import ensemble

@@ -8,12 +8,12 @@ from scipy.signal import lfilter
 
 from lammps_tools import run_lammps
 from quorum_md import transport_of
+from quorum_md._io.outputs import ReportFile
 from quorum_md.analysis.transport import CONDUCTIVITY, VISCOSITY, measure
 from quorum_md.averages.currents import zero_frequency
 from quorum_md.averages.expansion import spread
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.outputs import ReportFile
 from quorum_md.runs.lammps.log import ThermoTable
 from quorum_md.runs.lammps.script import Script
 from quorum_md.units import BOLTZMANN_EV_K

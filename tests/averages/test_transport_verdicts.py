@@ -12,7 +12,8 @@ from test_transport import KAPPA, axes, liquid_mixture, relaxing, table
 
 import hangs
 from lammps_tools import BIN
-from quorum_md._reasons import full_sentences
+from quorum_md._io.files import with_digests
+from quorum_md._messages.reasons import full_sentences
 from quorum_md.analysis._species import species_in
 from quorum_md.analysis.transport import (
     CONDUCTIVITY,
@@ -23,7 +24,6 @@ from quorum_md.analysis.transport import (
 )
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.files import with_digests
 from quorum_md.runs._departures import Departure
 
 COMPUTES = """compute ke all ke/atom

@@ -26,7 +26,7 @@ sys.path.remove(str(Path(__file__).resolve().parent))  # it has a lammps.py
 
 import numpy as np
 
-from quorum_md.mpi import run_on_all
+from quorum_md._processes.mpi import run_on_all
 from quorum_md.phases import _workflow
 from quorum_md.phases._inner import read_landscape
 from quorum_md.phases._pairs import cycle

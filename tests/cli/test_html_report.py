@@ -19,6 +19,7 @@ import hangs
 from exact_transitions import ThreeSpins, isobar, log_of
 from ipi_like import harmonic_run, write_run
 from quorum_md import locate
+from quorum_md._from_dft._inner import diagram_report
 from quorum_md._report import papers
 from quorum_md._report.content import Page, Picture, Row, Sentence, Table
 from quorum_md._report.phases_from_dft import verified_phases_page
@@ -29,7 +30,7 @@ from quorum_md.averages._origin import Origin
 from quorum_md.averages._result import PlainResult
 from quorum_md.cli import main
 from quorum_md.figures import new_figure
-from quorum_md.learning._inner import Folder, diagram_report, read_learn
+from quorum_md.learning._inner import Folder, read_learn
 from quorum_md.learning._state.verified import ENDED, Correction
 
 STORED = Path(__file__).parents[1] / "stored"

@@ -4,7 +4,7 @@ import argparse
 
 import pytest
 
-from quorum_md.checks import nearest
+from quorum_md._messages.checks import nearest
 from quorum_md.cli import COMMANDS, main, parser_of
 from quorum_md.cli._types import KELVIN
 from quorum_md.cli.values import BadValue, take_clear_values

@@ -21,11 +21,11 @@ from ase.calculators.singlepoint import SinglePointCalculator
 import quorum_md.cli.start
 from ipi_like import INPUT, harmonic_run, write_run
 from quorum_md import figures
+from quorum_md._io.outputs import FigureFile, OutputFile, TrainingFile, check_outputs
 from quorum_md.cli import COMMANDS, main, parser_of, write_report
 from quorum_md.errors import QuorumError
 from quorum_md.models.committee import check_output
 from quorum_md.models.density.training import Kept
-from quorum_md.outputs import FigureFile, OutputFile, TrainingFile, check_outputs
 from quorum_md.runs.ipi import load_run
 from quorum_md.runs.read import write_records
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 import hangs
+from quorum_md._processes.mpi import _warn_of_shared_cores
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.ipi.run import run_ipi
-from quorum_md.mpi import _warn_of_shared_cores
 from remd_tools import CUNI, THERMOSTATS, box, command, environment, rows, write_run
 
 # `quorum`, which gets SIGUSR1 when it imports numpy

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import surface
 
-from quorum_md import former
+from quorum_md._compat import former
 
 HERE = Path(__file__).parent
 PYTHON = ("module", "def", "class", "method", "value")
@@ -26,7 +26,7 @@ def names_in(lines):
 
 
 def current_name(name):
-    """The name that a former name stands for, by the tables of `quorum_md.former`."""
+    """The name that a former name stands for, by the tables of `quorum_md._compat.former`."""
     words = name.split(".")
     for n in range(len(words), 0, -1):
         module, rest = ".".join(words[:n]), words[n:]

@@ -11,6 +11,8 @@ import numpy as np
 import pytest
 from ase.build import bulk
 from ase.io import write
+from quorum_md.former import KEYWORDS, MODULES, NAMES, RENAMED
+from quorum_md.tables import NumberRows
 
 from quorum_md import averages
 from quorum_md.averages import expansion
@@ -19,11 +21,9 @@ from quorum_md.averages.reweighting import summarise
 from quorum_md.averages.timeseries import Variance
 from quorum_md.errors import QuorumError
 from quorum_md.exchange import layout
-from quorum_md.former import KEYWORDS, MODULES, NAMES, RENAMED
 from quorum_md.models import Potential, load, load_potential
 from quorum_md.observables import compute
 from quorum_md.swaps import CanonicalSwap, SwapMonteCarlo
-from quorum_md.tables import NumberRows
 
 PACKAGE = Path(averages.__file__).parents[1]
 STORED = Path(__file__).parents[1] / "stored" / "c219a29"

@@ -1,7 +1,7 @@
 """A program that was written for a released version finds everything that it uses.
 
 Signatures may grow, but former arguments keep their places. Names may change or move, if
-`quorum_md.former` lists them. Commands, run files, LAMMPS keywords, paths and keys of JSON may only
+`_compat.former` lists them. Commands, run files, LAMMPS keywords, paths and keys of JSON may only
 be added to. A new public name must be listed in promised.txt.
 """
 
@@ -17,8 +17,8 @@ import pytest
 import surface
 from surface import names_in
 
+from quorum_md._io.files import sha256_of
 from quorum_md.cli import COMMANDS
-from quorum_md.files import sha256_of
 from quorum_md.models.potential import DATA
 
 RELEASED = Path(__file__).parent / "released"

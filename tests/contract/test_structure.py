@@ -11,6 +11,15 @@ import pytest
 PACKAGE = Path(__file__).parents[2] / "driver" / "quorum_md"
 # a part may import those above it
 ORDER = [
+    "errors",
+    "units",
+    "arrays",
+    "_messages",
+    "_io",
+    "_parsing",
+    "_processes",
+    "_physics",
+    "neighbours",
     "structures",
     "averages",
     "observables",
@@ -31,6 +40,9 @@ ORDER = [
     "phases",
     "verification",
     "tuning",
+    "_active_learning",
+    "_from_dft",
+    "_phase_diagram",
     "learning",
     "_report",
     "cli",
@@ -42,8 +54,13 @@ WORKFLOWS = {
     "phases": (),
     "verification": ("pinning", "phases"),
     "tuning": ("phases", "verification"),
-    "learning": ("pinning", "phases", "verification"),
+    "_from_dft": ("phases", "verification"),
+    "learning": ("pinning", "phases", "verification", "_from_dft"),
 }
+# parts that may use any workflow before them
+USERS = {"", "_compat", "_active_learning", "_phase_diagram", "_report", "cli"}
+# parts outside the order: data, and the released names and paths of all layers
+UNORDERED = {"_compat", "_version", "data", "engines"}
 # parts that import nothing of `HEAVY`
 FREE = {"diagram", "averages", "structures", "observables", "order_parameters", "runs", "swaps"}
 HEAVY = {"torch", "ipi", "lammps", "metatomic", "metatensor", "mpi4py"}
@@ -86,6 +103,21 @@ def test_imports_go_one_way(part):
             assert part not in FREE or not {n.split(".")[0] for n in names} & HEAVY, module
 
 
+def test_the_layers_of_contributing_list_the_package():
+    text = (PACKAGE.parents[1] / "CONTRIBUTING.md").read_text("utf-8")
+    rows = re.findall(r"(?m)^\| [^|]+\| (`.*?) \|", text.split("## Layers")[1].split("\n## ")[0])
+    layers = [re.findall(r"`(\w+)`", row) for row in reversed(rows)]
+    parts = {name.split(".")[1] for name in MODULES if "." in name} | {"data"}
+    assert {part for layer in layers for part in layer} == parts == {*ORDER} | UNORDERED
+    assert [part for layer in layers for part in layer if part not in UNORDERED] == ORDER
+
+
+@pytest.mark.parametrize("part", ["_active_learning", "_from_dft", "_phase_diagram", "phases"])
+def test_diagrams_need_nothing_of_learn(part):
+    names = {name for x in MODULES if x.startswith(f"quorum_md.{part}.") for name in imports(x)}
+    assert names and not {name for name in names if name.startswith("quorum_md.learning")}
+
+
 def test_a_workflow_is_used_through_one_door():
     """Others import the package itself, as users do, or its `_inner`."""
     for module in MODULES:
@@ -93,18 +125,16 @@ def test_a_workflow_is_used_through_one_door():
         for name in imports(module):
             package, part, *inside = (*name.split("."), "")
             if package == "quorum_md" and part in WORKFLOWS and part != own:
-                assert own in ("", "_report", "cli") or part in WORKFLOWS.get(own, ()), (
-                    module,
-                    name,
-                )
+                assert own in USERS or part in WORKFLOWS.get(own, ()), (module, name)
                 assert inside[0] in ("", "_inner"), (module, name)
 
 
 def test_a_diagram_knows_no_engine_and_no_run_file():
-    unwanted = {"_dft", "_material", "ipi", "lammps", "models", "runs", "toml_input", "tomllib"}
+    unwanted = {"_dft", "_material", "ipi", "lammps", "models", "runs", "tomllib"}
     for module in (name for name in MODULES if name.startswith("quorum_md.diagram")):
         parts = {name.removeprefix("quorum_md.").partition(".")[0] for name in imports(module)}
         assert not parts & unwanted, module
+        assert "quorum_md._parsing.toml_input" not in imports(module), module
 
 
 def test_no_code_searches_the_text_of_a_reason():
@@ -114,6 +144,8 @@ def test_no_code_searches_the_text_of_a_reason():
     for module, path in MODULES.items():
         if not {*module.split(".")[1:2]} & {
             *WORKFLOWS,
+            "_active_learning",
+            "_phase_diagram",
             "_material",
             "_report",
             "diagram",

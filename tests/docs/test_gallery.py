@@ -12,8 +12,8 @@ import pytest
 from test_readme import dft_like_frames
 
 from lammps_tools import environment
+from quorum_md._io.text import read_text
 from quorum_md.cli import main
-from quorum_md.text import read_text
 
 GALLERY = Path(__file__).parents[2] / "docs" / "gallery"
 EXAMPLE = GALLERY.parents[1] / "examples" / "10-curie-temperature"

@@ -12,11 +12,11 @@ import numpy as np
 import pytest
 
 from described_keys import undescribed
+from quorum_md._parsing.toml_input import from_table
 from quorum_md.exchange.input import RemdInput, read_remd
 from quorum_md.exchange.records import JournalHeader, write_exchange_records
 from quorum_md.pinning.input import PinInput, read_pin
 from quorum_md.runs.records import read_records, write_records
-from quorum_md.toml_input import from_table
 
 ROOT = Path(__file__).parents[2]
 GENERATOR = runpy.run_path(str(ROOT / "docs" / "generated_pages.py"))

@@ -5,7 +5,13 @@ import pytest
 from scipy.special import betainc
 
 from exchange_rows import FREEDOM, KELVIN, harmonic_rows
-from quorum_md._ladders import Exchange, Mixing, geometric, reduced_energies, statistics_table
+from quorum_md._physics.ladders import (
+    Exchange,
+    Mixing,
+    geometric,
+    reduced_energies,
+    statistics_table,
+)
 from quorum_md.cli import parser_of, run
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.records import write_exchange_records

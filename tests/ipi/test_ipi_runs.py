@@ -31,8 +31,8 @@ from ipi_tools import (
     start,
     system,
 )
+from quorum_md._io.files import sha256_of
 from quorum_md.cli import main
-from quorum_md.files import sha256_of
 from quorum_md.models.load import load_potential
 from quorum_md.runs.ipi import _states_linear_members
 from quorum_md.units import HARTREE_EV

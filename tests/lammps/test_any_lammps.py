@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from lammps_tools import LMP, NIOBIUM, environment
-from quorum_md import _programs, native
+from quorum_md._processes import native, programs
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import _program, _trial, plugin
@@ -206,11 +206,11 @@ def test_one_build_serves_all_users(tmp_path, monkeypatch):
 def test_advice_replaces_no_installed_program(tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "prefix", str(tmp_path))
     monkeypatch.setenv("PATH", "")
-    assert "pip install 'quorum-md[lammps,mpi]'" in _programs.how_to_install_lammps()
+    assert "pip install 'quorum-md[lammps,mpi]'" in programs.how_to_install_lammps()
     script(tmp_path / "bin/lmp", "")
-    assert "make install-python" in _programs.how_to_install_lammps()
+    assert "make install-python" in programs.how_to_install_lammps()
     script(tmp_path / "conda-meta/mpi-1.0.1-openmpi.json", "")
-    assert "conda install" in _programs.how_to_install_lammps()
+    assert "conda install" in programs.how_to_install_lammps()
 
 
 def run(folder, **variables):
@@ -240,12 +240,12 @@ def test_lammps_in_python_needs_no_import_of_mpi4py():
 
 
 def test_cores_and_files_without_the_calls_of_linux(tmp_path, monkeypatch):
-    from quorum_md.files import write_atomically
+    from quorum_md._io.files import write_atomically
     from quorum_md.models.committee import _scratch_file
 
     for name in ("sched_getaffinity", "O_TMPFILE", "memfd_create"):
         monkeypatch.delattr(os, name)
-    assert _programs.n_cores() == os.cpu_count()
+    assert programs.n_cores() == os.cpu_count()
     write_atomically(tmp_path / "a", "text")
     assert [path.read_text() for path in tmp_path.iterdir()] == ["text"]
     with _scratch_file() as (file, name):

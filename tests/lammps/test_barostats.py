@@ -8,7 +8,7 @@ import pytest
 
 import lammps
 from lammps_tools import run_lammps
-from quorum_md._reasons import full_sentences
+from quorum_md._messages.reasons import full_sentences
 from quorum_md.averages.timeseries import variance_of_mean
 from quorum_md.runs._assembly import heat_ratio, work_ratio
 from quorum_md.runs.lammps import load_run

@@ -12,13 +12,13 @@ import pytest
 import torch
 
 from lammps_tools import run_lammps
+from quorum_md._processes.native import need_compiler
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.layout import run_on_all
 from quorum_md.lammps.evaluate import choose_gpu
 from quorum_md.lammps.plugin import package_folder
 from quorum_md.models import load_potential
 from quorum_md.models.systems import call_model
-from quorum_md.native import need_compiler
 
 GPU_SCRIPT = Path(__file__).parents[2] / "inputs" / "slurm" / "gpu.sh"
 LAUNCHERS = ("MPI_", "OMPI_", "MV2_", "PMI_", "SLURM_")

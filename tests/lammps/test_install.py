@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 
 from lammps_tools import BIN, LMP, environment, run_lammps
-from quorum_md import native
+from quorum_md._processes import native
+from quorum_md._processes.native import _TABLES_SOURCES, need_compiler
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin as lammps_plugin
-from quorum_md.native import _TABLES_SOURCES, need_compiler
 
 ROOT = Path(__file__).parents[2]
 SOURCES = ROOT / "lammps_plugin" / "src"

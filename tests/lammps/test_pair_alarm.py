@@ -11,11 +11,11 @@ from ase.data import covalent_radii
 
 from alarm_tools import ELEMENTS, alloy, range_of, with_free_atom, with_range
 from lammps_tools import environment, run_lammps, write_data
+from quorum_md._processes.native import source_folder
 from quorum_md.analysis.free_energy import free_energies_of
 from quorum_md.cli import main
 from quorum_md.models import _alarm, load_potential
 from quorum_md.models._data_range import DataRange, ElementRange
-from quorum_md.native import source_folder
 from quorum_md.runs.lammps.script import _SCALED
 from quorum_md.runs.records import read_records, write_records
 from remd_tools import remd, write_run

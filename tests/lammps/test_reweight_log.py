@@ -10,9 +10,9 @@ import pytest
 
 from lammps_structures import structures
 from lammps_tools import run_lammps, write_data
+from quorum_md._io.files import sha256_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.files import sha256_of
 from quorum_md.runs.lammps import load_run, load_runs
 from quorum_md.runs.lammps.log import read_log
 from quorum_md.units import BOLTZMANN_EV_K, KCAL_MOL_EV

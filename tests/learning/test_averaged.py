@@ -9,10 +9,10 @@ import pytest
 from ase.build import bulk
 
 from alarm_tools import range_of, with_range
+from quorum_md._active_learning.committee import Conditions
 from quorum_md.errors import QuorumError
 from quorum_md.lammps import plugin
 from quorum_md.learning._runs.averaged import ENGINES, _Left, _Setup
-from quorum_md.learning._runs.snapshots import Conditions
 from quorum_md.learning.input import Dynamics
 from quorum_md.models.load import find_model
 from quorum_md.runs._departures import Departure
@@ -179,7 +179,9 @@ def test_a_run_that_fails_only_with_steps_has_exploded(
     passes = "false" if fails_at_once else "grep -q '^run  *0' $2"
     (tmp_path / "lmp").write_text(f"#!/bin/sh\n{passes} && exit\necho {said}\nexit {code}\n")
     (tmp_path / "lmp").chmod(0o755)
-    monkeypatch.setattr("quorum_md._programs.search_path", lambda: f"{tmp_path}:/usr/bin:/bin")
+    monkeypatch.setattr(
+        "quorum_md._processes.programs.search_path", lambda: f"{tmp_path}:/usr/bin:/bin"
+    )
     run = run_of("lammps", tmp_path)
     with nullcontext() if has_left else pytest.raises(QuorumError, match="LAMMPS failed"):
         run.go_on(1000)

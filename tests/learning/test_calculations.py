@@ -14,17 +14,18 @@ from ase.io import read, write
 from label_tools import copper
 from output_tools import outcar_head, outcar_step
 from quorum_md import learning
-from quorum_md._material.cells import nearest_distance
-from quorum_md.errors import QuorumWarning
-from quorum_md.learning.cells import (
+from quorum_md._active_learning.cells import (
     disordered,
     k_points,
     large_cell,
     near_structures,
     small_cells,
 )
+from quorum_md._dft.labeller import NeedsPerson
+from quorum_md._material.cells import nearest_distance
+from quorum_md.errors import QuorumWarning
 from quorum_md.learning.input import read_learn
-from quorum_md.learning.labels import Labels, NeedsPerson
+from quorum_md.learning.labels import Labels
 
 DFT = Path(__file__).with_name("pair_dft.py")
 INPUT = """[structure]

@@ -12,8 +12,8 @@ import numpy as np
 import pytest
 from dft_tools import change
 
+from quorum_md._io.files import read_json
 from quorum_md.cli import main
-from quorum_md.files import read_json
 
 
 @pytest.fixture(scope="module")

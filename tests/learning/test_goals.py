@@ -14,7 +14,10 @@ from ase.calculators.singlepoint import SinglePointCalculator
 from dft_tools import change, prepare, run_loop
 
 from quorum_md import combine
-from quorum_md._dft.labeller import _for_units
+from quorum_md._active_learning.cells import STRAINS, large_cell, scaled
+from quorum_md._active_learning.committee import Conditions, lenient
+from quorum_md._dft.labeller import NeedsPerson, _for_units
+from quorum_md._io.files import read_json, write_json
 from quorum_md.averages import Result
 from quorum_md.averages._origin import Origin
 from quorum_md.averages._result import from_members
@@ -22,20 +25,16 @@ from quorum_md.averages.verdict import Evidence, Order, judge
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.figures import ORANGE
-from quorum_md.files import read_json, write_json
 from quorum_md.learning._alloy import alloy_of
 from quorum_md.learning._crystal import barostat_of
 from quorum_md.learning._goals import goal_of
-from quorum_md.learning._goals.goal import lenient
 from quorum_md.learning._goals.lengths import Sampled, continued, need_of
 from quorum_md.learning._plan import make_plan
-from quorum_md.learning._runs.snapshots import Conditions, _SmallRun
+from quorum_md.learning._runs.snapshots import _SmallRun
 from quorum_md.learning._state.folder import Folder
 from quorum_md.learning._state.round import _values_of
 from quorum_md.learning._state.rounds import Round, Rounds, Value
-from quorum_md.learning.cells import STRAINS, large_cell, scaled
 from quorum_md.learning.input import read_learn
-from quorum_md.learning.labels import NeedsPerson
 from quorum_md.units import thermal_energy_eV
 
 OBSERVABLE = '"lattice_parameter:fcc"'

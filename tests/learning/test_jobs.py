@@ -15,7 +15,7 @@ import pytest
 from hangs import until
 from quorum_md._dft.code import Code
 from quorum_md._dft.jobs import Job, side_by_side
-from quorum_md._programs import ProcessGroup
+from quorum_md._processes.programs import ProcessGroup
 
 # it notes its start, and ends once there is a file go
 WAITS = "echo $$ >> starts; until [ -e go ]; do sleep 0.05; done; echo done > unfinished.extxyz"

@@ -18,8 +18,8 @@ from numpy.polynomial import Polynomial
 
 from quorum_md._dft.match import matched
 from quorum_md._dft.moments import other_state
+from quorum_md._io.files import read_json
 from quorum_md.errors import QuorumError
-from quorum_md.files import read_json
 from quorum_md.learning import learn
 from quorum_md.learning._crystal import is_crystal_of
 

@@ -9,15 +9,8 @@ from ase import Atoms
 from ase.build import bulk
 from ase.calculators.calculator import Calculator
 
-from quorum_md.learning._runs.snapshots import (
-    CRYSTAL,
-    HALTED,
-    MELT,
-    STRAINED_MELT,
-    Conditions,
-    _SmallRun,
-    snapshot,
-)
+from quorum_md._active_learning.committee import CRYSTAL, HALTED, MELT, STRAINED_MELT, Conditions
+from quorum_md.learning._runs.snapshots import _SmallRun, snapshot
 from quorum_md.models import load_potential
 from quorum_md.units import EV_A3_GPA, thermal_energy_eV
 

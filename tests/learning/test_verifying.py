@@ -16,19 +16,19 @@ from ase.io import read, write
 from dft_tools import change
 from test_former_folders import content, finished, unpacked  # noqa: F401  fixtures
 
+from quorum_md._active_learning.cells import scaled, small_cells
+from quorum_md._active_learning.loop import _telling_warnings
 from quorum_md._dft.inputs import name_of
-from quorum_md._reasons import Kind, Reason
-from quorum_md._remedies import Remedy, worded
+from quorum_md._messages.reasons import Kind, Reason
+from quorum_md._messages.remedies import Remedy, worded
 from quorum_md.cli import main
 from quorum_md.errors import warn
 from quorum_md.learning import learn
 from quorum_md.learning._goals.one_phase import Crystal
 from quorum_md.learning._goals.study import NotCovered, as_cell, size_error, upright
-from quorum_md.learning._loop import _telling_warnings
 from quorum_md.learning._state.folder import Folder
 from quorum_md.learning._state.rounds import Value
 from quorum_md.learning._state.verified import ENDED, Correction, Record
-from quorum_md.learning.cells import scaled, small_cells
 from quorum_md.learning.input import _REMEDIES, read_learn
 from quorum_md.models import load_potential
 from quorum_md.verification._shifts import Shift

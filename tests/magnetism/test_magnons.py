@@ -15,7 +15,7 @@ from ase.io import write
 from scipy.special import gammaincc
 
 from described_keys import undescribed
-from quorum_md._reasons import Kind
+from quorum_md._messages.reasons import Kind
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.magnetism import Couplings, magnons, read_couplings

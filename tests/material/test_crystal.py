@@ -9,10 +9,10 @@ from ase.build import bulk
 from ase.spacegroup import crystal
 
 from quorum_md import QuorumError
+from quorum_md._active_learning.cells import large_cell
 from quorum_md._material.symmetry import freedom_of, has_one_kind_of_site, symmetry_of
 from quorum_md.learning._crystal import barostat_of, read_cell
 from quorum_md.learning._plan import make_plan
-from quorum_md.learning.cells import large_cell
 from quorum_md.learning.input import read_learn
 from quorum_md.phases._system import read_system
 from quorum_md.pinning.crystal import build_box

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from ase.build import bulk
 
+from quorum_md._io.files import write_json
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.files import write_json
 from quorum_md.learning._crystal import read_cell
 from quorum_md.learning.input import read_learn
 from quorum_md.phases._system import read_system

@@ -6,7 +6,7 @@ from ase.build import bulk
 
 from alarm_tools import range_of, with_range
 from pin_tools import pin, write_run
-from quorum_md.files import read_json, write_json
+from quorum_md._io.files import read_json, write_json
 from quorum_md.lammps import plugin
 from quorum_md.pinning.jobs import _departures_in, read_job
 from quorum_md.runs._departures import Departure, Outside, line_of, of_ipi_properties

@@ -8,13 +8,13 @@ import pytest
 from ase.build import bulk
 
 from quorum_md import QuorumError
+from quorum_md._parsing.toml_input import _command_of
 from quorum_md.errors import QuorumWarning
 from quorum_md.exchange.input import read_remd
 from quorum_md.learning._plan import check_programs, make_plan
 from quorum_md.learning.input import read_learn
 from quorum_md.pinning.input import read_pin
 from quorum_md.pinning.prepare import make_ready
-from quorum_md.toml_input import _command_of
 
 TEMPLATES = Path(__file__).parents[2] / "inputs" / "runs"
 READERS = {"pin": read_pin, "learn": read_learn, "remd": read_remd}

@@ -9,9 +9,9 @@ from ase.build import bulk
 from metatomic_ase import MetatomicCalculator
 from scipy.stats import t
 
+from quorum_md._io.files import sha256_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.files import sha256_of
 from quorum_md.models import load_potential
 from quorum_md.models.metatomic import ALPHA_ERROR_KEY, ALPHA_KEY, extension_names
 from quorum_md.units import BOHR_A, HARTREE_EV
@@ -229,7 +229,7 @@ def test_full_disk_keeps_the_old_file(lj_file, tmp_path, capsys, monkeypatch):
     out = tmp_path / "out.pt"
     assert main(["committee", str(lj_file), str(lj_file), "-o", str(out)]) == 0
     old = out.read_bytes()
-    monkeypatch.setattr("quorum_md.files.os.fsync", no_space)
+    monkeypatch.setattr("quorum_md._io.files.os.fsync", no_space)
     assert main(["committee", str(lj_file), str(lj_file), "-o", str(out)]) == 2
     assert "No space left" in capsys.readouterr().err
     assert out.read_bytes() == old and [f.name for f in tmp_path.iterdir()] == ["out.pt"]

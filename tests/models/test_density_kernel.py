@@ -15,9 +15,9 @@ from ase import Atoms
 from ase.build import bulk
 
 from density_models import random_potential, write_model
-from quorum_md import native
+from quorum_md._io.files import sha256_of
+from quorum_md._processes import native
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.files import sha256_of
 from quorum_md.models import compiled, load_potential
 from quorum_md.models.compiled import CompiledPotential
 from quorum_md.models.frozen import Question, freeze

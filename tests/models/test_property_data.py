@@ -8,7 +8,7 @@ import pytest
 from ase import Atoms
 from scipy.spatial.transform import Rotation
 
-from quorum_md import _electric
+from quorum_md._physics import electric
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models.density._property_data import is_molecule, read_labelled
@@ -99,9 +99,9 @@ def test_labels_that_are_not_converted_have_one_unit():
 
 
 def test_sizes_of_units():
-    assert _electric.unit_size("polarisability", "e Å²/V", "") == pytest.approx(14.39965)
+    assert electric.unit_size("polarisability", "e Å²/V", "") == pytest.approx(14.39965)
     for unit, size in (("C/m²", 0.06241509), ("µC/cm^2", 6.241509e-4), ("e/bohr^2", 3.571065)):
-        assert _electric.unit_size("dipole", unit, "", 100.0) == pytest.approx(100 * size)
+        assert electric.unit_size("dipole", unit, "", 100.0) == pytest.approx(100 * size)
     with pytest.raises(QuorumError, match="only for labels of whole periodic cells"):
         fit_tensor(molecules(), "mu", "dipole", unit="C/m^2", **OPTIONS)
 

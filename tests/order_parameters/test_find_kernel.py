@@ -10,7 +10,7 @@ import pytest
 
 from lammps_tools import BIN, LMP, NIOBIUM, environment, run_lammps
 from plumed_tools import needs_kernel
-from quorum_md import _plumed
+from quorum_md._processes import plumed
 from quorum_md.errors import QuorumError
 
 INPUT = "UNITS LENGTH=A\nd: DISTANCE ATOMS=1,2\nt: TORSION ATOMS=1-4\nPRINT ARG=d FILE=COLVAR\n"
@@ -27,19 +27,19 @@ def test_a_kernel_of_conda_is_found_and_a_bad_one_is_named(tmp_path, monkeypatch
     kernel.write_text("no library")
     monkeypatch.delenv("PLUMED_KERNEL", raising=False)
     monkeypatch.setenv("CONDA_PREFIX", str(tmp_path))
-    assert _plumed.find_kernel() == str(kernel)
+    assert plumed.find_kernel() == str(kernel)
     with pytest.raises(QuorumError, match=f"{kernel} cannot be loaded .*; set PLUMED_KERNEL to"):
-        _plumed.describe(str(kernel))
+        plumed.describe(str(kernel))
     (tmp_path / "plumed.dat").write_text(INPUT)
     assert f"kernel: {kernel} cannot be opened" in run_lammps(SCRIPT, tmp_path, check=False).output
     with pytest.raises(QuorumError, match="is not a kernel of PLUMED"):
-        _plumed.describe(ctypes.util.find_library("m"))
+        plumed.describe(ctypes.util.find_library("m"))
 
 
 @pytest.mark.plumed
 @needs_kernel
 def test_version_and_actions():
-    version, lacking = _plumed.describe(_plumed.find_kernel(), ["DISTANCE", "NO_SUCH_ACTION"])
+    version, lacking = plumed.describe(plumed.find_kernel(), ["DISTANCE", "NO_SUCH_ACTION"])
     assert version.startswith("2.") and lacking == ["NO_SUCH_ACTION"]
 
 
@@ -57,9 +57,11 @@ def test_a_kernel_gets_its_runtime_or_the_cure_is_named(tmp_path, monkeypatch):
         return done.stdout + done.stderr
 
     assert "2.8752043" in said(BIN / "lmp", "-in", "in.test")  # 3.32 √3/2
-    code = "import quorum_md._plumed as p, numpy; p.load(p.find_kernel()); print('loaded')"
+    code = (
+        "import quorum_md._processes.plumed as p, numpy; p.load(p.find_kernel()); print('loaded')"
+    )
     assert said(sys.executable, "-c", code) == "loaded\n"
-    if runtime := _plumed.needed_runtime(_plumed.find_kernel()):
+    if runtime := plumed.needed_runtime(plumed.find_kernel()):
         assert Path(runtime).parent == Path(os.environ["PLUMED_KERNEL"]).parent
         assert f"; export LD_PRELOAD={runtime}" in said(LMP, "-in", "in.test")
         assert f"; export LD_PRELOAD={runtime}" in said(

@@ -15,12 +15,12 @@ from test_phases_loop import prepare, run_phases  # noqa: F401
 
 from quorum_md import Diagram, QuorumError
 from quorum_md import phases as workflow
+from quorum_md._from_dft.result.free_energies import read_widened_fractions
+from quorum_md._io.files import read_json, write_json
 from quorum_md._material.stability import BOILS, DOES_NOT_FLOW, MELTS, SEPARATES, SHEARS, Watch
 from quorum_md.diagram._boundaries.continuation import continue_phase
 from quorum_md.diagram._combination import LinearCombination
 from quorum_md.diagram._surface import make_states
-from quorum_md.files import read_json, write_json
-from quorum_md.learning._diagram.free_energies import read_widened_fractions
 from quorum_md.phases import analyse
 from quorum_md.phases._system import read_system
 from quorum_md.verification import _correction, _phase_cells, verify_transitions

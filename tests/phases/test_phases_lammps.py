@@ -263,7 +263,7 @@ def test_coulomb_forces_without_charges_are_refused(tmp_path, capsys):
 
 def test_a_crash_in_a_library_becomes_a_message():
     program = (
-        "import ctypes; from quorum_md._crashes import crash_as_error as guard\n"
+        "import ctypes; from quorum_md._processes.crashes import crash_as_error as guard\n"
         "with guard(ValueError('first')): pass\n"
         "with guard(ValueError('second')): ctypes.CDLL(None).strlen(None)"
     )

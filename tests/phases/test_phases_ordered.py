@@ -21,7 +21,7 @@ from test_phases_dft import dft, drawn_sample, ignore_deficits
 from test_phases_swaps import LAYERS, SECOND_EV, ising, slope_scores
 
 from quorum_md import Diagram, QuorumError
-from quorum_md._reasons import kind_of
+from quorum_md._messages.reasons import kind_of
 from quorum_md.diagram._boundaries.continuation import continue_phase
 from quorum_md.diagram._boundaries.hull import Hulls
 from quorum_md.diagram._surface import make_states

@@ -5,8 +5,8 @@ import pytest
 from made_up_phases import K, Model, as_groups, diagram_of, rms, use
 from test_phases_binary import use_in_memory
 
-from quorum_md._groups import dealt
 from quorum_md._material.stability import FREEZES
+from quorum_md._processes.groups import dealt
 from quorum_md.cli import main
 
 PHASES = 'fcc = { structure = "fcc", formula = "Cu" }\nmelt = { melt = "Cu" }'

@@ -13,9 +13,9 @@ from regular_melt_data import Melt, bulk_melt, pinned_melt
 from two_phase_data import Model, bulk_job, changed, pinned_job, write
 
 from pin_tools import run_toml
+from quorum_md._io.outputs import ReportFile
 from quorum_md.averages.free_energy import MeltingPoint
 from quorum_md.cli import main
-from quorum_md.outputs import ReportFile
 from quorum_md.pinning.report import _caveats, both_errors
 
 MODEL = Model(members=(0.004, -0.003, 0.002, -0.003), noise=(0.08, 0.12))

@@ -8,7 +8,7 @@ import pytest
 from ase import Atoms
 
 from quorum_md import average, load_runs
-from quorum_md.files import sha256_of
+from quorum_md._io.files import sha256_of
 from quorum_md.models.load import find_model
 from quorum_md.runs._assembly import assemble
 from quorum_md.runs._conditions import Trait, broken_conditions

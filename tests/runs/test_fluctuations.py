@@ -10,13 +10,13 @@ from scipy.spatial.transform import Rotation
 from scipy.special import ndtr
 
 import quorum_md
+from quorum_md._io.tables import Column, Table
 from quorum_md.analysis import check_observable
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.runs.lammps.script import ALIASES
 from quorum_md.runs.pool import pooled, without_bias
 from quorum_md.runs.run import Bias, ColumnRoles, Run
-from quorum_md.tables import Column, Table
 
 K_B, GPA = 8.617333262e-5, 160.2176634  # eV/K, and GPa in an eV/Å³
 ROLES = ColumnRoles("PotEng", "Temp", "Volume", ("Volume",), (), (), (), ())

@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 from ipi_like import INPUT, write_run
+from quorum_md._io.tables import Column
 from quorum_md.averages import reweight
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.runs.colvar import at_steps, read_colvar
@@ -13,7 +14,6 @@ from quorum_md.runs.extxyz import load_run as load_extxyz
 from quorum_md.runs.ipi import load_run
 from quorum_md.runs.pool import pooled, without_bias
 from quorum_md.runs.read import Request, kind_of, read_runs
-from quorum_md.tables import Column
 from quorum_md.units import BOLTZMANN_EV_K, KJ_MOL_EV
 
 DOF = 30

@@ -8,12 +8,12 @@ import numpy as np
 import pytest
 from test_pool import folder_of, read
 
+from quorum_md._io.tables import Column
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.runs.pool import pooled, without_bias
 from quorum_md.runs.read import Request, kind_of, read_runs
 from quorum_md.runs.records import read_records, write_records
-from quorum_md.tables import Column
 
 h5py = pytest.importorskip("h5py")
 

@@ -27,7 +27,8 @@ sys.path += [str(HERE), str(HERE.parent)]
 from test_stored import FIT, KINDS, LEARNING_TRIALS, VERIFY, change, copy_of, read  # noqa: E402
 
 from ipi_tools import run  # noqa: E402
-from quorum_md import files, native  # noqa: E402
+from quorum_md._io import files  # noqa: E402
+from quorum_md._processes import native  # noqa: E402
 from quorum_md.swaps import SwapMonteCarlo  # noqa: E402
 
 INPUTS = "4b1093a"  # the version whose input files are used again

@@ -13,12 +13,12 @@ import numpy as np
 import pytest
 
 from quorum_md import Diagram
-from quorum_md._model_notes import notes_in, targets_in
+from quorum_md._from_dft._inner import diagram_report
+from quorum_md._io.model_notes import notes_in, targets_in
 from quorum_md.analysis._reports import as_json
 from quorum_md.cli import main
 from quorum_md.diagram._output.selection import collect_numbers
 from quorum_md.lammps.plugin import build
-from quorum_md.learning._inner import diagram_report
 from quorum_md.models import load_potential
 from quorum_md.models.load import output_named
 from quorum_md.phases._fit import free_energy, measurements
@@ -175,22 +175,27 @@ def continued(kind):
     return found
 
 
+def undo_corrections(monkeypatch):
+    """Analyse as releases up to 0.3.0 did.
+
+    They fitted narrow fractions with the prior of the whole axis. They lacked the finite-size term
+    of a mixed melt, the bias of a molecular one, and the error of small cells.
+    """
+    monkeypatch.setattr(free_energy, "_shrink_with_fractions", lambda _: 1.0)
+    monkeypatch.setattr(measurements, "_GAS_BIAS", 0.0)
+    monkeypatch.setattr(_finite_size, "_RESIDUAL_PART", 0.0)
+    monkeypatch.setattr(_finite_size, "_SECOND_ORDER_PART", 0.0)
+    monkeypatch.setattr(Survey, "_compute_composition_term_eV", lambda *_: 0.0)
+
+
 @pytest.fixture(
     params=[pytest.param(x, marks=[pytest.mark.slow] * (kind_of(x) in LONG)) for x in ARCHIVES],
     ids=lambda path: f"{path.parents[1].name}-{kind_of(path)}",
 )
 def stored(request, tmp_path, monkeypatch):
-    """The kind of a folder, which becomes the working one, and its expected results.
-
-    Releases up to 0.3.0 fitted narrow fractions with the prior of the whole axis. They lacked the
-    finite-size term of a mixed melt, the bias of a molecular one, and the error of small cells.
-    """
+    """The kind of a folder, which becomes the working one, and its expected results."""
     if request.param.parents[1].name in BEFORE_CORRECTIONS:
-        monkeypatch.setattr(free_energy, "_shrink_with_fractions", lambda _: 1.0)
-        monkeypatch.setattr(measurements, "_GAS_BIAS", 0.0)
-        monkeypatch.setattr(_finite_size, "_RESIDUAL_PART", 0.0)
-        monkeypatch.setattr(_finite_size, "_SECOND_ORDER_PART", 0.0)
-        monkeypatch.setattr(Survey, "_compute_composition_term_eV", lambda *_: 0.0)
+        undo_corrections(monkeypatch)
     monkeypatch.chdir(unpacked(request.param, tmp_path))
     kind = kind_of(request.param)
     return kind, json.loads(request.param.with_name(f"{kind}.json").read_text())

@@ -14,7 +14,7 @@ from mpi4py import MPI
 import quorum_md
 from described_keys import undescribed
 from lammps_tools import run_lammps
-from quorum_md._model_notes import notes_in, targets_in
+from quorum_md._io.model_notes import notes_in, targets_in
 from quorum_md.cli import main
 from quorum_md.models import load_potential
 from quorum_md.phases import run

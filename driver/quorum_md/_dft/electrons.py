@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 from ase import Atoms
 
+from .._io.text import lines_of
 from ..structures._convergence import format_of_file
 from ..structures._dft_settings import SETTINGS_KEY, parse_settings, settings_in
-from ..text import lines_of
 from ..units import BOLTZMANN_EV_K, HARTREE_EV
 
 # Keys in `info` of a result. A code whose output is not read here may state both itself.

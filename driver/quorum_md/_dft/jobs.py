@@ -30,7 +30,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
-from .._programs import signal_group
+from .._processes.programs import signal_group
 from ..errors import QuorumError
 from . import outputs, slurm
 from .workers import Workers

@@ -15,13 +15,22 @@ import numpy as np
 from ase import Atoms
 
 from .code import Code
-from .inputs import MOMENTS, bare, mesh_for_length, with_mesh
+from .inputs import (
+    ELECTRONIC_TEMPERATURE,
+    MOMENTS,
+    PURPOSE,
+    STATIC,
+    bare,
+    mesh_for_length,
+    with_mesh,
+)
 from .naming import name_calculator
 from .settings import read_settings
 
 # Least electronic temperature of training data. Colder electrons need more k-points.
 LEAST_TRAINING_K = 1000.0
 _MANY_AT_ONCE = 8
+PERFECT = ":perfect"  # ends the `config_type` of a perfect crystal
 
 
 @dataclass(frozen=True)
@@ -110,3 +119,13 @@ class Reference:
             moments = [self.magnetic_moments.get(element, 0) for element in atoms.symbols]
             prepared.set_initial_magnetic_moments(np.array(moments, float))
         return with_mesh(prepared, self.choose_mesh(atoms if cell is None else cell))
+
+
+def prepare_static(reference: Reference, atoms: Atoms, cell: Atoms, name: str) -> Atoms:
+    """Return a perfect crystal of the phase `name` as DFT gets it, with the k-points of a cell."""
+    info = {
+        "config_type": name + PERFECT,
+        PURPOSE: STATIC,
+        ELECTRONIC_TEMPERATURE: LEAST_TRAINING_K,
+    }
+    return reference.prepare(atoms, info, cell, name)

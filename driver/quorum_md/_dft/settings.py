@@ -16,7 +16,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..files import sha256_of
+from .._io.files import sha256_of
 from .code import Code
 
 _SCRIPT_BYTES = 200_000  # larger files are data

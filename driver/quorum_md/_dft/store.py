@@ -18,9 +18,9 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
-from .._formats import Format
+from .._io.files import CONTINUE, write_atomically, write_json, writing
+from .._io.formats import Format
 from ..errors import QuorumError
-from ..files import CONTINUE, write_atomically, write_json, writing
 from ..structures._dft_outputs import check_calculation
 from ..structures._write import format_frames, write_frames
 from ..structures.labels import take_results

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from ase import Atoms
 
-from ..checks import _duration_words
+from .._messages.checks import _duration_words
 from . import moments, slurm
 from .electrons import read_smearing
 from .inputs import MOMENTS, stated

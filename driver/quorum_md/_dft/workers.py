@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from .._programs import ProcessGroup
+from .._processes.programs import ProcessGroup
 from .calculate import _SERVE
 
 _LOOK_S = 0.1

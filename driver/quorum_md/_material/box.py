@@ -11,12 +11,12 @@ from typing import Any, NamedTuple, Self
 import numpy as np
 from ase import Atoms
 
-from .._reasons import problem_in
+from .._messages.reasons import problem_in
+from .._parsing.elements import mass_Da
+from .._parsing.toml_input import InputFile, _TableError
 from ..arrays import Array, Integers
-from ..elements import mass_Da
 from ..errors import QuorumError
 from ..lammps.replica import Replica, _LammpsError
-from ..toml_input import InputFile, _TableError
 from ..units import EV_A3_GPA, LAMMPS_UNITS
 from .potential import SKIN, ForceField
 

@@ -13,15 +13,17 @@ from ase.build import bulk
 from ase.data import covalent_radii, vdw_radii
 from ase.symbols import string2symbols
 
-from .. import elements
-from .._reasons import Problem
-from ..elements import _counts_of, _format_formula
+from .._dft.moments import read_initial_moments
+from .._messages.reasons import Problem
+from .._parsing import elements
+from .._parsing.elements import _counts_of, _format_formula
+from .._parsing.toml_input import InputFile
 from ..errors import QuorumError, warn
 from ..neighbours import NeighborList, periodic_box
 from ..structures.read import _read_sites
-from ..toml_input import InputFile
 from .composition import read_atomic_fractions
 
+LEAST_MOMENT = 0.05  # in μB; a file with smaller ones is an output of a non-magnetic crystal
 # lattices of two elements
 COMPOUNDS = ("zincblende", "rocksalt", "cesiumchloride", "fluorite", "wurtzite")
 _OF_ONE_ELEMENT = ("fcc", "bcc", "hcp", "sc", "diamond", "bct")
@@ -163,3 +165,14 @@ def check_melt(file: InputFile[Any], table: str, crystal: Atoms) -> None:
         "crystal"
     )
     raise file.error(table, Problem(fact, "correct it, or leave the melt out", "_melt"))
+
+
+def read_magnetic_cell(file: InputFile[Any], name: str, is_alloy: bool = False) -> Atoms | None:
+    """Return the cell in a file with its initial moments, or None if it is not magnetic."""
+    cell = read_cell(file, name, is_alloy)
+    moments = read_initial_moments(cell)
+    if not np.isfinite(moments).all():
+        raise QuorumError(f"{name}: has magnetic moments that are not finite; correct them")
+    if np.abs(moments).max() < LEAST_MOMENT:
+        return None
+    return Atoms(cell.numbers, cell.positions, cell=cell.cell, pbc=True, magmoms=moments)

@@ -14,7 +14,7 @@ from typing import Any
 
 from ase.data import atomic_numbers
 
-from ..elements import _format_formula, mass_Da
+from .._parsing.elements import _format_formula, mass_Da
 from ..errors import QuorumError
 
 _UNIT = re.compile(r"(?i)\(?\s*(?:(wt|weight|mass)|at|atomic|mol)\.?[ -]?%\s*\)?")

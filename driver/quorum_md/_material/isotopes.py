@@ -9,10 +9,10 @@ from typing import Any
 
 from ase import Atoms
 
-from ..elements import ISOTOPES_DA, _is_natural, mass_Da
+from .._parsing.elements import ISOTOPES_DA, _is_natural, mass_Da
+from .._parsing.toml_input import InputFile
 from ..lammps import scripts
 from ..structures.beside import _masses_of_types
-from ..toml_input import InputFile
 from .potential import PotentialTable, with_elements
 
 _ROUNDED = 0.02  # relative difference up to which the mass in a script is that in a file

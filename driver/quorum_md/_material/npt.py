@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from ase import Atoms
 
-from .._reasons import Kind, Reason
+from .._io.files import write_atomically
+from .._messages.reasons import Kind, Reason
 from ..errors import QuorumError
-from ..files import write_atomically
 from ..lammps._running import first_error, is_from_outside, start, steps_in, watch
 from ..lammps._served import ServedRun, can_serve
 from ..lammps.scripts import path_word

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from .._reasons import Kind, Reason
+from .._messages.reasons import Kind, Reason
 from .stability import Change
 
 DISORDERS = Reason(Kind.DISORDERS, "its sublattices lose their order", level="invalid")

@@ -12,18 +12,18 @@ from typing import Annotated, Any
 
 from ase import Atoms
 
-from .._lammps_words import unquoted, words_of
-from ..checks import at_least, expect, one_of
-from ..elements import atomic_number, mass_Da
+from .._io.files import _fingerprint, write_atomically
+from .._messages.checks import at_least, expect, one_of
+from .._parsing.elements import atomic_number, mass_Da
+from .._parsing.lammps_words import unquoted, words_of
+from .._parsing.toml_input import InputFile
+from .._parsing.values import Element, FilePath, either
 from ..errors import QuorumError
-from ..files import _fingerprint, write_atomically
 from ..lammps import scripts
 from ..lammps.scripts import Line
 from ..models.compiled import _needs_kspace
 from ..models.potential import find_model
-from ..toml_input import InputFile
 from ..units import LAMMPS_UNITS
-from ..values import Element, FilePath, either
 
 ATOM_STYLES = ("atomic", "charge")
 VARIABLE_CHARGES = "is for variable charges, which quorum {} does not cover; take fixed charges"

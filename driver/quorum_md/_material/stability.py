@@ -13,7 +13,7 @@ from typing import Any, Literal
 import numpy as np
 from ase import Atoms
 
-from .._reasons import Kind, Reason, as_reason
+from .._messages.reasons import Kind, Reason, as_reason
 from ..arrays import Array
 from ..averages.timeseries import block_means
 from ..errors import QuorumError

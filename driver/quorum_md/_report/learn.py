@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterator
 from dataclasses import replace
 
-from .._reasons import full_reasons, without_advice
+from .._messages.reasons import full_reasons, without_advice
 from ..learning._inner import Folder, LearnFile, describe_alloy, errors_figure, make_plan, model_of
 from ..phases._inner import Landscape, read_landscape
 from . import papers

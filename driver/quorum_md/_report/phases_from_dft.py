@@ -1,15 +1,15 @@
 """The report of `quorum phases` for a run file with [dft]."""
 
-from ..diagram._output.figure import make_figure
-from ..diagram._output.selection import list_remarks
-from ..learning._inner import (
+from .._from_dft._inner import (
     BCC_MEV,
     DiagramLoop,
     VerifiedDiagram,
     diagram_report,
     make_start_file,
-    model_of,
 )
+from ..diagram._output.figure import make_figure
+from ..diagram._output.selection import list_remarks
+from ..learning._inner import model_of
 from ..verification._inner import shifts_in_model_errors
 from .content import Page, Picture, Row, Sentence, Table, count, listed
 from .free_energies import evidence_of_diagram, members_of, methods_of_diagram

@@ -6,11 +6,11 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from .._io.files import sha256_of
+from .._io.text import read_text
+from .._parsing.toml_input import InputFile
+from .._processes.native import installed_version
 from .._version import __version__
-from ..files import sha256_of
-from ..native import installed_version
-from ..text import read_text
-from ..toml_input import InputFile
 from .content import Page, Row, Table
 
 _PACKAGES = "numpy scipy ase pymbar torch metatomic-torch lammps ipi matplotlib".split()

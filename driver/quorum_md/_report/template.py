@@ -8,7 +8,7 @@ import html
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
-from .._reasons import VERDICTS
+from .._messages.reasons import VERDICTS
 from .._version import __version__
 from ..figures import _rendered
 from .content import Page, Picture, Row, Table, count

@@ -4,10 +4,10 @@ from pathlib import Path
 from typing import Any
 
 from .._dft.labeller import Labeller
-from .._model_notes import fitted_cutoff_A
+from .._io.model_notes import fitted_cutoff_A
+from .._parsing.toml_input import InputFile
 from ..learning._inner import make_reference
 from ..models.compiled import _needs_kspace
-from ..toml_input import InputFile
 from . import papers
 from .content import Sentence, count
 from .provenance import files_of, text_of

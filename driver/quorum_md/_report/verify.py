@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
+from .._parsing.toml_input import _command_of
 from ..phases._inner import read_landscape
-from ..toml_input import _command_of
 from ..verification import Verification
 from ..verification._inner import shifts_in_model_errors
 from . import papers

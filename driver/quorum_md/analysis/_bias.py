@@ -6,7 +6,8 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from .._reasons import Kind, Reason
+from .._io.tables import energy_unit_eV
+from .._messages.reasons import Kind, Reason
 from ..errors import QuorumError, QuorumWarning
 from ..runs._bias_changes import (
     actions_of,
@@ -19,7 +20,6 @@ from ..runs._bias_energy import StatedBias
 from ..runs.colvar import _stated_bias, own_timestep_fs
 from ..runs.pool import _freed
 from ..runs.run import Run
-from ..tables import energy_unit_eV
 
 Reader = Callable[[str | float], list[Run]]  # reads the runs with a value of --discard
 

@@ -7,11 +7,11 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from .._io.tables import PathLike
+from .._messages.checks import nearest
 from ..averages import Result
 from ..averages._result import notes_of, renamed
-from ..checks import nearest
 from ..errors import QuorumError
-from ..tables import PathLike
 from ..units import thermal_energy_eV
 from ._formula import Formula, Reference
 from ._formula_units import Quantity, in_unit

@@ -15,7 +15,14 @@ from typing import Any
 
 import numpy as np
 
-from .._reasons import OF_MEMBERS, Detail, full_reasons, full_sentences, kind_of, verdict_of
+from .._messages.reasons import (
+    OF_MEMBERS,
+    Detail,
+    full_reasons,
+    full_sentences,
+    kind_of,
+    verdict_of,
+)
 from ..arrays import Array
 from ..averages._fluctuations import Response, average_response, pressure_slope
 from ..averages.reweighting import Reweighted, reweight

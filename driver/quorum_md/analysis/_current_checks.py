@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 import numpy as np
 
-from .._reasons import Kind, Reason
+from .._messages.reasons import Kind, Reason
 from ..arrays import Array
 from ..averages.currents import zero_frequency
 from ..runs._departures import reason_of

@@ -8,13 +8,13 @@ from pathlib import PurePath
 
 import numpy as np
 
-from .._reasons import Reason
+from .._io.tables import PathLike
+from .._messages.reasons import Reason
 from ..arrays import Array
 from ..errors import QuorumError, warn
 from ..runs.lammps._damping import damps
 from ..runs.lammps.log import ThermoTable, read_log, with_scripts
 from ..runs.lammps.script import _MOVES, ACCELERATOR, NOT_CANONICAL, Script, Words
-from ..tables import PathLike
 from ..units import EV_A3_BAR, LAMMPS_UNITS
 from ._heat_flux import formula_of, heat_flux
 

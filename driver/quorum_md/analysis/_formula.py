@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from .._messages.checks import nearest
 from ..averages import Result
-from ..checks import nearest
 from ..errors import QuorumError
 from ._formula_units import Quantity, applied, may_convert, operated
 

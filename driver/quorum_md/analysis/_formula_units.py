@@ -10,7 +10,14 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from .._unit_symbols import converted_like, is_mixed, same_unit, split_per, symbol, unit_product
+from .._physics.unit_symbols import (
+    converted_like,
+    is_mixed,
+    same_unit,
+    split_per,
+    symbol,
+    unit_product,
+)
 from ..averages import Result
 from ..errors import QuorumError
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from .._reasons import Kind, Reason
+from .._messages.reasons import Kind, Reason
 from ..errors import QuorumError
 from ..runs.lammps.log import ThermoTable
 from ..runs.lammps.script import Script, Words

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from .._reasons import (
+from .._messages.reasons import (
     Detail,
     Kind,
     Reason,

@@ -13,8 +13,8 @@ import numpy as np
 from scipy.sparse import csr_matrix
 from scipy.special import expit
 
+from .._processes.native import _open_tables_library
 from ..arrays import Array, Integers
-from ..native import _open_tables_library
 from ..observables.frames import neighbours_within
 
 _RANGE = 2.12  # in distances of nearest neighbours: five shells of bcc, four of fcc

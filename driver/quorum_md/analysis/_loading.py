@@ -4,10 +4,10 @@ import os
 from collections.abc import Sequence
 from dataclasses import replace
 
+from .._io.tables import PathLike
 from ..errors import QuorumError
 from ..runs.read import Request, read_pool
 from ..runs.run import Run
-from ..tables import PathLike
 from ._bias import BiasOptions, with_biases, without_biases
 
 

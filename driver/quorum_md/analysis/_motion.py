@@ -6,7 +6,8 @@ from functools import cache, cached_property, partial
 
 import numpy as np
 
-from .._reasons import Kind, Reason
+from .._io.tables import in_order
+from .._messages.reasons import Kind, Reason
 from ..arrays import Array
 from ..averages.timeseries import block_length
 from ..neighbours import complete_cells
@@ -19,7 +20,6 @@ from ..runs._swaps import UNCOUNTED, Turnover, find_rarest, of_median_row, rank_
 from ..runs.run import REPLICA, Run
 from ..structures._density_waves import has_bragg_peaks
 from ..structures.frames import Frames, join
-from ..tables import in_order
 from ..units import _EV_DA
 from ._same_run import Watched
 

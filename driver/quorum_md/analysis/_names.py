@@ -6,14 +6,14 @@ from typing import Any
 
 import numpy as np
 
-from .._electric import names_model
+from .._io.tables import PathLike
+from .._physics.electric import names_model
 from ..errors import QuorumError
 from ..observables import MOVING, RECIPES, _options_of, _resolve, parse
 from ..observables._crystal import structure_in
 from ..runs._fluctuations import FLUCTUATIONS, fluctuation_named
 from ..runs.run import Run
 from ..structures.frames import Frames
-from ..tables import PathLike
 from ._trajectories import OF_RUN, needs_positions
 
 _LEAST_LIKENESS = 0.7  # of a name that is suggested; among so many, a remote one is always found

@@ -10,9 +10,9 @@ from typing import Any
 
 import numpy as np
 
-from .._unit_symbols import split_per, symbol
-from ..checks import expect
-from ..elements import _counts_of, formula
+from .._messages.checks import expect
+from .._parsing.elements import _counts_of, formula
+from .._physics.unit_symbols import split_per, symbol
 from ..errors import QuorumError
 from ..runs.run import Observable
 

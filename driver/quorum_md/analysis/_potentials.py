@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from .._reasons import Kind, Reason, overruled
+from .._messages.reasons import Kind, Reason, overruled
 from ..averages.ensemble import reference_energies
 from ..averages.reweighting import Reweighted
 from ..errors import QuorumError

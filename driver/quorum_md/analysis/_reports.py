@@ -8,20 +8,20 @@ from typing import Any
 
 import numpy as np
 
-from .._reasons import full_sentences
-from .._stored_reasons import with_reasons
-from .._unit_symbols import split_per, symbol
+from .._compat.stored_reasons import with_reasons
+from .._io.files import from_json
+from .._io.tables import PathLike
+from .._io.text import read_text
+from .._messages.reasons import full_sentences
+from .._physics.unit_symbols import split_per, symbol
 from ..averages._origin import Origin
 from ..averages._result import PlainResult
 from ..averages.reweighting import Reweighted
 from ..errors import QuorumError, warn
-from ..files import from_json
 from ..runs.lammps.selection import LeftOutRuns
 from ..runs.read import kind_of
 from ..runs.records import read_records
 from ..runs.run import Observable
-from ..tables import PathLike
-from ..text import read_text
 from ._sections import Section, averages_of, notes_on
 
 SOURCE = "give what `quorum reweight --json` wrote"

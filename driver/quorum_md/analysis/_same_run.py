@@ -11,14 +11,14 @@ from pathlib import Path
 
 import numpy as np
 
+from .._io.files import sha256_of
+from .._io.tables import in_order, match_steps, number
 from ..arrays import Array, Integers
 from ..errors import QuorumError
-from ..files import sha256_of
 from ..observables import Series, Trajectory
 from ..runs.run import ALLOWED_KT, Run, volumes_A3
 from ..structures.frames import Frames, join
 from ..structures.scan import frame_format
-from ..tables import in_order, match_steps, number
 
 _KEYS = ("energy", "potential_energy")  # energy in extended XYZ, in any letter case
 _MOST_FRAMES = 50  # frames whose energies are read

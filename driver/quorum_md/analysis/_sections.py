@@ -9,15 +9,15 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from .._model_notes import notes_on_tuning
+from .._io.model_notes import notes_on_tuning
+from .._io.tables import PathLike
+from .._messages.checks import expect, nearest
 from ..averages.reweighting import Reweighted
-from ..checks import expect, nearest
 from ..errors import QuorumError
 from ..observables import Trajectory
 from ..runs.lammps.script import ALIASES
 from ..runs.pool import _check_pressure, pooled
 from ..runs.run import Observable, Run
-from ..tables import PathLike
 from ..units import _BAR_GPA
 from ._loading import load_runs
 from ._names import check_known

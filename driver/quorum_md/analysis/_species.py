@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from .._lammps_words import _covers
+from .._io.text import plain_file
+from .._parsing.lammps_words import _covers
 from ..runs.lammps.log import ThermoTable
 from ..runs.lammps.script import Words, _elements, number_of
-from ..text import plain_file
 
 _ALL_ATOMS = (("group", "all"), ("atom", "*"), ("type", "*"))  # selections of `set`
 _CHANGING = ("atom/swap", "quorum/swap", "sgcmc", "gcmc", "deposit", "evaporate")  # fixes

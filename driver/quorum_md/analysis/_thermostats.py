@@ -4,7 +4,7 @@ Friction on each atom, with the damping time τ, slows diffusion and widens the 
 is harmless only if τ is long compared with the time over which the observable remembers velocities.
 """
 
-from .._reasons import Kind, Reason
+from .._messages.reasons import Kind, Reason
 from ..observables import Series
 from ..runs.run import Run
 from ..units import _EV_DA

@@ -13,8 +13,9 @@ from typing import Any, TypeVar
 
 import numpy as np
 
-from .._electric import CHARGES, names_model
-from .._reasons import Detail, Kind, Reason, full_sentences
+from .._io.tables import Column, PathLike
+from .._messages.reasons import Detail, Kind, Reason, full_sentences
+from .._physics.electric import CHARGES, names_model
 from ..errors import QuorumError, warn
 from ..observables import (
     MOVING,
@@ -34,7 +35,6 @@ from ..runs._ipi_masses import masses_beside
 from ..runs._overlaps import Group
 from ..runs.pool import _choose_group, _pool_group, pooled_order
 from ..runs.run import Observable, Run
-from ..tables import Column, PathLike
 from ._control_variates import ControlVariates
 from ._lattice_members import LatticeMembers
 from ._motion import Survey, along_replicas

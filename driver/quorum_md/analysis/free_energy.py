@@ -5,14 +5,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from .._reasons import Kind, Reason, doubted, overruled
+from .._io.tables import PathLike
+from .._io.text import read_text
+from .._messages.reasons import Kind, Reason, doubted, overruled
 from ..averages import FreeEnergies, MeltingPoint, free_energies, melting_point
 from ..errors import QuorumError
 from ..runs._departures import reason_of
 from ..runs.pool import check_models, pooled
 from ..runs.run import check_atoms
-from ..tables import PathLike
-from ..text import read_text
 from ._loading import load_runs
 
 

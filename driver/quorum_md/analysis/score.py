@@ -13,8 +13,9 @@ import ase.io
 import numpy as np
 from ase import Atoms
 
-from .. import files
-from ..checks import at_least, expect
+from .._io import files
+from .._io.tables import PathLike
+from .._messages.checks import at_least, expect
 from ..errors import QuorumError, progress
 from ..models import Potential, load_potential
 from ..models.load import load_quietly, output_named, output_of
@@ -25,7 +26,6 @@ from ..structures.beside import facts_beside
 from ..structures.formats import STATE
 from ..structures.read import _read_as_written, iter_frames
 from ..structures.scan import frame_format, scan
-from ..tables import PathLike
 from ..units import LAMMPS_UNITS
 
 _ATOMS_PER_CALL = 2000

@@ -7,6 +7,7 @@ import numpy as np
 from ase import Atoms
 from numpy.typing import NDArray
 
+from .._io.tables import PathLike
 from ..arrays import Array
 from ..averages.reliability import frames_to_label
 from ..averages.timeseries import variance_of_mean
@@ -16,7 +17,6 @@ from ..runs.extxyz import MEMBERS
 from ..runs.pool import pooled
 from ..runs.run import Run
 from ..structures.read import _read_without_options
-from ..tables import PathLike
 from ._sections import as_runs, files_by_run, observables_of
 from ._trajectories import TrajectoryFiles, along_trajectories, opened, paths_in, with_masses
 

@@ -9,17 +9,17 @@ from typing import Any
 
 import numpy as np
 
-from .._reasons import Kind, PlainText, Reason, Sentences, full_sentences, verdict_of
+from .._io.tables import PathLike
+from .._messages.checks import at_least
+from .._messages.reasons import Kind, PlainText, Reason, Sentences, full_sentences, verdict_of
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import PlainResult, from_members
 from ..averages.currents import zero_frequency
 from ..averages.timeseries import block_means
 from ..averages.verdict import worst
-from ..checks import at_least
 from ..errors import QuorumError, warn
 from ..runs.lammps.log import ThermoTable
-from ..tables import PathLike
 from ..units import BOLTZMANN_EV_K, EV_A3_GPA
 from . import _currents
 from ._current_checks import faults_of_currents, faults_of_runs, is_liquid, too_short_for_phonons

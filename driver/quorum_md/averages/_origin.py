@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from .._reasons import Kind, Reason
+from .._messages.reasons import Kind, Reason
 from ..errors import QuorumError
 
 

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
-from .._reasons import (
+from .._messages.checks import nearest
+from .._messages.reasons import (
     Kind,
     Reason,
     Sentences,
@@ -20,9 +21,8 @@ from .._reasons import (
     reasons_for_json,
     verdict_of,
 )
-from .._unit_symbols import same_unit, unit_product
+from .._physics.unit_symbols import same_unit, unit_product
 from ..arrays import Array
-from ..checks import nearest
 from ..errors import QuorumError
 from ._model_error import spread, upper_bound
 from ._origin import Origin, check_same_committee, joined_origin, other_potentials

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from .._reasons import Kind, Reason
+from .._messages.reasons import Kind, Reason
 from ..arrays import Array
 from .timeseries import variance_of_mean
 from .verdict import INDEPENDENT_DOUBTFUL

@@ -8,7 +8,7 @@ from typing import Any, cast
 import numpy as np
 from numpy.typing import ArrayLike
 
-from .. import former
+from .._compat import former
 from ..arrays import Array
 from ..errors import QuorumError
 from ._constant_gaps import rounding_kT

@@ -14,9 +14,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from .. import former
+from .._compat import former
+from .._messages.checks import expect, one_of
 from ..arrays import Array
-from ..checks import expect, one_of
 from ..errors import QuorumError
 from ._linear_members import are_linear
 

@@ -11,10 +11,10 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike
 
-from .. import former
-from .._reasons import Kind, Reason, Sentences, full_reasons, verdict_of
+from .._compat import former
+from .._messages.checks import expect
+from .._messages.reasons import Kind, Reason, Sentences, full_reasons, verdict_of
 from ..arrays import Array
-from ..checks import expect
 from ..errors import QuorumError
 from ._linear_members import are_linear
 from ._origin import Origin, check_same_committee, joined_origin

@@ -9,9 +9,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike
 
-from .._reasons import Detail, Sentences, full_reasons
+from .._messages.checks import expect
+from .._messages.reasons import Detail, Sentences, full_reasons
 from ..arrays import Array
-from ..checks import expect
 from ..errors import QuorumError
 from ._origin import Origin
 from ._result import Result, added_model_errors

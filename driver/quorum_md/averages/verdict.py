@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from .._reasons import VERDICTS, Kind, Reason, verdict_of
+from .._messages.reasons import VERDICTS, Kind, Reason, verdict_of
 from ..arrays import Array
 from .ensemble import _CLOSER
 

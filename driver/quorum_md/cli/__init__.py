@@ -19,14 +19,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any, NoReturn
 
-from .. import _early_signal
-from .._remedies import worded
+from .._io import early_signal
+from .._io.outputs import ReportFile, check_outputs
+from .._io.text import PLAIN
+from .._messages.checks import nearest
+from .._messages.remedies import worded
 from .._version import __version__
-from ..checks import nearest
 from ..errors import QuorumError, QuorumWarning, as_sentence
 from ..figures import check_figure_path, style
-from ..outputs import ReportFile, check_outputs
-from ..text import PLAIN
 from . import analysis_options, options
 from ._advice import remedies_of
 from ._page_option import asks_for_page, check_page_path, naming_files
@@ -243,7 +243,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         print(f"error: {command}: no such command; {nearest(command, COMMANDS)}", file=sys.stderr)
         return 2
     if argv is None and command in ("remd", "pin", "phases"):  # before their slow imports
-        _early_signal.note_from_now_on()
+        early_signal.note_from_now_on()
     if "--help-all" in arguments:
         parser_of(command, all_options=True).print_help()
         return 0

@@ -2,7 +2,7 @@
 
 import argparse
 
-from .._remedies import IN_THE_FILE, Remedy
+from .._messages.remedies import IN_THE_FILE, Remedy
 
 _BY_OPTION = (  # of two options for one remedy, the later one counts
     ("elements", Remedy.ELEMENTS, "give --elements, one for each type"),

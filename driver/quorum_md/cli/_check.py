@@ -10,8 +10,8 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_numbers
 
-from .._model_notes import listed, notes_in, targets_in
-from ..checks import expect
+from .._io.model_notes import listed, notes_in, targets_in
+from .._messages.checks import expect
 from ..errors import QuorumError, few, warn
 from ..figures._sanity import draw_sanity
 from ..models import Potential, load_potential

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import numpy as np
 
+from .._io.outputs import check_outputs
+from .._parsing.values import path
 from ..analysis._combine import Combination, combinations, combined_report
 from ..errors import QuorumError
-from ..outputs import check_outputs
-from ..values import path
 from . import write_report
 
 _MOST_PARTS = 120  # named numbers that are printed

@@ -6,9 +6,9 @@ from typing import Any
 
 import numpy as np
 
-from .._reasons import Detail, full_sentences
+from .._messages.reasons import Detail, full_sentences
+from .._messages.text_table import aligned
 from .._report.reweight import positions_page
-from .._text_table import aligned
 from ..analysis._transitions import Transition, report_of_transitions, transitions_of
 from ..averages._rounding import rounded
 from ..errors import QuorumError

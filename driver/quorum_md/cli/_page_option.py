@@ -7,9 +7,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from .._io.outputs import _HtmlReportFile, _inputs_among
 from ..errors import QuorumError
 from ..figures import _check_matplotlib
-from ..outputs import _HtmlReportFile, _inputs_among
 
 if TYPE_CHECKING:
     from .._report.content import Page

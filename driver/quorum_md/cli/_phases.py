@@ -4,13 +4,14 @@ import argparse
 import time
 from typing import Any
 
+from .._io.files import STOPPED
+from .._parsing.toml_input import _has_teacher
+from .._processes.mpi import run_on_all
 from .._report.phases import phases_page
 from ..diagram._output.binary_figure import check_view
 from ..diagram._output.files import write_anchored_tables, write_tables
 from ..diagram._output.view import View
 from ..errors import QuorumError, warn
-from ..files import STOPPED
-from ..mpi import run_on_all
 from ..phases import analyse, run
 from ..phases._inner import (
     describe_input,
@@ -19,7 +20,6 @@ from ..phases._inner import (
     read_landscape,
     status,
 )
-from ..toml_input import _has_teacher
 from . import write_report
 from ._page_option import asks_for_page, write_page
 from ._view_option import NAMES, collect_view_options

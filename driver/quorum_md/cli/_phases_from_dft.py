@@ -4,13 +4,13 @@ import argparse
 import sys
 from contextlib import redirect_stdout
 
-from .. import _early_signal
+from .._from_dft._inner import diagram_report as report
+from .._from_dft._inner import opened_and_run
+from .._io import early_signal
+from .._io.files import STOPPED
 from .._report.phases_from_dft import verified_phases_page
 from ..diagram._output.files import write_anchored_tables
 from ..errors import QuorumError, warn
-from ..files import STOPPED
-from ..learning._inner import diagram_report as report
-from ..learning._inner import opened_and_run
 from . import write_report
 from ._page_option import asks_for_page, write_page
 from ._view_option import NAMES, collect_view_options
@@ -31,7 +31,7 @@ def run_from_dft(args: argparse.Namespace) -> int:
         return report.status(path, tell)
     try:
         with _signals_as_ctrl_c(), redirect_stdout(sys.stderr if args.json == "-" else sys.stdout):
-            if _early_signal.noted:
+            if early_signal.noted:
                 raise KeyboardInterrupt
             if args.check:
                 return report.check(path, tell, args.dft)

@@ -4,9 +4,9 @@ import argparse
 import os
 from collections.abc import Sequence
 
+from .._io.outputs import ReportFile
+from .._parsing.values import path
 from ..errors import QuorumError
-from ..outputs import ReportFile
-from ..values import path
 
 
 def take_report(

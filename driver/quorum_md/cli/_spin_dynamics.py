@@ -6,11 +6,11 @@ import argparse
 import sys
 from typing import Any
 
+from .._io.outputs import TableFile
 from ..arrays import Array
 from ..errors import QuorumError
 from ..figures import save
 from ..magnetism import Couplings, _magnon_report, magnons, write_spirit
-from ..outputs import TableFile
 from . import write_report
 
 

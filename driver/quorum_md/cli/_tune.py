@@ -2,7 +2,7 @@
 
 import argparse
 
-from ..files import STOPPED
+from .._io.files import STOPPED
 from ..tuning import tune
 from . import write_report
 from ._verify import _tell

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from ..elements import symbol
+from .._parsing.elements import symbol
+from .._parsing.values import convert, meant
 from ..errors import QuorumError
-from ..values import convert, meant
 
 
 @dataclass(frozen=True)

@@ -4,14 +4,14 @@ import argparse
 import sys
 from typing import Any
 
+from .._io.files import STOPPED
+from .._parsing.toml_input import _command_of
 from .._report.verify import verify_page
 from ..analysis import load_runs
 from ..diagram._output.experiment import format_experiment
 from ..errors import QuorumError
 from ..figures import save
-from ..files import STOPPED
 from ..structures._write import write_frames
-from ..toml_input import _command_of
 from ..verification import (
     Dft,
     frames_of_both_phases,

@@ -3,7 +3,7 @@
 import argparse
 from typing import Any
 
-from ..outputs import (
+from .._io.outputs import (
     BiasForcesFile,
     FigureFile,
     PageFile,

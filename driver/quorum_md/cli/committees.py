@@ -18,9 +18,10 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_numbers
 
-from .._limits import WORKERS, at_most
+from .._io.outputs import TrainingFile
+from .._messages.checks import at_least, expect
+from .._messages.limits import WORKERS, at_most
 from ..averages import reliability
-from ..checks import at_least, expect
 from ..errors import QuorumError, warn
 from ..figures import save as save_figure
 from ..figures.quality import draw_parity, reliability_figure
@@ -39,7 +40,6 @@ from ..models.electrons import with_hot_electrons
 from ..models.load import find_model
 from ..models.metatomic import MetatomicPotential
 from ..models.potential import WeightedBaseline, composition_offsets, parse_offsets
-from ..outputs import TrainingFile
 from ..structures._dft_outputs import failure_of
 from ..structures._lengths import length_mistake, usual_distance
 from ..structures._statements import convert_lengths

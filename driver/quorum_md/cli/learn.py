@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout
 from typing import Any
 
+from .._io.files import STOPPED
+from .._io.outputs import check_outputs
+from .._parsing.toml_input import _has_teacher
 from ..errors import QuorumError
-from ..files import STOPPED
-from ..outputs import check_outputs
-from ..toml_input import _has_teacher
 from . import write_report
 from ._page_option import asks_for_page, write_page
 from .simulations import tell

@@ -8,7 +8,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any
 
-from ..outputs import (
+from .._io.outputs import (
     DerivedModelFile,
     FigureFile,
     ModelFile,

@@ -8,19 +8,19 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from .._io.outputs import TableFile
+from .._messages.checks import expect
 from ..analysis.free_energy import free_energies_of, scanned_melting_point
 from ..analysis.transport import transport_of
 from ..averages import FreeEnergies, MeltingPoint
 from ..averages._result import is_bound
 from ..averages.free_energy import for_json, shifted_melting_point
-from ..checks import expect
 from ..errors import QuorumError
 from ..figures import DARK, save
 from ..figures._conductivity import conductivity_figure
 from ..figures.draw import figure
 from ..figures.series import Averages, as_text
 from ..magnetism import curie_temperature, read_couplings
-from ..outputs import TableFile
 from ..pinning._inner import both_errors
 from ..structures.read import _read_without_options
 from . import _spin_dynamics, write_report

@@ -9,21 +9,21 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from .._commas import split_numbers
-from .._limits import FIGURE_WIDTH_MM, at_most
+from .._io.outputs import FigureFile, TableFile
+from .._messages.checks import expect
+from .._messages.limits import FIGURE_WIDTH_MM, at_most
+from .._parsing.commas import split_numbers
 from .._report.reweight import averages_page
 from ..analysis import Section, averages_of, load_runs, report_of
 from ..analysis._reports import is_diagram, is_report, read_report, report_of_every_state
 from ..analysis._sections import misses, trajectory_of_each
 from ..averages.explain import explain
-from ..checks import expect
 from ..errors import QuorumError, warn
 from ..exchange._inner import figure as exchange_figure
 from ..exchange._inner import read_exchange
 from ..figures import draw, save, series
 from ..figures.average import figure, unit_symbol
 from ..observables import load_function
-from ..outputs import FigureFile, TableFile
 from ..runs.find import find_run
 from ..runs.read import kind_of
 from ..runs.records import write_records

@@ -5,9 +5,9 @@ import io
 
 import ase.io
 
+from .._io.outputs import SelectionFile
+from .._messages.checks import expect
 from ..analysis.select import select_frames
-from ..checks import expect
-from ..outputs import SelectionFile
 from .reweight import _reading, runs_of
 
 

@@ -14,9 +14,9 @@ from typing import Any
 
 from tqdm import tqdm
 
-from ..checks import expect
+from .._io.files import STOPPED, with_digests
+from .._messages.checks import expect
 from ..errors import QuorumError
-from ..files import STOPPED, with_digests
 from ..ipi import BIAS_FILE, PES_FILE
 from . import write_report
 
@@ -82,8 +82,8 @@ def tell(text: str) -> None:
 def run_remd(args: argparse.Namespace) -> int:
     """Plan, check, inspect or run a ladder; a failure on one rank ends all ranks."""
     began = time.monotonic()
+    from .._processes.mpi import run_on_all
     from ..exchange._inner import by_replica, check_scripts, read_remd, run, status
-    from ..mpi import run_on_all
 
     if args.plan:
         _plan(args, args.input)
@@ -143,7 +143,7 @@ def _plan(args: argparse.Namespace, files: list[str]) -> None:
 def run_pin(args: argparse.Namespace) -> int:
     """Inspect, run or analyse a pinning run. The analysis returns 1 if no melting point is left."""
     began, path = time.monotonic(), args.input
-    from ..mpi import run_on_all
+    from .._processes.mpi import run_on_all
     from ..pinning import analyse, run
     from ..pinning._inner import (
         check_folder,

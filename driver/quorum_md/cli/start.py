@@ -13,13 +13,13 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from .. import _plumed, native
-from .._programs import environment, how_to_install_lammps, n_cores, search_path
+from .._io.files import write_atomically, writing
+from .._processes import native, plumed
+from .._processes.native import find_compiler, installed_version
+from .._processes.programs import environment, how_to_install_lammps, n_cores, search_path
 from .._version import __version__
 from ..errors import QuorumError
-from ..files import write_atomically, writing
 from ..lammps import _program, plugin
-from ..native import find_compiler, installed_version
 from .options import _FOUNDATION_MODELS, KINDS
 
 # the command that runs a kind, by the start of the path of its first file
@@ -109,7 +109,7 @@ def write_inputs(
         files = own if formula else files | own
     texts = {x: path.read_text("utf-8").replace("../plumed/", "") for x, path in files.items()}
     if formula:
-        from ..learning._inner import for_formula
+        from .._from_dft._inner import for_formula
 
         given = texts[first := next(iter(texts))], formula, structure.lower()
         texts[first] = for_formula(*given, has_k_points=code not in _FOUNDATION_MODELS)
@@ -163,9 +163,9 @@ def _run(command: list[str], folder: str, cure: str) -> str:
 
 
 def _kernel() -> str:
-    if (kernel := _plumed.find_kernel()) is None:
+    if (kernel := plumed.find_kernel()) is None:
         return "not found; `quorum cv --help` says when it is needed"
-    version, lacking = _plumed.describe(kernel)
+    version, lacking = plumed.describe(kernel)
     lines = [f"{version}, {kernel}"]
     if lacking:
         lines.append(f"it lacks {', '.join(lacking)}; PLUMED's --enable-modules=all adds actions")

@@ -7,13 +7,13 @@ from typing import Any
 
 import numpy as np
 
+from .._io.outputs import BiasForcesFile, PageFile
+from .._messages.checks import at_least
 from ..analysis.score import score
-from ..checks import at_least
 from ..errors import QuorumError
 from ..figures._page import page_of
 from ..models import load_potential
 from ..order_parameters import open_variables
-from ..outputs import BiasForcesFile, PageFile
 from ..structures.read import read_frames
 from . import write_report
 from .reweight import stated_cell

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from .._reasons import (
+from .._io.files import with_digests
+from .._messages.reasons import (
     CURED_BY_LENGTH,
     OF_MEMBERS,
     Detail,
@@ -17,8 +18,8 @@ from .._reasons import (
     full_sentences,
     kind_of,
 )
-from .._text_table import aligned
-from .._unit_symbols import split_per
+from .._messages.text_table import aligned
+from .._physics.unit_symbols import split_per
 from ..analysis._sections import Section, notes_on
 from ..arrays import Array
 from ..averages._result import is_bound
@@ -27,7 +28,6 @@ from ..averages.explain import second_order
 from ..averages.reweighting import Reweighted
 from ..averages.verdict import severity
 from ..figures.average import label
-from ..files import with_digests
 from ..runs.run import HEAT_CAPACITY, Observable
 
 # most numbers that the table shows for one observable, without and with names

@@ -11,9 +11,9 @@ from functools import partial
 from itertools import pairwise
 from typing import Any
 
-from ..elements import symbols
+from .._parsing.elements import symbols
+from .._parsing.values import convert, path
 from ..errors import QuorumError
-from ..values import convert, path
 from ._types import OptionType
 
 

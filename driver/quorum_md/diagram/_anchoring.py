@@ -18,7 +18,7 @@ from typing import Any
 import numpy as np
 from scipy.linalg import block_diag
 
-from .._reasons import Kind, Reason
+from .._messages.reasons import Kind, Reason
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..errors import QuorumError

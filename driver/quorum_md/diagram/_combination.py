@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from .._reasons import Kind, Reason, verdict_of
+from .._messages.reasons import Kind, Reason, verdict_of
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import PlainResult, from_members

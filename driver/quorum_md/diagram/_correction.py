@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from .._reasons import Reason
+from .._messages.reasons import Reason
 from ..arrays import Array
 from ._surface import Stencil, Surface
 

@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from .. import figures
+from .._io.outputs import ReportFile
+from .._io.tables import PathLike
 from ..analysis._reports import as_json
 from ..averages._result import Result
 from ..errors import QuorumError
-from ..outputs import ReportFile
-from ..tables import PathLike
 from ._equilibria import Equilibria
 from ._experiment import compare_with_experiment, list_missed_targets
 from ._file import Remarks, pack_diagram, read_diagram_file

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from .._reasons import Reason
+from .._messages.reasons import Reason
 from ..arrays import Array
 from ._surface import PRESSURE, TEMPERATURE, make_states
 

@@ -9,11 +9,11 @@ from typing import Any, TypeVar
 
 import numpy as np
 
-from .._reasons import Kind, Reason, doubted
+from .._messages.checks import nearest
+from .._messages.reasons import Kind, Reason, doubted
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import Result
-from ..checks import nearest
 from ..errors import QuorumError
 from ._anchoring import ANCHORING, MEASURED, Anchoring, anchor_phases
 from ._boundaries.binary import Binary

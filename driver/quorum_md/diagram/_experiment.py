@@ -9,7 +9,7 @@ from dataclasses import replace
 import numpy as np
 from ase.formula import Formula
 
-from .._reasons import full_reasons
+from .._messages.reasons import full_reasons
 from ..arrays import Array
 from ..averages._result import PlainResult, from_members
 from ..units import KJ_MOL_EV

@@ -18,14 +18,14 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from .._formats import Format
-from .._reasons import Reason, full_reasons
-from .._stored_reasons import restored
+from .._compat.stored_reasons import restored
+from .._io.formats import Format
+from .._io.tables import PathLike
+from .._messages.reasons import Reason, full_reasons
 from ..analysis._reports import read_report
 from ..averages._origin import Origin
 from ..averages._result import PlainResult
 from ..errors import QuorumError
-from ..tables import PathLike
 from ._anchoring import Anchoring
 from ._antisites import Antisites, AntisiteSeries
 from ._bases import Constant, Joined, Polynomials, Scaled, ThermalEnergy

@@ -12,10 +12,10 @@ from typing import Any, NamedTuple, Protocol, get_type_hints
 from ase.formula import Formula
 from scipy.constants import zero_Celsius
 
-from ..checks import expect, nearest
+from .._messages.checks import expect, nearest
+from .._parsing.values import convert, unit_of
 from ..errors import QuorumError
 from ..units import KJ_MOL_EV, thermal_energy_eV
-from ..values import convert, unit_of
 from ._domain import Domain
 
 MELTING = "melting"

@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from .._reasons import Kind, Reason
+from .._messages.reasons import Kind, Reason
 from ..arrays import Array
 from ..units import BOLTZMANN_EV_K
 from ._combination import keep_first_of_kind, list_states

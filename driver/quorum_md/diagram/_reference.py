@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from .._reasons import OF_REFERENCE, Kind, Reason
+from .._messages.reasons import OF_REFERENCE, Kind, Reason
 from ..arrays import Array
 from ..errors import few
 from ._bases import Function

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import numpy as np
 from scipy.special import expit, xlogy
 
-from .._reasons import Reason
+from .._messages.reasons import Reason
 from ..arrays import Array
 from ..units import thermal_energy_eV
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import numpy as np
 
-from .._reasons import Kind, Reason, full_reasons, verdict_of
+from .._messages.reasons import Kind, Reason, full_reasons, verdict_of
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import PlainResult, Result, from_members

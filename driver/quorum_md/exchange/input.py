@@ -12,9 +12,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any
 
-from .. import _limits
-from .._ladders import SCHEMES, _check_size, geometric
-from .._limits import at_most
+from .._io.files import read_json, sha256_of
 from .._material.potential import (
     ATOM_STYLES,
     ForceField,
@@ -22,20 +20,22 @@ from .._material.potential import (
     read_force_field,
     with_elements,
 )
-from .._reasons import Problem
-from .._spellings import Spellings
-from ..checks import at_least, duration_s, expect, one_of
+from .._messages import limits
+from .._messages.checks import at_least, duration_s, expect, one_of
+from .._messages.limits import at_most
+from .._messages.reasons import Problem
+from .._parsing.spellings import Spellings
+from .._parsing.toml_input import InputFile, read_file
+from .._parsing.values import Element, FilePath, either, path
+from .._physics.ladders import SCHEMES, _check_size, geometric
 from ..errors import QuorumError
-from ..files import read_json, sha256_of
 from ..lammps import scripts
 from ..order_parameters import PlumedInput
 from ..order_parameters._actions import is_bias
 from ..order_parameters.pinned import PlumedVariable
 from ..runs.lammps.script import NOISE, POTENTIALS, after
 from ..runs.lammps.script import Script as Settings
-from ..toml_input import InputFile, read_file
 from ..units import LAMMPS_UNITS
-from ..values import Element, FilePath, either, path
 
 # LAMMPS variables that every script gets, besides those of [lammps] variables. `seed` changes at
 # every checkpoint, for noise that restart files do not continue (fix langevin). `chain_seed` stays
@@ -69,9 +69,9 @@ class States:
             raise QuorumError(
                 "temperatures_K: expected temperatures_K, or in its place lowest_K, highest_K and n"
             )
-        at_most("temperatures_K", len(self.temperatures_K), _limits.STATES, "states")
+        at_most("temperatures_K", len(self.temperatures_K), limits.STATES, "states")
         if self.n:
-            at_most("n", self.n, _limits.STATES, "states")
+            at_most("n", self.n, limits.STATES, "states")
             at_least("n", self.n, 2)
             ends_K = self.lowest_K, self.highest_K
             ladder = geometric(min(ends_K), max(ends_K), self.n)

@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from .._spellings import name_of
+from .._parsing.spellings import name_of
 from ..arrays import Array
 from ..errors import QuorumError
 from ..lammps._forces import read_forces, write_forces

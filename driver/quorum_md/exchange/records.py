@@ -24,15 +24,15 @@ from typing import TYPE_CHECKING, Any, TextIO
 import numpy as np
 import numpy.typing as npt
 
-from .._ladders import reduced_energies
+from .._io.files import GrowingFile, read_json, replacing, write_atomically, write_json, writing
+from .._io.tables import Column, PathLike, Table
+from .._parsing.toml_input import from_table
+from .._physics.ladders import reduced_energies
 from ..errors import QuorumError
-from ..files import GrowingFile, read_json, replacing, write_atomically, write_json, writing
 from ..runs._departures import Departure, of_looks, up_to
 from ..runs._exchange_swaps import LOG, SWAPS_PER_ATOM, add_swaps
 from ..runs.records import open_record, write_dataset, write_records
 from ..runs.run import REPLICA, Bias, ColumnRoles, Run
-from ..tables import Column, PathLike, Table
-from ..toml_input import from_table
 from ..units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
 
 if TYPE_CHECKING:

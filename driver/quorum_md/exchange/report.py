@@ -13,15 +13,15 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from .. import _ladders as ladders
-from .._ladders import Exchange, Mixing
+from .._io.files import read_json, write_atomically
+from .._physics import ladders
+from .._physics.ladders import Exchange, Mixing
 from ..arrays import Array
 from ..averages.ensemble import reference_energies
 from ..averages.timeseries import variance_of_mean
 from ..errors import QuorumError
 from ..figures import BLUE, DARK, colors, legend, new_panels, plain, style
 from ..figures._colors import series_color
-from ..files import read_json, write_atomically
 from ..runs._exchange_swaps import add_swaps
 from ..runs._relaxation import LEAST_SWAPS
 from ..runs.ipi import load_run

@@ -19,15 +19,15 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from .. import files
-from .._formats import Format
-from .._ladders import RARE, Exchange, Mixing, plan
+from .._io import files
+from .._io.formats import Format
+from .._messages.checks import duration_s
+from .._parsing.elements import _is_natural, _natural_Da
+from .._physics.ladders import RARE, Exchange, Mixing, plan
+from .._processes.mpi import same_files
 from ..arrays import Array
-from ..checks import duration_s
-from ..elements import _is_natural, _natural_Da
 from ..errors import QuorumError, progress
 from ..lammps.replica import TYPE, Configuration, Sample, SystemFacts, X
-from ..mpi import same_files
 from ..runs._exchange_swaps import SWAPS_PER_ATOM
 from . import records
 from .input import RemdFile, biases_of, files_of, script_identity

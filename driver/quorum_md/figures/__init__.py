@@ -12,8 +12,8 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from .._io.outputs import FigureFile
 from ..errors import QuorumError
-from ..outputs import FigureFile
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes

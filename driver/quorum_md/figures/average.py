@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from .._unit_symbols import split_per, symbol
+from .._physics.unit_symbols import split_per, symbol
 from ..arrays import Array, Integers
 from ..averages._fluctuations import values_in_frames
 from ..averages._result import is_bound

@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._unit_symbols import split_per, symbol
+from .._physics.unit_symbols import split_per, symbol
 from ..analysis._per import Per
 from ..analysis._reports import BY_PRESSURE, read_report, sections_in
 from ..analysis._sections import name_among

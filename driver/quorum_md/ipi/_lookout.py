@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 from ipi.utils.depend import dstrip
 from ipi.utils.softexit import softexit
 
-from .._alarm_terms import EVERY, left_at
+from .._messages.alarm_terms import EVERY, left_at
 from ..errors import QuorumError, warn
 from ..models._alarm import History
 from ..runs._departures import line_of

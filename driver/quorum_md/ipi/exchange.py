@@ -15,11 +15,11 @@ from ipi.utils.io import open_backup
 from ipi.utils.softexit import softexit
 from ipi.utils.units import Constants, unit_to_user
 
-from .._ladders import SCHEMES, Exchange, Mixing, statistics_table
-from ..checks import at_least, expect, one_of
+from .._io.files import write_atomically
+from .._messages.checks import at_least, expect, one_of
+from .._parsing.values import either
+from .._physics.ladders import SCHEMES, Exchange, Mixing, statistics_table
 from ..errors import QuorumError, warn
-from ..files import write_atomically
-from ..values import either
 from . import patches
 from .input import file_name, open_table
 from .model import Models

@@ -17,11 +17,11 @@ from xml.sax.saxutils import escape
 
 from ipi.utils.io import open_backup
 
-from ..checks import nearest
+from .._io.files import from_json, to_json, write_atomically
+from .._io.text import read_text
+from .._messages.checks import nearest
+from .._parsing.toml_input import from_table
 from ..errors import QuorumError
-from ..files import from_json, to_json, write_atomically
-from ..text import read_text
-from ..toml_input import from_table
 from . import BIAS_FILE, PES_FILE
 
 T = TypeVar("T")

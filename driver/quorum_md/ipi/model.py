@@ -17,7 +17,8 @@ import numpy as np
 from ase import Atoms
 from ase.data import covalent_radii, vdw_radii
 
-from ..checks import one_of
+from .._messages.checks import one_of
+from .._parsing.values import FilePath
 from ..errors import QuorumError, warn
 from ..models import Prediction, load_potential
 from ..models._alarm import EVERY, History, Look, Places, alarm_of
@@ -26,7 +27,6 @@ from ..neighbours import NeighborList, periodic_box
 from ..order_parameters import BACKENDS, open_variables
 from ..structures.read import _read_as_written
 from ..units import BOHR_A, HARTREE_EV
-from ..values import FilePath
 
 Arrays = Sequence[np.ndarray]
 

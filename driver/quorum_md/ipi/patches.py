@@ -38,8 +38,8 @@ from ipi.utils.messages import verbosity
 from ipi.utils.prng import Random
 from ipi.utils.softexit import softexit
 
+from .._io.files import write_atomically
 from ..errors import QuorumError, warn
-from ..files import write_atomically
 from .input import checksum, instruction, read_input, state_line
 from .model import Reply
 

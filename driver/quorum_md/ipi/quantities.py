@@ -15,7 +15,7 @@ from ipi.utils.io.inputs.io_json import json_parse_string
 from ipi.utils.io.inputs.io_xml import xml_write
 from ipi.utils.units import unit_to_user
 
-from ..elements import mass_Da
+from .._parsing.elements import mass_Da
 from ..errors import QuorumError, warn
 from ..runs.ipi_files import LIGHTEST_ATOM, missing_units, system_elements
 from ..units import BOHR_A

@@ -21,10 +21,10 @@ from ipi.utils.depend import dstrip
 from ipi.utils.messages import info
 from ipi.utils.softexit import softexit
 
-from .. import _plumed
+from .._io.files import with_digests, write_atomically
+from .._processes import plumed
+from .._processes.mpi import _n_started
 from ..errors import QuorumError, QuorumWarning, few, warn
-from ..files import with_digests, write_atomically
-from ..mpi import _n_started
 from ..order_parameters import find_kernel, open_variables
 from ..runs._member_kind import ALL_WEIGHTS, STATEMENT
 from ..runs.ipi_files import MOVING_CELL
@@ -148,9 +148,9 @@ def _force_fields(path: str, simulation: Any) -> Iterator[tuple[str, tuple[Any, 
                     f"{where}: got no PLUMED kernel; set PLUMED_KERNEL, or use the driver of "
                     "`quorum i-pi --bias-path`"
                 )
-            _plumed.load(kernel)
+            plumed.load(kernel)
             os.environ["PLUMED_KERNEL"] = kernel  # where i-PI looks
-            if len(inputs.plumed_extras.fetch()) and "GET" in _plumed.describe(kernel, ["GET"])[1]:
+            if len(inputs.plumed_extras.fetch()) and "GET" in plumed.describe(kernel, ["GET"])[1]:
                 warn(f"{where}: plumed_extras: stay 0 with this kernel; take PLUMED 2.10 or later")
         if kind == "ffcommittee" and any(child == "ffdirect" for child, _ in inputs.extra):
             raise QuorumError(f"{where}: crashes i-PI 3.3; use a plain <ffdirect> of a committee")

@@ -21,15 +21,15 @@ from ipi.utils.depend import dstrip
 from ipi.utils.messages import info
 from ipi.utils.units import Constants
 
-from .._learned_swaps import CALL_WORK, Engine, LearnedSwaps
-from ..checks import at_least, expect, one_of
+from .._messages.checks import at_least, expect, one_of
+from .._parsing.values import FilePath, either, meant
 from ..errors import QuorumError
 from ..models.frozen import Ahead, Change, CheaperEnergies, LocalEnergies, freeze
 from ..models.load import load_quietly
 from ..models.potential import Potential
 from ..swaps import CanonicalSwap, Move, NeighborSwap, Trial, _count_work, log_largest
+from ..swaps._learned import CALL_WORK, Engine, LearnedSwaps
 from ..units import BOHR_A, HARTREE_EV
-from ..values import FilePath, either, meant
 from . import patches
 from .input import file_name, open_table
 from .model import IpiModel, Models

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import numpy as np
 
+from .._io.files import CONTINUE, reading, writing
 from ..arrays import Array
-from ..files import CONTINUE, reading, writing
 
 
 def write_forces(restart: Path, forces: Array) -> None:

@@ -13,9 +13,9 @@ import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from .. import native
+from .._io.files import writing
+from .._processes import native
 from ..errors import QuorumError
-from ..files import writing
 
 MONTHS = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split()
 _OLDEST = (2024, 8, 29)  # the first release that was tried

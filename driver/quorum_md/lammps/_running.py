@@ -9,9 +9,9 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from .._programs import ProcessGroup, environment
+from .._io.files import CONTINUE, writing
+from .._processes.programs import ProcessGroup, environment
 from ..errors import progress
-from ..files import CONTINUE, writing
 from ._served import ServedRun
 from .plugin import _announce
 

@@ -12,8 +12,8 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
-from .._programs import ProcessGroup, environment
-from ..files import CONTINUE, writing
+from .._io.files import CONTINUE, writing
+from .._processes.programs import ProcessGroup, environment
 from .plugin import _announce, _has_wheel
 
 _SERVER = Path(__file__).with_name("_script_server.py")

@@ -18,9 +18,9 @@ import numpy as np
 from ase import Atoms
 from ase.data import chemical_symbols
 
+from .._io.files import with_digests
 from ..arrays import Array
 from ..errors import QuorumError
-from ..files import with_digests
 from ..models import load_potential
 from ..models.potential import Potential
 from ..runs._member_kind import ALL_WEIGHTS, STATEMENT

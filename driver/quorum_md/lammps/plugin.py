@@ -26,10 +26,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from .. import _plumed, native
-from .._programs import how_to_install_lammps, search_path
+from .._processes import native, plumed
+from .._processes.native import installed_version
+from .._processes.programs import how_to_install_lammps, search_path
 from ..errors import QuorumError
-from ..native import installed_version
 from . import _program
 
 PLUGIN = "quorumplugin.so"
@@ -161,15 +161,15 @@ def use_shipped_potentials() -> None:
 def _load_libraries() -> None:
     """Give pip's LAMMPS the libraries that the loader misses: MPI, and a newer C++ runtime."""
     if Path(sys.argv[0]).name == "lmp":  # the script that starts the program
-        libraries = [_plumed.named_kernel()]
+        libraries = [plumed.named_kernel()]
         with suppress(QuorumError):
             libraries.append(str(_torch_folder() / "lib" / "libtorch_cpu.so"))
-        if runtime := next(filter(None, map(_plumed.needed_runtime, libraries)), None):
+        if runtime := next(filter(None, map(plumed.needed_runtime, libraries)), None):
             os.environ["LD_PRELOAD"] = f"{os.environ.get('LD_PRELOAD', '')} {runtime}".strip()
         return
     import ctypes
 
-    _plumed.load_runtime()
+    plumed.load_runtime()
     # the wheel has added MPICH's folder to LD_LIBRARY_PATH, which this process reads no more
     *earlier, added = (Path(x, "libmpi.so.12") for x in os.environ["LD_LIBRARY_PATH"].split(":"))
     if _has_wheel() and "mpi4py.MPI" not in sys.modules and not any(map(Path.exists, earlier)):

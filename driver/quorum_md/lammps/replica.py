@@ -22,9 +22,9 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from .._reasons import Problem
+from .._messages.reasons import Problem
+from .._parsing.elements import mass_Da
 from ..arrays import Array
-from ..elements import mass_Da
 from ..errors import QuorumError
 from ..units import LAMMPS_UNITS
 from .plugin import PLUGIN, _announce, _usable_folder

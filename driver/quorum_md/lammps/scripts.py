@@ -11,12 +11,12 @@ from itertools import dropwhile
 from pathlib import Path
 from typing import Any
 
-from .._lammps_words import commands_of, single_spaced, unquoted, words_of
-from ..elements import symbol
+from .._io.files import reading, sha256_of
+from .._parsing.elements import symbol
+from .._parsing.lammps_words import commands_of, single_spaced, unquoted, words_of
+from .._parsing.toml_input import InputFile
 from ..errors import QuorumError
-from ..files import reading, sha256_of
 from ..models.potential import DATA
-from ..toml_input import InputFile
 from .plugin import use_shipped_potentials
 
 # commands that do not affect the dynamics, and so may change when a run is continued

@@ -15,12 +15,12 @@ from ase.build import bulk
 from ase.data import atomic_numbers
 from numpy.random import Generator
 
+from .._active_learning.cells import scaled
 from .._dft.inputs import MOMENTS, STATED, stated
 from .._material.composition import Composition, to_atomic_formula
 from ..arrays import Integers
 from ..errors import QuorumError, warn
 from ..structures._sublattices import Sublattices
-from .cells import scaled
 
 _TERM = r"([A-Z][a-z]?)\s*(\d+\.?\d*|\.\d+)?\s*"
 _SAME = 2e-3  # largest difference of two fractions that are the same

@@ -9,20 +9,21 @@ import numpy as np
 from ase import Atoms
 from ase.build import make_supercell
 
+from .._active_learning.cells import k_points, scaled
+from .._active_learning.folder import ROUNDS
 from .._dft.inputs import K_POINTS, STATED, bare, stated
 from .._dft.match import SAME_A, nearest_atoms
 from .._dft.moments import read_initial_moments
+from .._io.files import _fingerprint
 from .._material import cells
 from .._material.symmetry import freedom_of
-from .._reasons import problem_in
-from .._remedies import Remedy, worded
-from ..elements import _is_natural
+from .._messages.reasons import problem_in
+from .._messages.remedies import Remedy, worded
+from .._parsing.elements import _is_natural
 from ..errors import QuorumError
-from ..files import _fingerprint
 from ..structures._sublattices import Sublattices, find_sublattices
 from ._alloy import _atomic_volume_A3, fractions_of
-from ._state.formats import ROUNDS, ROUNDS_FORMAT
-from .cells import k_points, scaled
+from ._state.formats import ROUNDS_FORMAT
 from .input import LearnFile, StructureTable
 
 _MOST_STRAIN = 0.25  # of a structure against the supercell that it comes from

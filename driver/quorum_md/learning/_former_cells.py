@@ -6,10 +6,10 @@ from __future__ import annotations
 import numpy as np
 from ase import Atoms
 
+from .._active_learning.cells import MELT_STRAINS, scaled
 from .._dft.inputs import bare
 from .._material.cells import nearest_distance
 from ..neighbours import NeighborList
-from .cells import MELT_STRAINS, scaled
 
 _FREE_A = 10.0  # distance of a free atom from its images
 # number of colliding pairs in a melt, and the range of their distances over that of the crystal

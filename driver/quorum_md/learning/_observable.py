@@ -14,10 +14,10 @@ import numpy as np
 from ase import Atoms
 
 from .._dft.inputs import bare
-from .._reasons import Problem, problem_in
+from .._io.files import sha256_of
+from .._messages.reasons import Problem, problem_in
 from ..analysis import check_observable
 from ..errors import QuorumError
-from ..files import sha256_of
 from ..observables import MOVING, RECIPES, compute
 from ..observables._unit_cell import UNITS
 from ..runs.lammps.script import ALIASES

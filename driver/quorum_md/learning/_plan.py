@@ -3,34 +3,26 @@
 from __future__ import annotations
 
 import math
-import os
-import shutil
-import subprocess
-import sys
 from dataclasses import dataclass, replace
-from functools import cache
-from typing import Any
 
 import numpy as np
 from ase import Atoms
 
+from .._active_learning.cells import k_points, large_cell, scaled, small_cells
+from .._active_learning.committee import CRYSTAL
+from .._active_learning.programs import check_engine_and_folder, check_mpi
+from .._active_learning.reference import make_reference
 from .._dft.inputs import K_POINTS, mesh_of
 from .._material.cells import check_melt, sites_of
 from .._material.composition import Composition
-from .._programs import how_to_install_lammps, search_path
-from .._reasons import Problem, problem_in
+from .._messages.reasons import Problem, problem_in
+from .._processes.native import installed_version
 from ..errors import QuorumError, warn
-from ..lammps import plugin
-from ..native import installed_version
 from ..pinning._inner import check_interface
-from ..toml_input import InputFile
 from ._alloy import Alloy, alloy_of
 from ._crystal import barostat_of, is_crystal_of, read_cell, read_sublattices
 from ._observable import resolved_observable
-from ._reference import make_reference
 from ._runs.by_phases import first_obstacle
-from ._runs.snapshots import CRYSTAL
-from .cells import k_points, large_cell, scaled, small_cells
 from .input import _TRANSITION, MELTING_POINT, LearnFile, _warn_of_unused_keys
 
 RUN_ATOMS, BOX_ATOMS = 64, 500  # smallest numbers in runs of a crystal, and beside its melt
@@ -237,35 +229,9 @@ def check_programs(file: LearnFile) -> None:
         check_mpi(file)
 
 
-@cache
-def _has_mpi() -> bool:
-    """True if another process can load MPI, as that of free energies or of pinning must."""
-    code = "import mpi4py; mpi4py.rc.initialize = False; import mpi4py.MPI"
-    return not subprocess.run([sys.executable, "-c", code], capture_output=True).returncode
-
-
-def check_mpi(file: InputFile[Any]) -> None:
-    """Raise `QuorumError` if mpi4py cannot be loaded."""
-    if not _has_mpi():
-        raise file.error("run", f"mpi4py or its MPI library is missing; {how_to_install_lammps()}")
-
-
 def _warn_of_long_step(file: LearnFile) -> None:
     """Warn of a time step with which runs of hydrogen explode, however good the committee is."""
     step_fs = file.settings.run.timestep_fs
     if step_fs > _LONGEST_STEP_OF_HYDROGEN_FS and "H" in read_cell(file).symbols:
         fact = f"got {step_fs:g}, expected {_LONGEST_STEP_OF_HYDROGEN_FS:g} or less with hydrogen"
         warn(str(file.error("run", Problem(fact, "give 0.5", "timestep_fs"))))
-
-
-def check_engine_and_folder(file: InputFile[Any], needs_lammps: bool) -> None:
-    """Raise `QuorumError` if LAMMPS or MPI is needed and missing, or the folder is of no use."""
-    needed = {"lmp": needs_lammps, "mpiexec": file.settings.run.ranks > 1}
-    for program in (name for name, is_needed in needed.items() if is_needed):
-        if not shutil.which(program, path=search_path()):
-            raise file.error("run", f"{program} is not installed; {how_to_install_lammps()}")
-    if needs_lammps and not plugin.is_built():
-        plugin.toolchain()  # says what its build lacks
-    folder = next(path for path in (file.folder, *file.folder.parents) if path.exists())
-    if not (folder.is_dir() and os.access(folder, os.W_OK)):
-        raise file.error("output", f"folder: {folder} is no folder to write to; give another")

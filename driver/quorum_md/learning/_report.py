@@ -8,23 +8,24 @@ from typing import Any
 
 import numpy as np
 
+from .._active_learning.cells import near_structures
+from .._active_learning.folder import model_of
+from .._active_learning.loop import MET, PERSON, describe_activity, is_active
 from .._dft.inputs import K_POINTS, MOMENTS, mesh_of, stated
 from .._dft.labeller import NeedsPerson
 from .._dft.trial import time_calculation
+from .._io.files import STOPPED
 from .._material.symmetry import symmetry_of
-from .._reasons import full_reasons, without_advice
-from .._remedies import worded
-from ..checks import _duration_words
+from .._messages.checks import _duration_words
+from .._messages.reasons import full_reasons, without_advice
+from .._messages.remedies import worded
 from ..errors import QuorumError, few
-from ..files import STOPPED
 from ..lammps import plugin
 from ._goals import goal_of
-from ._loop import MET, PERSON, describe_activity, is_active
 from ._plan import Plan, check_programs, describe_alloy, find_composition, make_plan
 from ._state.folder import Folder
-from ._state.rounds import Value, model_of, read_rounds
+from ._state.rounds import Value, read_rounds
 from ._state.verified import DftValue
-from .cells import near_structures
 from .input import _REMEDIES, LearnFile
 from .loop import _N_CHECKED, _least_calculations
 

@@ -3,18 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
 
 from ase import Atoms
 
-from .._limits import SINGLE_POINTS
-from ..verification._inner import BatchPlan, Sample, fill_samples
+from .._active_learning.labels import fill
+from .._messages.limits import SINGLE_POINTS
 from ._goals import Goal
 from ._goals.study import Study
 from ._state.verified import Record, n_points_of
-from .labels import Labels
-
-_HELD_OUT = 4  # one in so many single points judges later fits, and the others are fitted to
 
 
 def measure(goal: Goal, study: Study, record: Record) -> list[Atoms]:
@@ -41,27 +37,6 @@ def measure(goal: Goal, study: Study, record: Record) -> list[Atoms]:
         if not n < n_needed <= n_most:
             return [*samples[0].results.values()]
         n = min(n_most, 2 * n, max(n + 5, int(n_needed)))
-
-
-def fill(
-    samples: Sequence[tuple[Sample, str]],
-    for_dft: Callable[[Atoms, str], Atoms],
-    labels: Labels,
-    n: int,
-    plan: BatchPlan,
-) -> None:
-    """Give n single points to each sample, whose structures are of the kind beside it."""
-    kinds = {id(sample): kind for sample, kind in samples}
-
-    def prepare(sample: Sample, row: int, frame: Atoms) -> Atoms:
-        kind = kinds[id(sample)]
-        atoms = for_dft(frame, kind)
-        atoms.info |= {"config_type": kind, "held_out": sample.choice.index(row) % _HELD_OUT == 0}
-        return atoms
-
-    for sample, _ in samples:
-        sample.ordered_below_K = labels._labeller.reference.ordered_below_K
-    fill_samples([sample for sample, _ in samples], n, plan, prepare, labels._compute_all)
 
 
 def _n_needed(goal: Goal, record: Record, n: int) -> float:

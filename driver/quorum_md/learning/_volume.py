@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import chdir
 
-import numpy as np
 from ase import Atoms
 
+from .._active_learning.cells import STRAINS, scaled
+from .._active_learning.labels import lowest_enthalpy
 from .._dft.guards import STRAIN_ALLOWED, check_cutoff, check_same_energy, reject_results
 from .._dft.labeller import NeedsPerson
 from ..units import EV_A3_GPA
@@ -15,7 +16,6 @@ from ._crystal import is_crystal_of
 from ._observable import allowed_strain
 from ._plan import Plan
 from ._state.folder import Folder
-from .cells import STRAINS, scaled
 
 _MOST_SCALED = 5  # times that the crystal is sought at other volumes
 
@@ -80,16 +80,3 @@ def compare_shapes(cells: Sequence[Atoms], folder: Folder) -> int:
         check_same_energy(first, other, folder.labeller, "k_points")
         folder.labeller.reject(False)
     return 1
-
-
-def lowest_enthalpy(results: Sequence[Atoms], pressure_eV_A3: float) -> tuple[float, bool]:
-    """Volume of lowest enthalpy in Å³, and True if that lies between those of the results."""
-    results = sorted(results, key=Atoms.get_volume)
-    volumes_A3 = np.array([atoms.get_volume() for atoms in results])
-    enthalpies_eV = [x.get_potential_energy() for x in results] + pressure_eV_A3 * volumes_A3
-    lowest = int(np.argmin(enthalpies_eV))
-    if not 0 < lowest < len(results) - 1:
-        return float(volumes_A3[lowest]), False
-    near, lengths_A = slice(lowest - 1, lowest + 2), np.cbrt(volumes_A3)
-    curvature, slope, _ = np.polyfit(lengths_A[near] - lengths_A[lowest], enthalpies_eV[near], 2)
-    return float(lengths_A[lowest] - slope / (2 * curvature)) ** 3, True

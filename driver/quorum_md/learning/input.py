@@ -4,22 +4,21 @@ from __future__ import annotations
 
 import math
 import re
-import shlex
 from dataclasses import dataclass, field
 from typing import Annotated
 
-from .. import _limits
-from .._limits import at_most
+from .._active_learning.tables import CommitteeTable, Dft, _check_mesh
 from .._material.cells import COMPOUNDS, PHASE_NAME
-from .._reasons import Problem
-from .._remedies import IN_THE_FILE, Remedy
-from .._spellings import Layout, Spellings, Tables
-from ..checks import at_least, duration_s, expect, one_of
-from ..elements import atomic_number, formula
+from .._messages import limits
+from .._messages.checks import at_least, duration_s, expect, one_of
+from .._messages.limits import at_most
+from .._messages.reasons import Problem
+from .._messages.remedies import IN_THE_FILE, Remedy
+from .._parsing.elements import atomic_number, formula
+from .._parsing.spellings import Layout, Spellings, Tables
+from .._parsing.toml_input import InputFile, read_file
+from .._parsing.values import FilePath, either, meant
 from ..errors import QuorumError
-from ..toml_input import InputFile, read_file
-from ..values import FilePath, either, meant
-from ..verification._inner import USUAL_POINTS
 from ._alloy import fractions_of
 
 ENGINES = ("lammps", "i-pi")
@@ -72,7 +71,7 @@ class StructureTable:
             raise QuorumError(Problem("is for the formula of an alloy", advice, "magnetic_moments"))
         expect(all(map(math.isfinite, moments.values())), "magnetic_moments", moments, "numbers")
         at_least("atoms", self.atoms, 0)
-        at_most("atoms", self.atoms, _limits.RUN_ATOMS)
+        at_most("atoms", self.atoms, limits.RUN_ATOMS)
 
 
 @dataclass(frozen=True)
@@ -120,62 +119,6 @@ def _check_lattice(table: StructureTable | _TransitionTable) -> None:
     object.__setattr__(table, "_of_lattice", text)
 
 
-def _check_mesh(mesh: tuple[int, ...]) -> None:
-    good = len(mesh) in (0, 3) and all(n > 0 for n in mesh)
-    expect(good, "k_points", mesh, "three numbers, as in [4, 4, 4]")
-    at_most("k_points", math.prod(mesh), _limits.K_POINTS, "points")
-
-
-@dataclass(frozen=True)
-class Dft:
-    """How energies, forces and stress of a structure are computed."""
-
-    # command that reads the extended XYZ file {input} and writes {output}, with the results
-    command: str = ""
-    # or an ASE calculator: "dft.py:calculator", a function of the atoms that returns one
-    calculator: FilePath = ""
-    python: str = ""  # Python that has the calculator, if it is not that of quorum-md
-    atoms: int = 8  # largest number of atoms in a calculation
-    # mesh of the crystal's cell, with Γ; atoms.info["kpts"] has the same points for any cell
-    k_points: tuple[int, ...] = ()
-    check_atoms: int = 0  # atoms in the cells of the verification; as many as above if left out
-    at_once: int = 1  # calculations that run in parallel
-    calculations: int = 150  # budget of calculations
-    results: FilePath = ""  # file of earlier results with the same settings, which count
-    stress: bool = True  # fit to the stress too, if DFT gives it
-    only_meshes: bool = False  # only cells whose k-points are a mesh, for codes that take no list
-    keep_wave_functions: bool = False  # else they are removed after each calculation
-    # load the file of `calculator` once, not for each structure: for a potential in place of DFT
-    reuse_process: bool = False
-    # of each run of the verification, at least: 20 if left out; 0: a check by three structures
-    single_points: int | None = None
-    # Curie or Néel temperature of a magnetic material; transitions above it are doubtful
-    ordered_below_K: float = 0.0
-
-    def __post_init__(self) -> None:
-        expect(bool(self.command) != bool(self.calculator), "command", self.command, "one of "
-               "command and calculator")  # fmt: skip
-        good = not self.command or all(x in self.command for x in ("{input}", "{output}"))
-        expect(good, "command", self.command, "{input} and {output} in it")
-        try:
-            shlex.split(self.command)
-        except ValueError:
-            expect(False, "command", self.command, "quotes that are closed")
-        good = not self.calculator or ":" in self.calculator
-        expect(good, "calculator", self.calculator, "FILE.py:FUNCTION")
-        _check_mesh(self.k_points)
-        for name in ("atoms", "at_once", "calculations"):
-            at_least(name, getattr(self, name))
-        at_least("check_atoms", self.check_atoms, 0)
-        expect(self.ordered_below_K >= 0, "ordered_below_K", self.ordered_below_K, "0 K or more")
-        good = not self.single_points or USUAL_POINTS <= self.single_points <= _limits.SINGLE_POINTS
-        expected = f"{USUAL_POINTS} to {_limits.SINGLE_POINTS}, or 0 for no verification"
-        expect(good, "single_points", self.single_points, expected)
-        at_most("atoms", self.atoms, _limits.DFT_ATOMS)
-        at_most("check_atoms", self.check_atoms, _limits.DFT_ATOMS)
-        at_most("at_once", self.at_once, _limits.WORKERS)
-
-
 @dataclass(frozen=True)
 class Average:
     """The average that is wanted, and how exact it must be."""
@@ -204,7 +147,7 @@ class Average:
         expect(good, "temperatures_K", kelvin, "positive numbers of K, all different")
         good = not self._transition or len(kelvin) == 1
         expect(good, "temperatures_K", kelvin, f"one for a {self._transition}, a guess of it")
-        at_most("temperatures_K", len(kelvin), _limits.STATES, "temperatures")
+        at_most("temperatures_K", len(kelvin), limits.STATES, "temperatures")
         good = all(0 < error < math.inf for error in self._errors.values())
         expect(good, "error", self.error, "a positive number")
         expect(abs(self.pressure_GPa) < math.inf, "pressure_GPa", self.pressure_GPa, "GPa")
@@ -238,21 +181,6 @@ class Average:
 
 
 @dataclass(frozen=True)
-class CommitteeTable:
-    """The potential that is fitted."""
-
-    members: int = 32  # members; the first fits, to few structures, have fewer
-    cutoff_A: float = 5.0  # cutoff radius of the atomic environments
-    epochs: int = 100  # passes over the data
-
-    def __post_init__(self) -> None:
-        expect(self.members >= MEMBERS_MIN, "members", self.members, f"{MEMBERS_MIN} or more")
-        at_most("members", self.members, _limits.MEMBERS)
-        expect(1 < self.cutoff_A <= 20, "cutoff_A", self.cutoff_A, "a radius in Å")
-        at_least("epochs", self.epochs)
-
-
-@dataclass(frozen=True)
 class Dynamics:
     """The runs at constant temperature and pressure."""
 
@@ -267,7 +195,7 @@ class Dynamics:
         at_least("steps", self.steps, 1000)
         expect(0 < self.timestep_fs < 100, "timestep_fs", self.timestep_fs, "a time in fs")
         at_least("ranks", self.ranks)
-        at_most("ranks", self.ranks, _limits.WORKERS)
+        at_most("ranks", self.ranks, limits.WORKERS)
         at_least("seed", self.seed, 0)
 
 
@@ -344,7 +272,6 @@ class LearnInput:
 
 MELTING_POINT, _MIXING_ENTHALPY = "melting_point", "mixing_enthalpy"
 _TRANSITION = "transition_temperature"
-MEMBERS_MIN = 16  # the model error of fewer is too uncertain to stop by
 LearnFile = InputFile[LearnInput]
 
 

@@ -22,29 +22,31 @@ import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
-from .._remedies import worded
+from .._active_learning.cells import STRAINS
+from .._active_learning.committee import HALTED, MELT, STRAINED_MELT, Conditions
+from .._active_learning.folder import model_of
+from .._active_learning.loop import LOCK, Loop, end_of, largest_spread_eV
+from .._active_learning.loop import MET as MET
+from .._active_learning.loop import PERSON as PERSON
+from .._dft.labeller import NeedsPerson, OutOfTime
+from .._from_dft._inner import run_diagram
+from .._io.files import CONTINUE, lock, writing
+from .._messages.remedies import worded
+from .._parsing.toml_input import _has_teacher
 from ..errors import QuorumError, progress
-from ..files import CONTINUE, lock, writing
 from ..models import Potential, load_potential
 from ..structures._write import write_frames
 from ..structures.read import read_frames
-from ..toml_input import _has_teacher
-from ._diagram import run_diagram
 from ._goals import Goal, Wanted, goal_of
 from ._goals.goal import HELD_OUT, N_FIRST, N_NEAR
 from ._goals.study import NotCovered, Study
-from ._loop import LOCK, Loop, end_of, largest_spread_eV
-from ._loop import MET as MET
-from ._loop import PERSON as PERSON
 from ._plan import Plan, check_programs, describe_alloy, make_plan
-from ._runs.snapshots import HALTED, MELT, STRAINED_MELT, Conditions
 from ._state.folder import Folder
-from ._state.rounds import Round, Value, model_of
+from ._state.rounds import Round, Value
 from ._state.verified import BEGUN, ENDED, MEASURED, OUTDATED, UNPAID, Record
 from ._verifying import measure
-from .cells import STRAINS
 from .input import _REMEDIES, LearnFile, read_learn
-from .labels import Labels, NeedsPerson, OutOfTime
+from .labels import Labels
 
 WANTED, MELTS, CHECKED = "wanted.extxyz", "melts.extxyz", "checked.extxyz"
 _N_CHECKED = 3  # structures of the last check

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from .._text_table import aligned
+from .._messages.text_table import aligned
 from ..arrays import Array
 from ..averages._result import Result
 from ..averages._rounding import rounded

@@ -2,7 +2,7 @@
 
 import numpy as np
 
-from .._reasons import Kind, Reason
+from .._messages.reasons import Kind, Reason
 from ..arrays import Array
 from ..errors import few
 

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from .. import _limits
-from .._limits import at_most
 from .._material.symmetry import is_disordered, symmetry_of
-from .._reasons import full_reasons, verdict_of
+from .._messages import limits
+from .._messages.checks import expect
+from .._messages.limits import at_most
+from .._messages.reasons import full_reasons, verdict_of
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import Result, from_members
-from ..checks import expect
 from ..errors import QuorumError, progress
 from ..units import _EV_A_PJ_M
 from . import _magnon_verdict as verdict
@@ -111,7 +111,7 @@ def magnons(
     """
     expect(0 < g_factor < 100, "--g-factor", float(g_factor), "a positive number, such as 2.09")
     advice = "give a smaller --structure"
-    at_most("magnons", len(couplings.atoms), _limits.MAGNON_SPINS, "spins in the cell", advice)
+    at_most("magnons", len(couplings.atoms), limits.MAGNON_SPINS, "spins in the cell", advice)
     given = with_moments(_with_easy_axis(couplings, easy_axis_eV), moments_muB)
     small, everyone = primitive(_symmetrised(given)), range(couplings.n_members)
     flips, signs = collinear_order(_mean(small, everyone))

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from ..checks import expect
+from .._messages.checks import expect
 from ..errors import QuorumError
 from .couplings import Couplings
 

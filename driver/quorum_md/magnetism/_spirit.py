@@ -11,12 +11,12 @@ from pathlib import Path
 
 import numpy as np
 
-from .. import _limits
-from .._limits import at_most
+from .._io.files import writing
+from .._io.outputs import _SpiritFile
+from .._messages import limits
+from .._messages.limits import at_most
 from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
-from ..files import writing
-from ..outputs import _SpiritFile
 from ..units import _HBAR_EV_FS
 from ._moments import Moments, with_moments
 from .couplings import (
@@ -58,7 +58,7 @@ def write_spirit(
     Raises:
         QuorumError: a moment is unknown, or a file of such a name has other or edited content.
     """
-    at_most("--spins", n_spins, _limits.SPINS)
+    at_most("--spins", n_spins, limits.SPINS)
     whole = _symmetrised(with_moments(_with_easy_axis(couplings, easy_axis_eV), moments_muB))
     everyone = range(whole.n_members)
     members = {"mean": _mean(whole, everyone)}

@@ -2,8 +2,8 @@
 
 import numpy as np
 
-from .._limits import MAGNON_SPINS
-from .._reasons import Kind, Reason, verdict_of
+from .._messages.limits import MAGNON_SPINS
+from .._messages.reasons import Kind, Reason, verdict_of
 from ..averages.equilibration import transient
 from ..averages.timeseries import variance_of_mean
 from ..averages.verdict import INDEPENDENT_DOUBTFUL, INDEPENDENT_INVALID

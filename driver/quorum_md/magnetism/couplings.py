@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from .. import _limits
-from .._limits import at_most
-from .._unit_symbols import converted_like, symbol
+from .._io.text import read_text
+from .._messages import limits
+from .._messages.limits import at_most
+from .._physics.unit_symbols import converted_like, symbol
 from ..arrays import Array, Integers
 from ..errors import QuorumError
 from ..neighbours import NeighborList, periodic_box
-from ..text import read_text
 from ._table_header import ENERGIES_MEV, check_members, convert_columns
 from .tb2j import _read_moments, _signed, read_tb2j
 
@@ -265,11 +265,11 @@ def _check_reach(path: str, distances_A: Array, atoms: Atoms, n_members: int) ->
         raise QuorumError(f"{path}: got the distance {distances_A.min():g} Å, expected above 0")
     reach_A = float(distances_A.max())
     advice = "write the distances of the first column in Å"
-    at_most(f"{path}: distance", reach_A, _limits.COUPLING_DISTANCE_A, "Å", advice)
+    at_most(f"{path}: distance", reach_A, limits.COUPLING_DISTANCE_A, "Å", advice)
     n_pairs = len(atoms) ** 2 / atoms.get_volume() * 4 / 3 * np.pi * reach_A**3
     advice = "leave out the last rows, or give a smaller --structure, with lengths in Å"
     what = "couplings (pairs × members)"
-    at_most(path, round(n_pairs * n_members), _limits.COUPLINGS, what, advice)
+    at_most(path, round(n_pairs * n_members), limits.COUPLINGS, what, advice)
 
 
 def _table(path: str, text: str, atoms: Atoms | None, magnetic: Sequence[str]) -> Couplings:

@@ -10,10 +10,10 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy.optimize import brentq
 
-from .. import _limits
-from .._ladders import plan
-from .._limits import at_most
-from .._reasons import verdict_of
+from .._messages import limits
+from .._messages.limits import at_most
+from .._messages.reasons import verdict_of
+from .._physics.ladders import plan
 from ..arrays import Array, Integers
 from ..averages._origin import Origin
 from ..errors import QuorumError, progress
@@ -85,13 +85,13 @@ def curie_temperature(
     Raises:
         QuorumError: the spins do not order, or the transition is outside the range.
     """
-    at_most("--spins", n_spins, _limits.SPINS)
-    at_most("--measurements", n, _limits.MEASUREMENTS)
+    at_most("--spins", n_spins, limits.SPINS)
+    at_most("--measurements", n, limits.MEASUREMENTS)
     couplings = _with_easy_axis(couplings, easy_axis_eV)
     repeats = repeats_for(couplings, n_spins)
     n_pairs = len(couplings.pairs) * int(np.prod(repeats)) * 2 ** len(directions(couplings))
     advice = "take fewer --spins, or leave out the farthest couplings"
-    at_most("lattice", n_pairs, _limits.LATTICE_PAIRS, "pairs of spins", advice)
+    at_most("lattice", n_pairs, limits.LATTICE_PAIRS, "pairs of spins", advice)
     small = Lattice(couplings, repeats)
     refuse_disorder(couplings, small)
     runs = _sample(couplings, small, repeats, range_K, n, seed)

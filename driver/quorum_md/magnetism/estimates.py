@@ -8,7 +8,7 @@ from dataclasses import InitVar, dataclass, field
 import numpy as np
 from numpy.typing import NDArray
 
-from .._reasons import Sentences
+from .._messages.reasons import Sentences
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import Result

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 from scipy.sparse import coo_matrix, csr_matrix, vstack
 from scipy.sparse.linalg import ArpackNoConvergence, eigsh
 
-from .._ladders import Exchange
+from .._physics.ladders import Exchange
 from ..arrays import Array, Integers
 from ..errors import QuorumError, progress
 from ..units import BOLTZMANN_EV_K

@@ -24,9 +24,9 @@ from ase import Atoms
 from ase.data import chemical_symbols, covalent_radii
 from numpy.typing import NDArray
 
-from .._alarm_terms import EVERY, LOOKS, left_at
+from .._messages.alarm_terms import EVERY, LOOKS, left_at
+from .._messages.checks import one_of
 from ..arrays import Array
-from ..checks import one_of
 from ..errors import QuorumError, warn
 from ..neighbours import NeighborList, periodic_box
 from ._data_range import CONDENSED_NEIGHBOURS, DataRange, surroundings

@@ -10,8 +10,8 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
+from .._processes.native import n_threads
 from ..arrays import Array
-from ..native import n_threads
 from ..neighbours import complete_cells, periodic_box
 
 _Results = tuple[Array, Array, Array]  # energies of atoms in eV, forces in eV/Å, virial in eV

@@ -12,9 +12,9 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
+from .._io.outputs import _CALIBRATED, _CalibratedFile
+from .._messages.checks import expect
 from ..arrays import Array, Integers
-from ..checks import expect
-from ..outputs import _CALIBRATED, _CalibratedFile
 from .calculators import JoinedPotential
 from .frozen import JoinedFrozen
 from .potential import Evaluation, Frozen, Potential, Question

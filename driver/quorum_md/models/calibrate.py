@@ -12,16 +12,16 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
-from .._model_notes import FIT_KEY
+from .._io.model_notes import FIT_KEY
+from .._io.outputs import ModelFile, _CalibratedFile
+from .._io.tables import PathLike
 from ..arrays import Array
 from ..averages import reliability
 from ..averages._rounding import rounded
 from ..errors import QuorumError, progress, warn
-from ..outputs import ModelFile, _CalibratedFile
 from ..structures.consistency import better_unit
 from ..structures.labels import digest_of, groups_of, is_free_atom, take_results
 from ..structures.read import read_frames
-from ..tables import PathLike
 from ._built_in import SEEN_KEY
 from ._scaled import write_members
 from .committee import assemble, save

@@ -34,10 +34,10 @@ from ase.data import atomic_numbers, covalent_radii
 from metatensor.torch import Labels, TensorMap
 from torch import Tensor
 
-from .._model_notes import carried
+from .._io.files import write_atomically, writing
+from .._io.model_notes import carried
+from .._io.outputs import ModelFile
 from ..errors import QuorumError
-from ..files import write_atomically, writing
-from ..outputs import ModelFile
 from ._built_in import REMAINDERS
 from ._data_range import RANGE_KEY, as_metadata
 from .calculators import AsePotential, JoinedPotential, mace_calculator

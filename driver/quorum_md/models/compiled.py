@@ -29,10 +29,16 @@ import numpy as np
 from ase import Atoms
 from ase.data import atomic_numbers, chemical_symbols
 
+from .._io.files import sha256_of, write_atomically
+from .._processes.native import (
+    _KERNEL_MADE_OF,
+    _open_kernel_library,
+    kept_folder,
+    make_folder,
+    n_threads,
+)
 from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
-from ..files import sha256_of, write_atomically
-from ..native import _KERNEL_MADE_OF, _open_kernel_library, kept_folder, make_folder, n_threads
 from ..neighbours import Neighbours
 from ._built_in import (
     CHARGED,

@@ -23,7 +23,7 @@ from ase.data import atomic_numbers
 from metatensor.torch import Labels, TensorMap
 from torch import Tensor
 
-from .._model_notes import carried
+from .._io.model_notes import carried
 from ..errors import QuorumError
 from ..units import BOLTZMANN_EV_K
 from ._built_in import REMAINDERS

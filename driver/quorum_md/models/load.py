@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from ase import Atoms
 
-from .._electric import DIPOLE, POLARISABILITY, names_model, shipped_names
+from .._io.files import sha256_of
+from .._physics.electric import DIPOLE, POLARISABILITY, names_model, shipped_names
 from ..arrays import Array
 from ..errors import QuorumError, warn
-from ..files import sha256_of
 from ._scaled import Calibrated, ScaledPotential
 from .calculators import AsePotential, JoinedPotential, mace_calculator, members_of_file
 from .compiled import open_file

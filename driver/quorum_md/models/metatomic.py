@@ -35,10 +35,10 @@ from ase import Atoms
 from ase.data import chemical_symbols
 from metatensor.torch import TensorBlock
 
-from .._electric import SHIPPED, shipped_names
+from .._io.files import sha256_of
+from .._physics.electric import SHIPPED, shipped_names
 from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
-from ..files import sha256_of
 from ..neighbours import Neighbours
 from ..structures._molecules import whole_molecules
 from ._built_in import REMAINDERS, built_in_cutoff_A, charges_of

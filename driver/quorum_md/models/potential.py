@@ -21,7 +21,7 @@ from ase import Atoms
 from ase.calculators.calculator import Calculator
 from ase.data import chemical_symbols
 
-from .. import former
+from .._compat import former
 from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ._ase_calculator import QuorumCalculator as QuorumCalculator

@@ -25,9 +25,9 @@ from ase import Atoms
 from metatensor.torch import Labels, TensorBlock
 from metatomic.torch import System
 
+from .._io.files import from_json, sha256_of, write_json
+from .._processes.native import cache_folder, is_first_rank, make_folder
 from ..errors import QuorumError
-from ..files import from_json, sha256_of, write_json
-from ..native import cache_folder, is_first_rank, make_folder
 from .differences import slopes
 from .systems import SystemPotential, dense_rows
 

@@ -25,16 +25,16 @@ from typing import Any
 
 import numpy as np
 
-from .. import former
-from .._electric import CHARGES, DIPOLE, POLARISABILITY, known_sources
-from .._reasons import Problem, full_sentences
+from .._compat import former
+from .._io.tables import PathLike, in_order, match_steps
+from .._messages.checks import nearest
+from .._messages.reasons import Problem, full_sentences
+from .._parsing.values import convert, meant, path, unit_of
+from .._physics.electric import CHARGES, DIPOLE, POLARISABILITY, known_sources
 from ..arrays import Array
-from ..checks import nearest
 from ..errors import QuorumError
 from ..structures.frames import Frames, check_periodic
 from ..structures.trajectory import Trajectory
-from ..tables import PathLike, in_order, match_steps
-from ..values import convert, meant, path, unit_of
 from . import _dipoles, _optical, _polar, _unit_cell, diffusion, order, structure
 from ._crystal import crystal_named, lattice_or_file
 from .frames import Axis, PerFrame, Series

@@ -17,11 +17,11 @@ import numpy as np
 from numpy.lib.stride_tricks import sliding_window_view
 from numpy.typing import NDArray
 
+from .._io.tables import PathLike
+from .._parsing.values import meant, path
 from ..arrays import Array, Integers
 from ..errors import QuorumError
 from ..structures.frames import Frames, frames_of
-from ..tables import PathLike
-from ..values import meant, path
 
 CUBIC = ("sc", "bcc", "fcc", "diamond", "rocksalt", "zincblende")
 LATTICES = (*CUBIC, "hcp", "wurtzite")

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple, TypeVar
 import numpy as np
 from ase import Atoms
 
-from .._electric import CHARGES, DIPOLE, SHAPES, UNITS, unit_size
+from .._physics.electric import CHARGES, DIPOLE, SHAPES, UNITS, unit_size
 from ..arrays import Array
 from ..errors import QuorumError
 from ..neighbours import complete_cells

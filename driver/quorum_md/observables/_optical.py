@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from .._remedies import Remedy, worded
+from .._messages.remedies import Remedy, worded
 from ..arrays import Array
 from ..errors import QuorumError
 from ..structures.frames import Frames, check_periodic

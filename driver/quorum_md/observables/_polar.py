@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from .._electric import E_A2_C_M2
+from .._physics.electric import E_A2_C_M2
 from ..arrays import Array
 from ..errors import QuorumError
 from ..structures._molecules import whole_molecules

@@ -5,9 +5,9 @@ from typing import Annotated
 
 import numpy as np
 
-from .._reasons import Problem
+from .._messages.checks import expect
+from .._messages.reasons import Problem
 from ..arrays import Array
-from ..checks import expect
 from ..errors import QuorumError
 from ..structures.frames import Frames, check_periodic
 from ._crystal import CUBIC, Crystal, UnitCells, crystal_named, flips, lattice_or_file

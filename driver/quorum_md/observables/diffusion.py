@@ -16,16 +16,16 @@ from pathlib import Path
 
 import numpy as np
 
-from .._reasons import Kind, Reason
-from .._remedies import Remedy
+from .._io.tables import in_order
+from .._messages.checks import at_least, expect
+from .._messages.reasons import Kind, Reason
+from .._messages.remedies import Remedy
+from .._parsing.values import meant
 from ..arrays import Array, Integers
 from ..averages.timeseries import variance_of_sum
-from ..checks import at_least, expect
 from ..errors import QuorumError
 from ..neighbours import complete_cells
 from ..structures.frames import Frames, join
-from ..tables import in_order
-from ..values import meant
 from .frames import Axis, Series
 
 BLOCK_BYTES = 1 << 25  # size of the positions of one block of atoms

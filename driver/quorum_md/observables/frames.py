@@ -7,13 +7,13 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from .._reasons import PlainText, Problem, Sentences, full_sentences, problem_in
+from .._io.tables import match_steps
+from .._messages.checks import expect
+from .._messages.reasons import PlainText, Problem, Sentences, full_sentences, problem_in
 from ..arrays import Array, Integers
-from ..checks import expect
 from ..errors import QuorumError
 from ..neighbours import NeighborList, complete_cells
 from ..structures.frames import Frames
-from ..tables import match_steps
 
 # --- Series ---------------------------------------------------------------------------------------
 

@@ -8,14 +8,14 @@ from typing import Annotated, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from .._reasons import Kind, Reason
+from .._messages.checks import expect
+from .._messages.reasons import Kind, Reason
+from .._parsing.values import FilePath, either
 from ..arrays import Array, Integers
-from ..checks import expect
 from ..errors import QuorumError, warn
 from ..neighbours import perpendicular_widths
 from ..structures.frames import Frames, check_periodic
 from ..structures.trajectory import first_structure
-from ..values import FilePath, either
 from ._crystal import UnitCells, crystal_named
 from .frames import Axis, Bonds, PerFrame, Series, nearest_neighbours, neighbours_within
 from .structure import check_cutoff, pair_counts, pairs_of

@@ -9,13 +9,13 @@ from typing import Annotated
 
 import numpy as np
 
+from .._messages.checks import expect, one_of
+from .._parsing.values import either, meant
 from ..arrays import Array, Integers
-from ..checks import expect, one_of
 from ..errors import QuorumError
 from ..neighbours import complete_cells, perpendicular_widths
 from ..structures.frames import Frames, check_periodic
 from ..units import DALTON_A3_G_CM3
-from ..values import either, meant
 from ._crystal import CUBIC, UnitCells, crystal_named, lattice_or_file
 from ._unit_cell import (
     UNITS,

@@ -20,10 +20,10 @@ from ase import Atoms
 from ase.calculators.calculator import Calculator, PropertyNotImplementedError, all_changes
 from ase.stress import full_3x3_to_voigt_6_stress
 
-from .. import _plumed
+from .._processes import plumed as _plumed
+from .._processes.native import open_order_library
 from ..arrays import Array
 from ..errors import QuorumError, warn
-from ..native import open_order_library
 from ..units import PLUMED_EV_KJ_MOL
 from ._actions import only_writes
 from ._scratch import Scratch

@@ -20,10 +20,10 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
+from .._io.files import write_atomically
+from .._messages.checks import nearest
 from ..arrays import Array
-from ..checks import nearest
 from ..errors import QuorumError
-from ..files import write_atomically
 from . import PlumedInput, Variables, open_variables
 from ._actions import is_bias, only_writes
 

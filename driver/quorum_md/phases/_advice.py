@@ -9,14 +9,14 @@ from typing import Any
 
 import numpy as np
 
-from .. import _limits
-from .._reasons import Kind
+from .._io.files import CONTINUE, writing
+from .._messages import limits
+from .._messages.reasons import Kind
 from ..diagram._boundaries.missed import (
     extrapolate_crossing,
     find_cut_off_phases,
     find_unseen_transitions,
 )
-from ..files import CONTINUE, writing
 from ..units import BOLTZMANN_EV_K
 from ._choices import BoxChoice, Choices, read_choices, write_choices
 from ._fit.survey import TOO_HOT, Survey
@@ -64,7 +64,7 @@ def begin_search_at(folder: Path, kelvin: float) -> None:
 
 def _around(choices: Choices, *kelvins: float) -> Choices:
     """The choices with a range that has room around these temperatures."""
-    low_K, high_K = np.clip([min(kelvins), max(kelvins)], _LOWEST_K, _limits.PHASE_K / 2)
+    low_K, high_K = np.clip([min(kelvins), max(kelvins)], _LOWEST_K, limits.PHASE_K / 2)
     middle_K = float(np.sqrt(low_K * high_K))
     ends_K = (
         min(nearest_rung_K(middle_K / _WIDTH), low_K / _ROOM),
@@ -253,7 +253,7 @@ def _other_box(survey: Survey) -> Change | None:
     if set(_kinds(survey)) & set(_OF_SHAPE) and phase.freedom not in ("fixed", "volume"):
         box = replace(box, hold_shape=True, stretch=_mean_stretch(survey))
         words = "a fixed shape"
-    elif not box.atoms and (n_atoms := round(_LARGER * phase.n_atoms)) <= _limits.PHASE_ATOMS:
+    elif not box.atoms and (n_atoms := round(_LARGER * phase.n_atoms)) <= limits.PHASE_ATOMS:
         box, words = replace(box, atoms=n_atoms), "more atoms"
     else:
         return None

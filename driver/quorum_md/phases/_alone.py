@@ -2,8 +2,8 @@
 
 import sys
 
+from .._processes.mpi import run_on_all
 from ..errors import QuorumError
-from ..mpi import run_on_all
 from ._workflow import run
 
 

@@ -12,12 +12,12 @@ from ase import Atoms
 from ase.build import bulk
 from ase.geometry import minkowski_reduce
 
-from .. import _limits
 from .._material.cells import COMPOUNDS, named_cell, nearest_distance, read_cell, with_loose_bonds
 from .._material.symmetry import freedom_of, has_one_kind_of_site, is_disordered
-from .._remedies import Remedy, worded
-from ..checks import expect
-from ..elements import _counts_of
+from .._messages import limits
+from .._messages.checks import expect
+from .._messages.remedies import Remedy, worded
+from .._parsing.elements import _counts_of
 from ..errors import QuorumError, warn
 from ..structures import _ice
 from ..structures._sublattices import find_sublattices
@@ -193,7 +193,7 @@ def _cell_of_file(file: PhasesFile, table: PhaseTable) -> Atoms:
 
 def _unit_of_file(atoms: Atoms, table: PhaseTable) -> Atoms:
     where = f"file: {table.file}"
-    _limits.at_most(where, len(atoms), _limits.CELL_ATOMS, "atoms", "give one cell")
+    limits.at_most(where, len(atoms), limits.CELL_ATOMS, "atoms", "give one cell")
     # the box of a skew cell would be a thin slab, and its edges no measure of its shape
     cell, _ = minkowski_reduce(atoms.cell.array)
     if atoms.cell.lengths().sum() < (1 + 1e-6) * np.linalg.norm(cell, axis=1).sum():

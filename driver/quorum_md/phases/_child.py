@@ -8,8 +8,8 @@ from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any
 
+from .._parsing.toml_input import InputFile
 from ..lammps._running import start, watch
-from ..toml_input import InputFile
 from ._input import PhaseTable
 
 _ALONE = f"{__package__}._alone"  # the module that runs a phases.toml without showing its results

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
-from .._formats import Format
+from .._io.files import write_json
+from .._io.formats import Format
+from .._parsing.toml_input import from_table
 from ..errors import QuorumError
-from ..files import write_json
-from ..toml_input import from_table
 from ._input import PhaseTable
 
 # Version 1 has no fractions.

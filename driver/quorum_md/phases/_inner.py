@@ -26,6 +26,19 @@ from ._runs.anchor_run import ANGLE as ANGLE_OF_SWITCHES
 from ._runs.box import common_mass_Da, timestep_fs
 from ._runs.start import ANGLE as ANGLE_OF_STATES
 from ._runs.store import Block
+from ._search.prototypes import elements_in, prototypes_of
+from ._search.relaxation import measure_above_hull_eV
+from ._search.search import (
+    BCC_MEV,
+    Relaxed,
+    Search,
+    SearchTable,
+    candidates_of,
+    kept_search,
+    list_pressures_GPa,
+    searched,
+)
+from ._search.search import FOLDER as SEARCH_FOLDER
 from ._system import System, system_of
 from ._workflow import describe_input
 
@@ -33,6 +46,7 @@ __all__ = [
     "ANGLE_OF_PAIRS",
     "ANGLE_OF_STATES",
     "ANGLE_OF_SWITCHES",
+    "BCC_MEV",
     "Block",
     "GoalTable",
     "Landscape",
@@ -41,27 +55,38 @@ __all__ = [
     "Phase",
     "PhaseTable",
     "PhasesInput",
+    "Relaxed",
     "RunTable",
+    "SEARCH_FOLDER",
+    "Search",
+    "SearchTable",
     "State",
     "StateTable",
     "Survey",
     "System",
     "begin_search_at",
+    "candidates_of",
     "carry_free_energies",
     "common_mass_Da",
     "describe_compositions",
     "describe_input",
+    "elements_in",
     "entries_of",
     "guess_of_melting_K",
-    "lines",
     "judge_box",
+    "kept_search",
+    "lines",
+    "list_pressures_GPa",
+    "measure_above_hull_eV",
     "missing_phases",
     "nearest_rung_K",
     "numbers",
+    "prototypes_of",
     "read_choices",
     "read_landscape",
     "read_phases",
     "run_as_child",
+    "searched",
     "status",
     "system_of",
     "text_of",

@@ -6,18 +6,18 @@ import re
 from dataclasses import dataclass, field
 from typing import Annotated
 
-from .. import _limits
-from .._limits import at_most
+from .._io.text import _spell_in_ascii
 from .._material.cells import COMPOUNDS, PHASE_NAME
 from .._material.composition import to_atomic_formula
 from .._material.potential import PotentialTable
-from ..checks import at_least, duration_s, expect, one_of
+from .._messages import limits
+from .._messages.checks import at_least, duration_s, expect, one_of
+from .._messages.limits import at_most
+from .._parsing.elements import _counts_of, formula
+from .._parsing.toml_input import InputFile, _has_teacher, read_file
+from .._parsing.values import FilePath, either
 from ..diagram._measurements import MeasuredTable
-from ..elements import _counts_of, formula
 from ..errors import QuorumError
-from ..text import _spell_in_ascii
-from ..toml_input import InputFile, _has_teacher, read_file
-from ..values import FilePath, either
 from ._alloy.formula import is_plain, sites_in
 from ._alloy.solution import NOT_COVERED, list_components
 
@@ -86,7 +86,7 @@ class PhaseTable:
         good = entropy is None or (0 <= entropy < 5 and not self.melt and not self.fractions)
         expect(good, "residual_entropy_k", entropy, "0 to 5, for a crystal without fractions")
         expect(self.atoms >= 0, "atoms", self.atoms, "a positive whole number")
-        at_most("atoms", self.atoms, _limits.PHASE_ATOMS)
+        at_most("atoms", self.atoms, limits.PHASE_ATOMS)
         if self.fractions:
             self._check_fractions()
         expect(not self.widen or self.fractions, "widen", True, "it with fractions to begin with")
@@ -199,9 +199,9 @@ class StateTable:
             good |= key == "temperatures_K" and not ends
             expect(good, key, ends, "one number, or the lowest and the highest")
         kelvins = self.temperatures_K
-        good = all(1 <= kelvin <= _limits.PHASE_K for kelvin in kelvins)
-        expect(good, "temperatures_K", kelvins, f"1 to {_limits.PHASE_K} K")
-        at_most("pressure_GPa", max(map(abs, self.pressure_GPa)), _limits.PHASE_GPA)
+        good = all(1 <= kelvin <= limits.PHASE_K for kelvin in kelvins)
+        expect(good, "temperatures_K", kelvins, f"1 to {limits.PHASE_K} K")
+        at_most("pressure_GPa", max(map(abs, self.pressure_GPa)), limits.PHASE_GPA)
         good = not self.volume_A3 or (self.volume_A3 > 0 and self.pressure_GPa == (0.0,))
         expect(good, "volume_A3", self.volume_A3, "Å³ per atom, without pressure_GPa")
 
@@ -244,7 +244,7 @@ class RunTable:
 
     def __post_init__(self) -> None:
         at_least("atoms", self.least_atoms, 2)
-        at_most("atoms", self.least_atoms, _limits.PHASE_ATOMS)
+        at_most("atoms", self.least_atoms, limits.PHASE_ATOMS)
         at_least("seed", self.seed, 0)
         factor = self.timestep_factor
         expect(0.1 <= factor <= 2, "timestep_factor", factor, "0.1 to 2")

@@ -5,13 +5,13 @@ from __future__ import annotations
 from functools import cached_property
 from pathlib import Path
 
+from .._io.files import _fingerprint
 from .._material.potential import ForceField
-from .._reasons import Kind
+from .._messages.reasons import Kind
 from ..averages._origin import Origin
 from ..diagram import MeltingRange
 from ..diagram._equilibria import DiagramData, Equilibria
 from ..errors import QuorumError
-from ..files import _fingerprint
 from ._alloy.melting_range import Partition
 from ._defects.vacancy import Vacancy
 from ._fit.composition import Expansion

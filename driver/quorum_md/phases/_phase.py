@@ -10,13 +10,13 @@ from functools import cached_property
 import numpy as np
 from ase import Atoms
 
+from .._io.files import _fingerprint
+from .._io.text import _spell_in_ascii
 from .._material.cells import FORMER_ANTIFLUORITE, on_grid
 from .._material.symmetry import is_disordered
 from ..arrays import Integers
 from ..diagram._free_energy import ElementFractions
-from ..files import _fingerprint
 from ..structures import _ice
-from ..text import _spell_in_ascii
 from ._alloy.sites import Alloy, Transmutation, transmutations
 from ._alloy.solution import Shared
 from ._input import ICES, PhaseTable

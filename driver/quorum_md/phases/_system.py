@@ -7,14 +7,14 @@ from typing import Any
 
 import numpy as np
 
-from .._formats import Format
+from .._io.files import _fingerprint
+from .._io.formats import Format
 from .._material.isotopes import with_isotopes
 from .._material.potential import ForceField
 from .._material.symmetry import FREEDOMS, freedom_of
 from ..diagram._domain import Domain
 from ..diagram._measurements import Measurement, convert_measurements
 from ..errors import QuorumError
-from ..files import _fingerprint
 from ..units import LAMMPS_UNITS
 from ._alloy.solution import NOT_COVERED, Shared, find_mixing_pair, find_shared, list_components
 from ._boxes import crystal_of, has_shared, melt_of

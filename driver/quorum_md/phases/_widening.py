@@ -8,7 +8,7 @@ from itertools import pairwise
 
 import numpy as np
 
-from .._reasons import Reason
+from .._messages.reasons import Reason
 from ..diagram._boundaries.continuation import continue_phase, find_passed_end
 from ..diagram._boundaries.hull import Hulls
 from ._fit.survey import Column, Survey

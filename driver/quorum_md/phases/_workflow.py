@@ -13,14 +13,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from .._groups import Groups, dealt
+from .._io.files import STOPPED, sha256_of
 from .._material.potential import ForceField
-from .._reasons import Kind, kind_of
-from ..checks import _duration_words, nearest
+from .._messages.checks import _duration_words, nearest
+from .._messages.reasons import Kind, kind_of
+from .._parsing.toml_input import _check_all_keys
+from .._processes.groups import Groups, dealt
 from ..diagram._output.files import write_tables
 from ..errors import QuorumError, progress
-from ..files import STOPPED, sha256_of
-from ..toml_input import _check_all_keys
 from ._additions import failure, first_additions, further_additions, has_spent, runner, start_of
 from ._advice import early_range, estimated_range, first_range, next_change
 from ._choices import Choices, read_choices, write_choices

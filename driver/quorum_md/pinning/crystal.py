@@ -16,14 +16,14 @@ from ase import Atoms
 from ase.build import make_supercell
 from scipy.spatial.transform import Rotation
 
-from .._limits import BOX_ATOMS
+from .._io.files import _fingerprint, read_json
 from .._material.box import FilledBox, Frame, no_volume, trial_log
 from .._material.cells import check_melt, correct_former_formula, named_cell, on_grid
 from .._material.symmetry import freedom_of
-from .._reasons import problem_in
+from .._messages.limits import BOX_ATOMS
+from .._messages.reasons import problem_in
 from ..arrays import Array
 from ..errors import QuorumError
-from ..files import _fingerprint, read_json
 from ..lammps.scripts import path_word
 from .input import Crystal, PinFile, _force_field, _unit_of
 from .jobs import JOB

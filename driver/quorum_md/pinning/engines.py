@@ -18,9 +18,9 @@ from ase import Atoms
 from ase.io import read, write
 
 from .. import units
+from .._io.files import CONTINUE, reading, write_atomically
 from ..arrays import Array
 from ..errors import QuorumError
-from ..files import CONTINUE, reading, write_atomically
 from ..lammps import scripts
 from ..lammps._forces import read_forces, write_forces
 from ..lammps.replica import F, Replica, X, check_masses

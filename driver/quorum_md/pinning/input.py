@@ -10,25 +10,25 @@ from typing import Annotated, Literal
 
 from ase import Atoms
 
-from .. import _limits
-from .._limits import at_most
+from .._io.files import read_json
 from .._material import cells
 from .._material import potential as shared
 from .._material.composition import is_in_percent, read_atomic_fractions
 from .._material.isotopes import with_isotopes
-from .._reasons import Problem, problem_in
-from .._remedies import Remedy, worded
-from .._spellings import Layout, Spellings, Tables
-from ..checks import at_least, duration_s, expect, one_of
-from ..elements import ISOTOPES_DA, _counts_of, formula
+from .._messages import limits
+from .._messages.checks import at_least, duration_s, expect, one_of
+from .._messages.limits import at_most
+from .._messages.reasons import Problem, problem_in
+from .._messages.remedies import Remedy, worded
+from .._parsing.elements import ISOTOPES_DA, _counts_of, formula
+from .._parsing.spellings import Layout, Spellings, Tables
+from .._parsing.toml_input import InputFile, read_file
+from .._parsing.values import Element, FilePath, either
 from ..errors import QuorumError, warn
-from ..files import read_json
 from ..models.potential import find_model
 from ..order_parameters import BACKENDS
 from ..structures._sublattices import find_sublattices
-from ..toml_input import InputFile, read_file
 from ..units import LAMMPS_UNITS
-from ..values import Element, FilePath, either
 
 COMPOUNDS = cells.COMPOUNDS
 ENGINES = ("lammps", "i-pi")
@@ -107,8 +107,8 @@ class BoxTable:
     def __post_init__(self) -> None:
         at_least("atoms", self.atoms)
         expect(self.aspect >= 1, "aspect", self.aspect, "at least 1, better 3")
-        at_most("atoms", self.atoms, _limits.BOX_ATOMS)
-        at_most("aspect", self.aspect, _limits.ASPECT)
+        at_most("atoms", self.atoms, limits.BOX_ATOMS)
+        at_most("aspect", self.aspect, limits.ASPECT)
         good = not self.repeats or (len(self.repeats) == 3 and min(self.repeats) >= 1)
         expect(good, "repeats", self.repeats, "three whole numbers")
 

@@ -17,14 +17,14 @@ from typing import Any
 
 import numpy as np
 
-from .. import files
-from .._formats import Format
+from .._io import files
+from .._io.formats import Format
 from .._material.cells import FORMER_ANTIFLUORITE, correct_former_formula
-from .._reasons import Reason
+from .._messages.reasons import Reason
+from .._parsing.toml_input import from_table
 from ..arrays import Array
 from ..errors import QuorumError
 from ..runs._departures import Departure, Outside, of_looks
-from ..toml_input import from_table
 from ..units import EV_A3_GPA, thermal_energy_eV
 from .input import PinFile, label_K, label_x
 

@@ -10,7 +10,7 @@ from typing import Any
 import numpy as np
 from scipy.special import xlogy
 
-from .._reasons import (
+from .._messages.reasons import (
     Kind,
     Reason,
     Sentences,

@@ -17,12 +17,12 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
+from .._io.files import sha256_of
 from .._material.cells import nearest_distance
 from .._material.composition import Composition
 from .._material.symmetry import symmetry_of
 from ..arrays import Array
 from ..errors import QuorumError, QuorumWarning, warn
-from ..files import sha256_of
 from ..lammps.plugin import is_built
 from ..lammps.scripts import named_files, read_script
 from ..models.potential import DATA

@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from .. import former
+from .._compat import former
+from .._io.model_notes import notes_on_tuning
 from .._material.composition import Composition
-from .._model_notes import notes_on_tuning
-from .._reasons import as_reason, full_reasons, reasons_for_json
+from .._messages.checks import expect
+from .._messages.reasons import as_reason, full_reasons, reasons_for_json
 from ..averages._rounding import rounded
 from ..averages.free_energy import MeltingPoint, for_json
-from ..checks import expect
 from ..errors import QuorumError
 from ..figures import BLUE, DARK, GREY, legend, new_panels, save, style
 from ..figures.draw import draw_across, draw_errors

@@ -16,10 +16,10 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
-from .._groups import Groups
-from ..checks import nearest
+from .._io.files import STOPPED, GrowingFile, write_atomically
+from .._messages.checks import nearest
+from .._processes.groups import Groups
 from ..errors import QuorumError, progress
-from ..files import STOPPED, GrowingFile, write_atomically
 from ._unchanged import check_folder, check_unchanged, fixed_settings
 from .bulk import bulk
 from .crystal import with_composition

@@ -8,15 +8,15 @@ from pathlib import Path
 
 import numpy as np
 
-from .._alarm_terms import EXTRAPOLATED
-from .._reasons import Kind, Reason
+from .._io.tables import fluctuates
+from .._messages.alarm_terms import EXTRAPOLATED
+from .._messages.reasons import Kind, Reason
 from ..arrays import Array
 from ..averages import ensemble
 from ..averages.canonical import barostat_doubt, covariance_ratio, thermostat_doubt
 from ..averages.equilibration import frames_to_discard, transient
 from ..averages.timeseries import block_length, variance_of_mean
 from ..errors import warn
-from ..tables import fluctuates
 from ..units import EV_A3_BAR, ipi_unit, thermal_energy_eV
 from ._conditions import Trait, vapour
 from ._relaxation import (

@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from .._reasons import Kind, Reason
+from .._io.tables import Column, fluctuates
+from .._messages.reasons import Kind, Reason
 from ..arrays import Array
 from ..averages.equilibration import transient
 from ..averages.timeseries import variance_of_mean
 from ..errors import QuorumError
-from ..tables import Column, fluctuates
 from ._assembly import _transient
 from ._bias_energy import StatedBias, is_of_plumed
 from .run import Run, rms

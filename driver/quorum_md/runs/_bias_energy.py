@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 import numpy as np
 
-from .._reasons import Kind, Reason
+from .._io.tables import Column, energy_unit_eV
+from .._messages.reasons import Kind, Reason
 from ..arrays import Array
 from ..errors import QuorumError
-from ..tables import Column, energy_unit_eV
 from .run import Bias, Run, rms
 
 ENSEMBLE_BIAS = "ensemble_bias"  # i-PI's column

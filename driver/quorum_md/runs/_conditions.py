@@ -10,8 +10,8 @@ from pathlib import Path
 
 import numpy as np
 
-from .._electric import CHARGES
-from .._reasons import Kind, Reason, full_reasons, kind_of
+from .._messages.reasons import Kind, Reason, full_reasons, kind_of
+from .._physics.electric import CHARGES
 from ..averages.reweighting import Reweighted
 from ._departures import outside_data
 from ._dielectric import CONSTANT, TENSOR

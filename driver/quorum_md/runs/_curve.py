@@ -11,6 +11,7 @@ from functools import cached_property
 
 import numpy as np
 
+from .._io.tables import Column
 from ..arrays import Array
 from ..averages import ensemble
 from ..averages._fluctuations import values_of_one
@@ -18,7 +19,6 @@ from ..averages._position import MEAN, Variant
 from ..averages.expansion import condense, squared_errors
 from ..averages.moments import Sums
 from ..averages.timeseries import Variance
-from ..tables import Column
 from ..units import _BAR_GPA, EV_A3_BAR, thermal_energy_eV
 from .run import Observable, Run, volumes_A3
 

@@ -17,10 +17,10 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from .._alarm_terms import ADVICE, EVERY, EXTRAPOLATED, LOOKS, left_at
-from .._reasons import Kind, Reason
+from .._io.tables import PathLike, text_blocks
+from .._messages.alarm_terms import ADVICE, EVERY, EXTRAPOLATED, LOOKS, left_at
+from .._messages.reasons import Kind, Reason
 from ..arrays import Integers
-from ..tables import PathLike, text_blocks
 
 # The words of these lines are a file format: released versions write and read them.
 MARK = " the data of the model "  # in all of them

@@ -12,17 +12,17 @@ from typing import NamedTuple
 
 import numpy as np
 
-from .._electric import DIPOLE, POLARISABILITY, SHAPES, UNITS, VOIGT, unit_size
-from .._reasons import Kind, Reason, doubted
+from .._io.tables import Column, Table, check_finite
+from .._messages.reasons import Kind, Reason, doubted
+from .._parsing.values import meant
+from .._physics.electric import DIPOLE, POLARISABILITY, SHAPES, UNITS, VOIGT, unit_size
 from ..arrays import Array, Integers
 from ..averages._fluctuations import Response, average_response
 from ..averages._result import added_model_errors
 from ..averages.ensemble import CommitteeRun
 from ..averages.reweighting import Reweighted, _unresolved, reweight
 from ..errors import QuorumError
-from ..tables import Column, Table, check_finite
 from ..units import COULOMB_EV_A
-from ..values import meant
 
 CONSTANT, TENSOR = "dielectric_constant", "dielectric_tensor"
 COMPONENTS = ("xx", "yy", "zz", "yz", "xz", "xy")

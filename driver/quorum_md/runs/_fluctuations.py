@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import numpy as np
 
-from .._reasons import Kind, Problem, Reason, doubted, full_reasons, overruled
+from .._io.tables import Table, check_finite, fluctuates
+from .._messages.checks import nearest
+from .._messages.reasons import Kind, Problem, Reason, doubted, full_reasons, overruled
+from .._parsing.values import meant
 from ..arrays import Array
 from ..averages import _elasticity, _fluctuations
 from ..averages._fluctuations import Response, average_response, response_and_noise
 from ..averages.ensemble import CommitteeRun, ensemble
 from ..averages.reweighting import Reweighted
 from ..averages.verdict import worst
-from ..checks import nearest
 from ..errors import QuorumError
-from ..tables import Table, check_finite, fluctuates
 from ..units import _BAR_GPA, ipi_unit
-from ..values import meant
 from ._dielectric import COMPONENTS, CONSTANT, TENSOR, Dielectric, sources_in
 
 if TYPE_CHECKING:

@@ -6,11 +6,11 @@ from contextlib import suppress
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
-from ..elements import _OF_IPI_DA, ISOTOPES_DA, _is_natural, _natural_Da
+from .._io.tables import PathLike
+from .._io.text import read_text
+from .._parsing.elements import _OF_IPI_DA, ISOTOPES_DA, _is_natural, _natural_Da
 from ..errors import QuorumError
 from ..structures._masses import Masses
-from ..tables import PathLike
-from ..text import read_text
 from ..units import DALTON_ELECTRON_MASSES
 from .ipi_files import _last, _list, _numbers, _text, read_ipi_input, system_elements
 

@@ -9,10 +9,10 @@ from xml.etree.ElementTree import ParseError
 
 import numpy as np
 
-from .. import tables
+from .._io import tables
+from .._parsing.values import meant
 from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
-from ..values import meant
 from ._ipi_masses import _particles
 from ._swaps import SwapHistory, make_history
 from .ipi_files import IpiInput, IpiSystem, _replicas_at, read_states

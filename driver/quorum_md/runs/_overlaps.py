@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from .._reasons import Kind, Reason
+from .._messages.reasons import Kind, Reason
 from ..arrays import Array
 from ..averages._passes import overlap_of
 from ..averages.ensemble import reference_energies

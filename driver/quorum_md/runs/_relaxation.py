@@ -14,13 +14,13 @@ from typing import Literal, NamedTuple, TypeVar
 
 import numpy as np
 
-from .._reasons import Kind, Reason, as_reason, doubted, full_reasons, kind_of
+from .._messages.reasons import Kind, Reason, as_reason, doubted, full_reasons, kind_of
+from .._parsing.elements import atomic_number
 from ..arrays import Array, Integers
 from ..averages.free_energy import FreeEnergies
 from ..averages.reweighting import Reweighted
 from ..averages.timeseries import block_length, block_means
 from ..averages.verdict import INDEPENDENT_DOUBTFUL
-from ..elements import atomic_number
 from ._swaps import Turnover, of_median_row, rank_turnover
 
 _OF_SOLID = 15.0  # independent frames in the slowest column of a solid, which mostly oscillates

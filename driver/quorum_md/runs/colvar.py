@@ -9,10 +9,10 @@ from collections.abc import Collection
 import numpy as np
 from numpy.typing import NDArray
 
-from .. import tables
+from .._io import tables
+from .._io.tables import Column, PathLike, Table
 from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
-from ..tables import Column, PathLike, Table
 from ..units import _PLUMED_TIMES, ipi_unit
 from ._bias_energy import ENSEMBLE_BIAS, StatedBias
 from .run import Run

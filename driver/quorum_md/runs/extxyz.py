@@ -8,15 +8,15 @@ from pathlib import Path
 
 import numpy as np
 
-from .. import tables
-from .._reasons import Kind, Reason
+from .._io import tables
+from .._io.tables import Column, NumberRows, PathLike, Table
+from .._messages.reasons import Kind, Reason
 from ..arrays import Array
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError
 from ..structures.beside import facts_beside
 from ..structures.formats import value_of
 from ..structures.scan import scan
-from ..tables import Column, NumberRows, PathLike, Table
 from ..units import LAMMPS_UNITS
 from ._assembly import assemble
 from .run import REPLICA, ColumnRoles, Run, positive_temperature

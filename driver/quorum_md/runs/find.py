@@ -4,8 +4,8 @@ import re
 from contextlib import suppress
 from pathlib import Path
 
+from .._io.text import open_text
 from ..errors import QuorumError, few
-from ..text import open_text
 from .extxyz import MEMBERS
 from .ipi_files import read_ipi_input
 from .read import kind_of

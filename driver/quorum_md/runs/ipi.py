@@ -13,12 +13,12 @@ from pathlib import Path
 
 import numpy as np
 
-from .. import tables
-from .._model_notes import notes_in
+from .._io import tables
+from .._io.model_notes import notes_in
+from .._io.tables import Column, PathLike, Table
 from ..arrays import Integers
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError
-from ..tables import Column, PathLike, Table
 from ..units import HARTREE_EV, ipi_unit
 from . import _departures, ipi_files
 from ._assembly import assemble

@@ -12,12 +12,12 @@ from xml.etree.ElementTree import Element
 
 import numpy as np
 
-from .. import tables
+from .._io import tables
+from .._io.files import read_digests
+from .._io.tables import Column, NumberRows, PathLike, Table
+from .._io.text import read_text
 from ..arrays import Array, Integers
 from ..errors import QuorumError
-from ..files import read_digests
-from ..tables import Column, NumberRows, PathLike, Table
-from ..text import read_text
 from ..units import ATOMIC_TIME_FS, ATOMIC_UNIT, IPI_UNITS, ipi_unit
 from ._conditions import Trait, broken_conditions
 

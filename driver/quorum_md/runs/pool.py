@@ -11,13 +11,13 @@ from dataclasses import replace
 
 import numpy as np
 
-from .._reasons import Kind, Reason, full_sentences
+from .._io.files import with_digests
+from .._io.tables import check_finite
+from .._messages.reasons import Kind, Reason, full_sentences
 from ..arrays import Array
 from ..averages import ensemble
 from ..averages.canonical import fluctuation_doubt, growth_ratio
 from ..errors import QuorumError
-from ..files import with_digests
-from ..tables import check_finite
 from ..units import _BAR_GPA, EV_A3_BAR, thermal_energy_eV
 from ._bias_changes import doubt_of_change
 from ._bias_energy import StatedBias, paired, taken_off

@@ -11,10 +11,10 @@ from typing import Any
 
 import numpy as np
 
-from .. import tables
+from .._io import tables
+from .._io.tables import PathLike
+from .._io.text import encoding_of, open_bytes, open_text
 from ..errors import QuorumError
-from ..tables import PathLike
-from ..text import encoding_of, open_bytes, open_text
 from . import extxyz, ipi, lammps
 from .ipi_files import read_ipi_input
 from .records import read_records

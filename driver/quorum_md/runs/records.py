@@ -21,14 +21,14 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._reasons import as_reason, full_sentences
-from .._stored_reasons import restored
+from .._compat.stored_reasons import restored
+from .._io.files import add_seal, check_seal, write_atomically
+from .._io.outputs import RECORD_FORMAT, RecordFile
+from .._io.tables import Column, PathLike, Table
+from .._messages.reasons import as_reason, full_sentences
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError
-from ..files import add_seal, check_seal, write_atomically
-from ..outputs import RECORD_FORMAT, RecordFile
 from ..structures._masses import Masses
-from ..tables import Column, PathLike, Table
 from ._assembly import assemble
 from ._conditions import Trait
 from ._departures import Departure

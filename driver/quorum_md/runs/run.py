@@ -16,7 +16,9 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._reasons import (
+from .._io.tables import Column, Table, check_finite, fluctuates
+from .._messages.checks import expect
+from .._messages.reasons import (
     OF_MEMBERS,
     Kind,
     PlainText,
@@ -27,15 +29,13 @@ from .._reasons import (
     full_sentences,
     overruled,
 )
-from .._unit_symbols import symbol
+from .._physics.unit_symbols import symbol
 from ..arrays import Array, Integers
 from ..averages import ensemble
 from ..averages._origin import Origin
 from ..averages.ensemble import ExchangeFrames, FrameWeights
 from ..averages.reweighting import Reweighted, function_of_average, reweight
-from ..checks import expect
 from ..errors import QuorumError
-from ..tables import Column, Table, check_finite, fluctuates
 from ..units import _BAR_GPA, ENERGY_EV, energy_unit_eV, thermal_energy_eV
 from ._conditions import Trait, broken_conditions, conduction
 from ._departures import Departure, reason_of

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from ..elements import ISOTOPES_DA, _set_isotopes, atomic_number, symbol
+from .._io.text import PathLike
+from .._parsing.elements import ISOTOPES_DA, _set_isotopes, atomic_number, symbol
 from ..errors import QuorumError, warn
-from ..text import PathLike
 
 if TYPE_CHECKING:  # some commands do not need ASE
     from ase import Atoms

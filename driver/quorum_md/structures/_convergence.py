@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import NamedTuple
 from xml.etree import ElementTree
 
+from .._io.text import PathLike, lines_of, open_text
 from ..errors import QuorumError
-from ..text import PathLike, lines_of, open_text
 
 CONVERGED_KEY = "scf_converged"  # in ``info``; False for a step that has not converged
 _HEAD_CHARACTERS = 1 << 14

@@ -21,10 +21,10 @@ from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 from ase.geometry import cellpar_to_cell
 
+from .._io.text import lines_of
+from .._parsing.elements import symbol
 from ..arrays import VOIGT, Array
-from ..elements import symbol
 from ..errors import QuorumError, warn
-from ..text import lines_of
 from ..units import BOHR_A, EV_A3_BAR, HARTREE_EV
 from ._convergence import CONVERGED_KEY, CP2K_START, format_of_file, steps_of
 from ._dft_settings import SETTINGS_KEY, settings_in

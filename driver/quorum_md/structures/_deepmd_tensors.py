@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING
 import numpy as np
 from numpy.typing import NDArray
 
+from .._io.text import read_text
 from ..arrays import Array
 from ..errors import QuorumError, warn
-from ..text import read_text
 
 if TYPE_CHECKING:  # some commands do not need ASE
     from ase import Atoms

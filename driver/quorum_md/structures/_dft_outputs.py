@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from .._io.text import PathLike, lines_of
 from ..errors import QuorumError
-from ..text import PathLike, lines_of
 from ..units import HARTREE_EV
 from ._convergence import (
     AIMS_FAILURE,

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from .._reasons import Kind, Reason
+from .._messages.reasons import Kind, Reason
 from ..errors import few
 from ._convergence import FORMATS
 

@@ -9,10 +9,10 @@ from contextlib import redirect_stdout
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from .._remedies import Remedy
-from ..elements import symbol
+from .._io.text import PathLike, read_text
+from .._messages.remedies import Remedy
+from .._parsing.elements import symbol
 from ..errors import QuorumError
-from ..text import PathLike, read_text
 from ._deepmd_tensors import TENSORS, add_tensors, files_of
 
 if TYPE_CHECKING:  # some commands do not need ASE

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from .. import _limits
-from ..checks import expect, one_of
+from .._messages import limits
+from .._messages.checks import expect, one_of
 from ..errors import QuorumError
 
 if TYPE_CHECKING:
@@ -87,14 +87,14 @@ def _checked(repeats: Any) -> Integers:
     good = np.shape(repeats) == (3,) and all(_is_whole(n, 1) for n in repeats)
     expect(good, "repeats", str(repeats), "three whole numbers of at least 1")
     n_molecules = CELL_MOLECULES * math.prod(int(n) for n in repeats)
-    _limits.at_most("repeats", n_molecules, _limits.ICE_MOLECULES, "molecules")
+    limits.at_most("repeats", n_molecules, limits.ICE_MOLECULES, "molecules")
     return np.array(repeats)
 
 
 def _repeats_of(edges_A: Array, molecules: Any) -> Integers:
     """The repeats that give so many molecules in the widest box."""
     expect(_is_whole(molecules, 1), "molecules", str(molecules), "a positive whole number")
-    _limits.at_most("molecules", molecules, _limits.ICE_MOLECULES)
+    limits.at_most("molecules", molecules, limits.ICE_MOLECULES)
     for n_cells in itertools.count(-(-molecules // CELL_MOLECULES)):
         factors = [n for n in range(1, n_cells + 1) if n_cells % n == 0]
         pairs = (x for x in itertools.product(factors, repeat=2) if n_cells % math.prod(x) == 0)

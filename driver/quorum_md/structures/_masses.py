@@ -10,8 +10,8 @@ from dataclasses import asdict, dataclass, field, replace
 
 import numpy as np
 
+from .._parsing.elements import ISOTOPES_DA, _is_natural, _natural_Da
 from ..arrays import Array, Integers
-from ..elements import ISOTOPES_DA, _is_natural, _natural_Da
 from .frames import Frames
 
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 import numpy as np
 from ase import Atoms
 
-from .._remedies import Remedy
+from .._messages.remedies import Remedy
 from ..arrays import VOIGT, Array, Integers
 from ..errors import few
 from ..units import EV_A3_GPA

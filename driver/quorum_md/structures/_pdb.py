@@ -6,8 +6,8 @@ import io
 import re
 from typing import TYPE_CHECKING
 
-from ..elements import ISOTOPES_DA, _ipi_isotopes_Da, _set_isotopes
-from ..text import PathLike, lines_of
+from .._io.text import PathLike, lines_of
+from .._parsing.elements import ISOTOPES_DA, _ipi_isotopes_Da, _set_isotopes
 from .formats import _STEP, _found, _ipi_quantities, _ipi_units
 
 if TYPE_CHECKING:  # some commands do not need ASE

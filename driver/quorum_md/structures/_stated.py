@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from .._remedies import Remedy
+from .._io.text import PathLike
+from .._messages.remedies import Remedy
+from .._parsing.elements import ISOTOPES_DA, element_of_mass
 from ..arrays import Array
-from ..elements import ISOTOPES_DA, element_of_mass
 from ..errors import QuorumError, warn
-from ..text import PathLike
 from ..units import BOHR_A, HARTREE_EV, LAMMPS_UNITS
 from .foreign import _options_of, read_with_ase
 from .formats import FrameHeader, _stated_cell

@@ -12,7 +12,7 @@ from itertools import permutations
 import numpy as np
 from ase import Atoms
 
-from .._remedies import Remedy
+from .._messages.remedies import Remedy
 from ..arrays import Array, Integers
 from ..errors import QuorumError
 from ..units import EV_A3_GPA

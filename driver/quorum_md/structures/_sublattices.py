@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from fractions import Fraction
 from typing import TYPE_CHECKING
 
-from ..elements import _format_formula
+from .._parsing.elements import _format_formula
 
 if TYPE_CHECKING:  # some commands do not need ASE
     from ase import Atoms

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from .._remedies import Remedy
+from .._io.text import PathLike, read_text
+from .._messages.remedies import Remedy
+from .._parsing.elements import symbol
 from ..arrays import Array
-from ..elements import symbol
 from ..errors import QuorumError
-from ..text import PathLike, read_text
 from ..units import EV_A3_GPA
 
 if TYPE_CHECKING:  # some commands do not need ASE

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 
 from ase import Atoms
 
-from ..files import write_atomically
-from ..text import PathLike
+from .._io.files import write_atomically
+from .._io.text import PathLike
 
 
 def write_frames(path: PathLike, frames: Sequence[Atoms]) -> None:

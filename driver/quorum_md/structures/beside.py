@@ -13,11 +13,11 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from .._lammps_words import _covers, commands_of, words_of
-from .._limits import ATOM_TYPES
-from ..elements import atomic_number, element_of_mass
+from .._io.text import open_text
+from .._messages.limits import ATOM_TYPES
+from .._parsing.elements import atomic_number, element_of_mass
+from .._parsing.lammps_words import _covers, commands_of, words_of
 from ..errors import QuorumError
-from ..text import open_text
 from ._masses import Masses
 from .foreign import _types_and_masses, types_of_data
 

@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from .._limits import ATOM_TYPES, at_most
-from .._remedies import Remedy
-from ..elements import (
+from .._io.text import PathLike, open_text, plain_file
+from .._messages.limits import ATOM_TYPES, at_most
+from .._messages.remedies import Remedy
+from .._parsing.elements import (
     _format_formula,
     _set_isotopes,
     atomic_number,
@@ -22,7 +23,6 @@ from ..elements import (
     symbol,
 )
 from ..errors import QuorumError, warn
-from ..text import PathLike, open_text, plain_file
 from ..units import LAMMPS_UNITS
 from ._cif import read_cif
 from ._dft_outputs import DFT_FORMATS, read_dft_output, read_without_ase

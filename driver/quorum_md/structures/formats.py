@@ -11,10 +11,10 @@ from typing import Any
 
 import numpy as np
 
-from .._remedies import Remedy
+from .._io.tables import number
+from .._messages.remedies import Remedy
 from ..arrays import Array
 from ..errors import QuorumError
-from ..tables import number
 from ..units import BOHR_A, IPI_UNITS, LAMMPS_UNITS, ipi_unit
 from ._former_bytes import as_text, header_of_bytes, lines_of_bytes
 

@@ -11,7 +11,7 @@ import numpy as np
 from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 
-from .._remedies import Remedy
+from .._messages.remedies import Remedy
 from ..arrays import VOIGT, Array
 from ..errors import QuorumError, few, warn
 from ._convergence import CONVERGED_KEY

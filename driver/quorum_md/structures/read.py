@@ -11,11 +11,11 @@ from ase import Atoms
 from ase.calculators.calculator import all_properties
 from ase.calculators.singlepoint import SinglePointCalculator
 
-from .._remedies import IN_THE_FILE, worded
+from .._io.text import PathLike
+from .._messages.remedies import IN_THE_FILE, worded
+from .._parsing.elements import symbols
 from ..arrays import VOIGT
-from ..elements import symbols
 from ..errors import QuorumError, warn
-from ..text import PathLike
 from ..units import LAMMPS_UNITS
 from ._masses import Masses
 from .foreign import _check_sites, _read_unchecked

@@ -9,8 +9,8 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import NamedTuple
 
+from .._io.text import PathLike, encoding_of, lines_of, open_bytes
 from ..errors import QuorumError
-from ..text import PathLike, encoding_of, lines_of, open_bytes
 from ._dft_outputs import is_cp2k_folder
 from ._dpdata import dpdata_format
 from .formats import BadHeader, Format, FrameHeader, LammpsFormat, Unusable, XyzFormat, shown

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 from numpy.typing import NDArray
 
-from .._remedies import Remedy
+from .._io.tables import PathLike, in_order
+from .._messages.remedies import Remedy
+from .._parsing.elements import _ipi_isotopes_Da, element_of_mass, spelled
 from ..arrays import Array, Integers
-from ..elements import _ipi_isotopes_Da, element_of_mass, spelled
 from ..errors import QuorumError, progress
-from ..tables import PathLike, in_order
 from ._dft_outputs import has_result
 from ._masses import Masses
 from ._stated import VACUUM, Stated

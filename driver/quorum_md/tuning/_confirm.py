@@ -7,9 +7,9 @@ from pathlib import Path
 
 import numpy as np
 
+from .._io.files import CONTINUE, STOPPED, write_atomically, writing
 from ..diagram import Transition
 from ..errors import QuorumError
-from ..files import CONTINUE, STOPPED, write_atomically, writing
 from ..lammps._running import first_error
 from ..phases._inner import (
     OUTPUT,

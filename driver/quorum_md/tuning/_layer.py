@@ -10,7 +10,8 @@ import torch
 from ase import Atoms
 from metatomic.torch import ModelMetadata
 
-from .._model_notes import as_notes, targets_in
+from .._io.model_notes import as_notes, targets_in
+from .._io.tables import PathLike
 from ..arrays import Array
 from ..errors import QuorumError, progress
 from ..models._weight_layout import remainder_head
@@ -21,7 +22,6 @@ from ..models.density._charged import export_with_charges
 from ..models.density.properties import potential_of
 from ..models.metatomic import MetatomicPotential, quiet_metatomic
 from ..models.potential import find_model
-from ..tables import PathLike
 from ._heated import scaled
 
 _ATOMS_FOR_FORCES = 1200  # of a set of structures; each hidden unit takes a backward pass

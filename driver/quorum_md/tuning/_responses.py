@@ -11,10 +11,10 @@ from typing import Any, NamedTuple
 import numpy as np
 from ase import Atoms
 
-from .._reasons import OF_MEMBERS, as_reason, full_reasons, kind_of, verdict_of
+from .._messages.checks import nearest
+from .._messages.reasons import OF_MEMBERS, as_reason, full_reasons, kind_of, verdict_of
 from ..arrays import Array
 from ..averages import Result
-from ..checks import nearest
 from ..diagram import Transition
 from ..errors import QuorumError, warn
 from ..phases._inner import Landscape

@@ -5,7 +5,7 @@ import textwrap
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from .._text_table import aligned
+from .._messages.text_table import aligned
 from ..analysis._reports import as_json
 from ..averages import Result
 from ..averages._rounding import rounded

@@ -7,14 +7,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from .._reasons import problem_in
+from .._messages.reasons import problem_in
+from .._parsing.toml_input import _command_of
 from ..analysis import load_runs
 from ..analysis._reports import is_report
 from ..diagram._file import read_diagram_file
 from ..errors import QuorumError, few
 from ..phases._inner import read_landscape
 from ..runs.run import Run
-from ..toml_input import _command_of
 from ..verification._inner import NoCells, folder_of_cells, small_cells
 from ._layer import LastLayer
 from ._responses import (

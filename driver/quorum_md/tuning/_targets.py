@@ -7,13 +7,13 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from .._unit_symbols import converted_like, same_unit, split_per, symbol, unit_product
+from .._messages.checks import nearest
+from .._parsing.values import convert, path
+from .._physics.unit_symbols import converted_like, same_unit, split_per, symbol, unit_product
 from ..analysis._reports import is_report, read_report, result_in, sections_in
 from ..analysis._sections import name_among
 from ..averages import Result
-from ..checks import nearest
 from ..errors import QuorumError, warn
-from ..values import convert, path
 
 Targets = Sequence[str] | Mapping[str, float | str | Result]
 _KEEP = "keep"

@@ -12,17 +12,17 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
-from .._limits import WORKERS, at_most
-from .._model_notes import listed, targets_in
+from .._io.files import CONTINUE, _fingerprint, writing
+from .._io.model_notes import listed, targets_in
+from .._io.outputs import DerivedModelFile, check_outputs
+from .._io.tables import PathLike
+from .._messages.checks import at_least
+from .._messages.limits import WORKERS, at_most
 from ..analysis._sections import files_by_run
 from ..arrays import Array
-from ..checks import at_least
 from ..errors import QuorumError
-from ..files import CONTINUE, _fingerprint, writing
-from ..outputs import DerivedModelFile, check_outputs
 from ..structures.labels import is_free_atom, take_results
 from ..structures.read import read_frames
-from ..tables import PathLike
 from ._confirm import confirmed
 from ._layer import LastLayer
 from ._least_change import Step

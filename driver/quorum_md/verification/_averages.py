@@ -8,7 +8,8 @@ from typing import Any, NamedTuple
 import numpy as np
 from ase import Atoms
 
-from .._reasons import Problem, full_reasons
+from .._io.tables import PathLike
+from .._messages.reasons import Problem, full_reasons
 from ..analysis import averages_of
 from ..analysis._per import Per
 from ..analysis._sections import as_runs, files_by_run, trajectory_of_each
@@ -24,7 +25,6 @@ from ..runs._conditions import Trait
 from ..runs.pool import check_models, pooled
 from ..runs.read import kind_of
 from ..runs.run import Observable, Run, _is_one_of
-from ..tables import PathLike
 from ..units import EV_A3_BAR, ipi_unit
 from ._beads import KINETIC, BeadSample, read_beads
 from ._frames import RunFrames

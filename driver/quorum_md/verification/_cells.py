@@ -11,21 +11,21 @@ from typing import Any, NamedTuple
 import numpy as np
 from ase import Atoms
 
-from .. import _limits
-from .._formats import Format
+from .._io.files import CONTINUE, _fingerprint, write_json, writing
+from .._io.formats import Format
+from .._io.tables import PathLike
 from .._material.npt import PlainRun
 from .._material.order import judge_order
 from .._material.potential import ForceField
 from .._material.stability import change_in_trajectory, change_of_enthalpy
-from .._reasons import Problem
+from .._messages import limits
+from .._messages.checks import at_least
+from .._messages.reasons import Problem
 from ..analysis import load_runs
 from ..arrays import Integers
-from ..checks import at_least
 from ..errors import QuorumError, warn
-from ..files import CONTINUE, _fingerprint, write_json, writing
 from ..observables import Trajectory
 from ..runs.run import Run, volumes_A3
-from ..tables import PathLike
 from ..units import EV_A3_BAR, LAMMPS_UNITS
 from ._frames import RunFrames, read_run_frames
 from ._model import Model, ModelResult
@@ -77,7 +77,7 @@ class Cell(NamedTuple):
 def folder_of_cells(folder: PathLike, n_atoms: int) -> Path:
     """The place of cells of a size; raises `QuorumError` for a bad --atoms."""
     at_least("--atoms", n_atoms, 2)
-    _limits.at_most("--atoms", n_atoms, _limits.DFT_ATOMS)
+    limits.at_most("--atoms", n_atoms, limits.DFT_ATOMS)
     return Path(folder).resolve() / f"cells-{n_atoms}"
 
 

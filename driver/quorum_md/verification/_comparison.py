@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from .._reasons import full_reasons
+from .._messages.reasons import full_reasons
 from ..averages._result import PlainResult
 from ..diagram import TieLine, Transition
 from ..diagram._combination import LinearCombination

@@ -15,14 +15,14 @@ from typing import Any, NamedTuple
 import numpy as np
 from ase import Atoms
 
-from .._reasons import VERDICTS, Kind, Reason
+from .._io.tables import PathLike
+from .._messages.reasons import VERDICTS, Kind, Reason
 from ..averages import MeltingPoint
 from ..averages.free_energy import SHIFT_DOUBTFUL
 from ..diagram._reference import judge_electrons
 from ..errors import QuorumError
 from ..pinning import analyse
 from ..pinning._inner import JOB, read_pin
-from ..tables import PathLike
 from ._cells import MOST_RUNS, folder_of_cells
 from ._pin_cells import samples_of, small_crystal
 from ._reference_terms import (

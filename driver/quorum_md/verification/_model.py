@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from ase import Atoms
 
-from .._model_notes import notes_in
+from .._io.model_notes import notes_in
 from ..analysis._same_run import _model_of
 from ..arrays import Array
 from ..errors import QuorumError

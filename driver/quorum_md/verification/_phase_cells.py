@@ -12,8 +12,8 @@ import numpy as np
 from ase import Atoms
 
 from .._material.potential import SKIN, ForceField
+from .._parsing.elements import mass_Da
 from ..diagram._surface import Stencil
-from ..elements import mass_Da
 from ..phases._inner import (
     Block,
     Landscape,

@@ -17,7 +17,7 @@ from scipy.special import ndtr, stdtrit
 from .._dft import electrons
 from .._dft.inputs import MESH_REFINEMENT, USED_K_POINTS
 from .._dft.moments import is_magnetic
-from .._reasons import Kind, Reason
+from .._messages.reasons import Kind, Reason
 from ..diagram._reference import MissingElectrons
 from ..errors import few
 from ..structures._dft_settings import SETTINGS_KEY, parse_settings

@@ -11,7 +11,7 @@ from ase.calculators.singlepoint import SinglePointCalculator
 
 from .._dft.inputs import ELECTRONIC_TEMPERATURE, FINER_MESH, PURPOSE, bare
 from .._dft.naming import name_method
-from .._reasons import Reason
+from .._messages.reasons import Reason
 from ..arrays import Array, Integers
 from ..averages.ensemble import reference_energies
 from ..errors import QuorumError, progress

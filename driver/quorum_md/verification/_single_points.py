@@ -13,7 +13,6 @@ from typing import Any
 import numpy as np
 from ase import Atoms
 
-from .. import _limits
 from .._dft.code import Code
 from .._dft.in_process import InProcessLabeller
 from .._dft.inputs import FINER_MESH, K_MESH, PURPOSE, name_of, with_mesh
@@ -21,14 +20,15 @@ from .._dft.jobs import INPUT
 from .._dft.labeller import Labeller
 from .._dft.reference import Reference
 from .._dft.store import NAME, Store
-from .._limits import at_most
-from ..checks import at_least, expect
+from .._io.files import CONTINUE, lock, writing
+from .._io.tables import PathLike
+from .._messages import limits
+from .._messages.checks import at_least, expect
+from .._messages.limits import at_most
 from ..errors import QuorumError, warn
-from ..files import CONTINUE, lock, writing
 from ..structures._convergence import converged_steps, format_of_file
 from ..structures._write import write_frames
 from ..structures.read import read_frames
-from ..tables import PathLike
 from ._batches import BatchPlan, Compute, fill_samples
 from ._files import files_among, take
 from ._results import FEWEST_POINTS, USUAL_POINTS, Verification
@@ -68,7 +68,7 @@ class Dft:
         )
         expect(good, "--dft", self.code, "FILE.py:FUNCTION, or a command with {input} and {output}")
         at_least("--at-once", self.at_once)
-        at_most("--at-once", self.at_once, _limits.WORKERS)
+        at_most("--at-once", self.at_once, limits.WORKERS)
         check_mesh(self.k_points)
         if is_command and self.reuse_process:
             raise QuorumError("--reuse-process: is for FILE.py:FUNCTION, not a command; remove it")
@@ -99,7 +99,7 @@ def check_mesh(mesh: Sequence[int]) -> None:
     """Raise `QuorumError` unless a mesh of k-points is three positive numbers, or none."""
     good = len(mesh) in (0, 3) and all(n > 0 for n in mesh)
     expect(good, "--k-points", mesh, "three numbers, as in 2 2 2")
-    at_most("--k-points", math.prod(mesh), _limits.K_POINTS, "points")
+    at_most("--k-points", math.prod(mesh), limits.K_POINTS, "points")
 
 
 def check_request(

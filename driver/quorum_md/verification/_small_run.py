@@ -6,12 +6,12 @@ from typing import NamedTuple
 
 import numpy as np
 
-from .._reasons import Reason
+from .._io.tables import PathLike
+from .._messages.reasons import Reason
 from ..arrays import Array
 from ..averages import Result
 from ..diagram._reference import judge_latent_part
 from ..runs.run import Run
-from ..tables import PathLike
 from ..units import EV_A3_GPA
 from . import _averages
 from ._finite_size import can_correct_size, compute_size_correction, estimate_size_error_eV

@@ -7,8 +7,8 @@ from typing import Any
 
 import numpy as np
 
-from .._text_table import aligned
-from .._unit_symbols import split_per
+from .._messages.text_table import aligned
+from .._physics.unit_symbols import split_per
 from ..averages._result import is_bound
 from ..averages._rounding import rounded
 from ..diagram import TieLine, Transition

@@ -8,7 +8,8 @@ from typing import Any
 
 from ase import Atoms
 
-from .._reasons import Kind, Problem
+from .._io.tables import PathLike
+from .._messages.reasons import Kind, Problem
 from ..diagram import Diagram, Transition, TriplePoint
 from ..diagram._equilibria import Equilibria
 from ..diagram._file import Remarks
@@ -19,7 +20,6 @@ from ..phases._inner import (
     describe_compositions,
     read_landscape,
 )
-from ..tables import PathLike
 from ._boundaries import Boundary, list_boundaries
 from ._cells import Tell, UselessCells, folder_of_cells
 from ._comparison import compare_result, compare_tie_lines, compare_transition

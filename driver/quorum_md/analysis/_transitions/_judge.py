@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ..._reasons import CURED_BY_LENGTH, Kind
+from ..._messages.reasons import CURED_BY_LENGTH, Kind
 from ...arrays import Array
 from ...averages import _passes
 from ...averages._position import Root, Shifts, shifts_of

@@ -8,19 +8,19 @@ from typing import Any
 
 import numpy as np
 
-from ..._reasons import Detail, Kind, verdict_of
-from ..._unit_symbols import symbol
+from ..._io.tables import PathLike
+from ..._messages.checks import expect
+from ..._messages.reasons import Detail, Kind, verdict_of
+from ..._physics.unit_symbols import symbol
 from ...arrays import Array
 from ...averages._origin import joined_origin
 from ...averages._position import Table
-from ...checks import expect
 from ...errors import QuorumError
 from ...observables import Trajectory
 from ...runs._curve import PRESSURE, TEMPERATURE, PooledCurve
 from ...runs._departures import reason_of
 from ...runs.pool import _check_pressure
 from ...runs.run import Run
-from ...tables import PathLike
 from .._per import Per
 from .._sections import as_runs, files_by_run, notes_on, trajectory_of_each
 from .._trajectories import TrajectoryFiles

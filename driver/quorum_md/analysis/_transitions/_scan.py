@@ -10,10 +10,10 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from ..._messages.checks import nearest
 from ...arrays import Array
 from ...averages._passes import overlap_of
 from ...averages.ensemble import reference_energies
-from ...checks import nearest
 from ...errors import QuorumError
 from ...runs._curve import PRESSURE, TEMPERATURE, PooledCurve, Scanned
 from ...runs._overlaps import Group

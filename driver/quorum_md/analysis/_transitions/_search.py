@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ..._reasons import Kind, Reason
+from ..._messages.reasons import Kind, Reason
+from ..._parsing.values import convert, meant
 from ...arrays import Array
 from ...averages._position import RESOLVED, Root, Table, refined
 from ...errors import QuorumError
-from ...values import convert, meant
 from ._scan import LEAST_OVERLAP, Gap, Scan, tidy
 
 _FLANK = 3.0  # errors by which a curve must fall on both sides of a peak, or pass a level

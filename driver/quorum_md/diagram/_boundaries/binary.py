@@ -11,7 +11,7 @@ from typing import Any
 
 import numpy as np
 
-from ..._reasons import Kind, Reason, doubted
+from ..._messages.reasons import Kind, Reason, doubted
 from ...arrays import Array
 from ...averages._origin import Origin
 from .._domain import Domain

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from ..._reasons import Kind, Reason, doubted, full_reasons
+from ..._messages.reasons import Kind, Reason, doubted, full_reasons
 from ...arrays import Array
 from ...averages._result import PlainResult
 from .._combination import LinearCombination

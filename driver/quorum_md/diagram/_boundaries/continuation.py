@@ -13,7 +13,7 @@ from functools import cached_property
 
 import numpy as np
 
-from ..._reasons import Kind, Reason
+from ..._messages.reasons import Kind, Reason
 from ...arrays import Array
 from ...units import BOLTZMANN_EV_K
 from .._bases import Function

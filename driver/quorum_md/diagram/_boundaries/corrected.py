@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from ..._reasons import Kind, Reason, doubted, full_reasons
+from ..._messages.reasons import Kind, Reason, doubted, full_reasons
 from ...arrays import Array
 from ...averages.free_energy import SHIFT_DOUBTFUL
 from ...units import BOLTZMANN_EV_K

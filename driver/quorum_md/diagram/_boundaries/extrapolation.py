@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from scipy import ndimage
 
-from ..._reasons import Kind, Problem, Reason
+from ..._messages.reasons import Kind, Problem, Reason
 from ...arrays import Array
 from .._combination import LinearCombination
 from .._free_energy import FreeEnergy

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from ..._reasons import Kind, Reason, doubted
+from ..._messages.reasons import Kind, Reason, doubted
 from ...arrays import Array
 from .._combination import LinearCombination
 from .._free_energy import FreeEnergy

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from ..._reasons import Kind, Reason, doubted
+from ..._messages.reasons import Kind, Reason, doubted
 from ...arrays import Array
 from ...averages._origin import Origin
 from ...units import BOLTZMANN_EV_K, EV_A3_GPA

@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from ..._io.text import read_text
 from ...arrays import Array
 from ...errors import QuorumError
-from ...text import read_text
 from .._domain import Domain
 from .._equilibria import Equilibria
 from .sublattices import list_sublattices

@@ -7,10 +7,10 @@ import textwrap
 import unicodedata
 from collections.abc import Iterator, Sequence
 
+from ..._io.text import _spell_in_ascii
+from ..._parsing.elements import mass_Da
 from ...arrays import Array
-from ...elements import mass_Da
 from ...errors import QuorumError
-from ...text import _spell_in_ascii
 from .._equilibria import Equilibria
 from .._free_energy import FreeEnergy
 from .._surface import TEMPERATURE

@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from ..._text_table import aligned
+from ..._messages.text_table import aligned
 from ...averages._result import Result
 from .._equilibria import Equilibria
 from .._experiment import compare_with_experiment, list_lost_points

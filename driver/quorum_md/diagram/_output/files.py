@@ -8,8 +8,8 @@ from pathlib import Path
 
 import numpy as np
 
-from ...files import write_atomically
-from ...outputs import OutputFile
+from ..._io.files import write_atomically
+from ..._io.outputs import OutputFile
 from .._combination import LinearCombination
 from .._equilibria import Equilibria
 from .._surface import PRESSURE, make_states

@@ -11,11 +11,11 @@ from typing import NamedTuple
 
 import numpy as np
 
+from ..._io.text import read_text
+from ..._messages.checks import expect
+from ..._parsing.values import convert
 from ...arrays import Array
-from ...checks import expect
 from ...errors import QuorumError
-from ...text import read_text
-from ...values import convert
 from .._domain import Domain
 from .view import ZERO_CELSIUS_K, convert_fractions, name_components
 

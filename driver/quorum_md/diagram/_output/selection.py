@@ -7,7 +7,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 
-from ..._reasons import full_reasons
+from ..._messages.reasons import full_reasons
 from ...averages._result import Result, from_members
 from ...averages.verdict import worst
 from .._boundaries.transitions import evaluate_where_known

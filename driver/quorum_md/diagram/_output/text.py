@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import numpy as np
 
-from ..._text_table import aligned
+from ..._messages.text_table import aligned
 from ...averages._result import Result
 from ...averages._rounding import rounded
 from ...averages.verdict import worst

@@ -10,10 +10,10 @@ from typing import Any
 import numpy as np
 from ase.formula import Formula
 
+from ..._io.tables import PathLike
+from ..._parsing.elements import mass_Da
 from ...arrays import Array
-from ...elements import mass_Da
 from ...errors import QuorumError
-from ...tables import PathLike
 from .._domain import Domain
 
 ZERO_CELSIUS_K = 273.15

@@ -11,19 +11,19 @@ import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
+from ..._active_learning.cells import STRAINS, disordered, near_structures, scaled
+from ..._active_learning.committee import Conditions
+from ..._active_learning.labels import is_held_out
 from ..._material.cells import sites_of
 from ...units import EV_A3_GPA
 from ...verification._inner import Judged, SmallRun, added
 from .._plan import Plan
 from .._runs.averaged import AveragedRun, _Left
-from .._runs.snapshots import Conditions
 from .._state.folder import Folder
 from .._state.round import _values_of
 from .._state.rounds import Value
 from .._volume import compare_shapes, relaxed, scanned
-from ..cells import STRAINS, disordered, near_structures, scaled
 from ..input import _MIXING_ENTHALPY
-from ..labels import is_held_out
 from .goal import N_FIRST, N_NEAR, Wanted
 from .lengths import Sampled
 from .one_phase import Crystal, Melt

@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -15,19 +14,26 @@ from ase.filters import UnitCellFilter
 from ase.optimize import LBFGS
 from numpy.random import Generator
 
+from ..._active_learning.cells import STRAINS, deformed, disordered, near_structures
+from ..._active_learning.committee import (
+    CRYSTAL,
+    MELT,
+    STRAINED_MELT,
+    Conditions,
+    lenient,
+)
+from ..._active_learning.labels import is_held_out
+from ..._active_learning.melts import neighbour_distances_A, packed_melts
+from ..._active_learning.reference import describe_coverage
 from ..._dft.inputs import bare
-from ...units import thermal_energy_eV
+from ..._dft.labeller import OutOfTime
 from ...verification._inner import BatchPlan
-from .._first_melts import neighbour_distances_A, packed_melts
 from .._plan import Plan
-from .._reference import describe_coverage
-from .._runs.snapshots import CRYSTAL, FROZEN, MELT, STRAINED_MELT, Conditions, snapshot
+from .._runs.snapshots import FROZEN, snapshot
 from .._state.folder import Folder
 from .._state.rounds import Value
 from .._state.verified import n_points_of
 from .._volume import compare_shapes, relaxed
-from ..cells import STRAINS, deformed, disordered, near_structures
-from ..labels import OutOfTime, is_held_out
 from .study import NotCovered, Study, as_cell
 
 if TYPE_CHECKING:
@@ -37,11 +43,7 @@ HELD_OUT = 16  # structures by which the spread of the members is judged, at lea
 N_NEAR = 5  # first disordered cells, by which units are checked
 N_FIRST = 9  # further cells for the first fit
 HOTTER = 1.2  # highest temperature of small cells over that of the runs
-_SPREAD_OF_CRYSTAL, _SPREAD_OF_MELT = 0.15, 1.0  # allowed in short runs, in kT per atom
 _MOST_RESHAPED = 0.1  # strain by which a committee may change the shape of the user's cell
-# With the sizes of `quorum fit`, a network learns the energies of a few melts by heart, and is
-# twice as far off for other melts.
-MELT_SIZES, MELT_ENERGY_WEIGHT = {"n_hidden": 32}, 20.0
 
 
 class Wanted(NamedTuple):
@@ -50,14 +52,6 @@ class Wanted(NamedTuple):
     kind: str  # as in `snapshots`
     is_held_out: bool = False
     element: str = ""  # of an end member of an alloy
-
-
-def lenient(state: Conditions, kind: str) -> Conditions:
-    """The state for a run that only makes a structure. Its spread may be a part of kT, however
-    small that of the data is: else a committee that knows cold crystals would end it at once."""
-    part = _SPREAD_OF_CRYSTAL if kind == CRYSTAL else _SPREAD_OF_MELT
-    least_eV = part * thermal_energy_eV(state.temperature_K)
-    return replace(state, spread_eV=max(state.spread_eV, least_eV))
 
 
 def reshaped(plan: Plan, potential: Potential) -> list[Atoms]:

@@ -9,16 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from ..._reasons import (
-    CURED_BY_LENGTH,
-    OF_MEMBERS,
-    full_reasons,
-    kind_of,
-    problem_in,
-)
+from ..._dft.labeller import NeedsPerson
+from ..._messages.reasons import CURED_BY_LENGTH, OF_MEMBERS, full_reasons, kind_of, problem_in
 from .._runs.averaged import AveragedRun
 from .._state.rounds import Value
-from ..labels import NeedsPerson
 
 LONGEST = 32  # of a run, in units of [run] steps
 _LONGEST_FOR_MEMBERS = 4  # the same for a doubt on the members, which more data cure better

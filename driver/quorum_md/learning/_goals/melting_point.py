@@ -10,8 +10,16 @@ from typing import TYPE_CHECKING
 
 from ase import Atoms
 
-from ..._programs import search_path
-from ..._reasons import problem_in
+from ..._active_learning.committee import (
+    CRYSTAL,
+    MELT,
+    MELT_ENERGY_WEIGHT,
+    MELT_SIZES,
+    STRAINED_MELT,
+    Conditions,
+)
+from ..._messages.reasons import problem_in
+from ..._processes.programs import search_path
 from ...lammps import plugin
 from ...pinning import analyse
 from ...pinning._inner import read_pin
@@ -19,9 +27,8 @@ from ...verification._inner import PATIENT_RUNS, UselessCells, samples_of, shift
 from .._plan import BOX_ATOMS
 from .._runs.by_phases import first_obstacle
 from .._runs.melting import MeltingRun, early_melting_point
-from .._runs.snapshots import CRYSTAL, MELT, STRAINED_MELT, Conditions
 from .._state.rounds import Value
-from .goal import MELT_ENERGY_WEIGHT, MELT_SIZES, Wanted
+from .goal import Wanted
 from .study import NotCovered, Study, correction_of, upright
 from .transition import Transition
 

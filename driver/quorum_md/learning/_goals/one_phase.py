@@ -13,18 +13,28 @@ from typing import TYPE_CHECKING
 import numpy as np
 from ase import Atoms
 
+from ..._active_learning.committee import (
+    CRYSTAL,
+    HALTED,
+    MELT,
+    MELT_ENERGY_WEIGHT,
+    MELT_SIZES,
+    STRAINED_MELT,
+    Conditions,
+    lenient,
+)
+from ..._active_learning.labels import is_held_out
+from ..._io.files import CONTINUE, writing
 from ...errors import QuorumWarning
-from ...files import CONTINUE, writing
 from ...structures._write import write_frames
 from ...structures.read import read_frames
 from ...verification._inner import MELT_EDGES, SmallRun
 from .._observable import follows_atoms
 from .._pace import time_scale
 from .._runs.averaged import ENGINES, AveragedRun, _Setup
-from .._runs.snapshots import CRYSTAL, HALTED, MELT, STRAINED_MELT, Conditions, snapshot
+from .._runs.snapshots import snapshot
 from .._state.rounds import Value
-from ..labels import is_held_out
-from .goal import HOTTER, MELT_ENERGY_WEIGHT, MELT_SIZES, Goal, Wanted, lenient, reshaped
+from .goal import HOTTER, Goal, Wanted, reshaped
 from .lengths import LONGEST, Sampled, continued
 from .small_runs import Term, check_covered, opened, scale_of
 from .study import NotCovered, Study, upright

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from ..._reasons import full_reasons, problem_in
+from ..._messages.reasons import full_reasons, problem_in
 from ...errors import QuorumError
 from ...observables import RECIPES
 from ...runs.lammps.script import ALIASES

@@ -10,7 +10,7 @@ from ase import Atoms
 
 from ..._dft.inputs import bare, stated
 from ..._material.stability import unflipped
-from ..._reasons import verdict_of
+from ..._messages.reasons import verdict_of
 from ...verification._inner import Judged, Sample
 from .._state.rounds import Value
 from .._state.verified import Correction

@@ -13,7 +13,10 @@ import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
-from ..._reasons import full_reasons, problem_in, verdict_of
+from ..._active_learning.cells import STRAINS, disordered
+from ..._active_learning.committee import CRYSTAL, HALTED, KNOWN, MELT, Conditions
+from ..._dft.labeller import NeedsPerson
+from ..._messages.reasons import full_reasons, problem_in, verdict_of
 from ...verification._inner import (
     DiagramStudy,
     SmallCells,
@@ -24,13 +27,11 @@ from ...verification._inner import (
 from .._plan import Plan
 from .._runs.by_phases import PhasesRun, nearest_transition
 from .._runs.melting import shift_by_dft
-from .._runs.snapshots import _SECOND_CRYSTAL, CRYSTAL, HALTED, MELT, Conditions
+from .._runs.snapshots import _SECOND_CRYSTAL
 from .._state.round import with_brief_departures_allowed
 from .._state.rounds import Value
 from .._state.verified import Correction
 from .._volume import compare_shapes, relaxed
-from ..cells import STRAINS, disordered
-from ..labels import NeedsPerson
 from .goal import N_FIRST, Goal, Wanted, reshaped
 from .study import NotCovered, Study, upright
 
@@ -38,7 +39,6 @@ if TYPE_CHECKING:
     from ...models import Potential
 
 _ROOM = 0.8  # part of the allowed error that the runs aim at; the verification adds to it
-KNOWN = 0.1  # largest relative model error of a temperature at which further data are made
 
 
 class Transition(Goal):

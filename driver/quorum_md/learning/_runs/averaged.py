@@ -22,16 +22,17 @@ from typing import ClassVar, NamedTuple
 import numpy as np
 from ase import Atoms
 
+from ..._active_learning.committee import Conditions
+from ..._compat.stored_reasons import restored
+from ..._io.files import CONTINUE, write_atomically, writing
 from ..._material.npt import FREEDOM_OF_BAROSTAT, Limits, PlainRun
 from ..._material.potential import force_field_of_model
 from ..._material.stability import change_in_trajectory
-from ..._reasons import Kind, Reason, problem_in
-from ..._stored_reasons import restored
+from ..._messages.reasons import Kind, Reason, problem_in
 from ...analysis import average
 from ...analysis._trajectories import needs_positions
 from ...averages import Result
 from ...errors import QuorumError, progress
-from ...files import CONTINUE, write_atomically, writing
 from ...lammps._running import WATCH_S, end, first_error, is_from_outside, start, steps_in
 from ...observables import RECIPES
 from ...runs import ipi, lammps
@@ -46,7 +47,6 @@ from .._state.round import _values_of
 from .._state.rounds import Value
 from ..input import Dynamics
 from . import ipi_input
-from .snapshots import Conditions
 
 VOLUME_MAX = 0.2  # largest relative change of the volume that the data of a loop cover
 _LEFT = "left.txt"  # marks a run that has left its data or its phase: the reason, and its kind

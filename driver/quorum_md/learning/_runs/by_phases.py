@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import math
-import shutil
-import subprocess
 import sys
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -17,35 +14,34 @@ import numpy as np
 from ase import Atoms
 from ase.geometry.dimensionality import analyze_dimensionality
 
-from ... import _limits
+from ..._active_learning.committee import MELT, OF_COMMITTEE, Conditions
+from ..._active_learning.folder import FILE
+from ..._active_learning.programs import _has_fix_gjf, _time_limit
+from ..._compat.stored_reasons import with_details, with_reasons
+from ..._dft.labeller import OutOfTime
+from ..._io.files import CONTINUE, STOPPED, write_atomically, write_json, writing
 from ..._material.cells import sites_of
 from ..._material.symmetry import is_disordered
-from ..._programs import environment, search_path
-from ..._reasons import Kind, Reason
-from ..._stored_reasons import with_details, with_reasons
+from ..._messages import limits
+from ..._messages.reasons import Kind, Reason
 from ...diagram import Transition
 from ...diagram._combination import LinearCombination
 from ...diagram._surface import TEMPERATURE
 from ...errors import QuorumError
-from ...files import CONTINUE, STOPPED, write_atomically, write_json, writing
 from ...lammps._running import first_error, is_from_outside, start, watch
 from ...phases._inner import Landscape, Survey, read_landscape, why_none
 from ...structures._write import write_frames
 from .._state.formats import PHASES_PART_FORMAT
 from .._state.round import Value, _values_of, with_brief_departures_allowed
 from ..input import LearnInput
-from ..labels import OutOfTime
-from .melting import _time_limit, _with_held_out
-from .snapshots import MELT, Conditions
+from .melting import _with_held_out
 
-FILE = "phases.toml"
 _WIDTH = 1.13  # the range of the runs reaches by this factor below and above their temperature
 _NEAR = 0.08  # a transition that is further from that temperature moves the runs
 _FARTHEST, _MOST_MOVES = 1.25, 5  # factor on the temperature in one move
 _ROUGH = 0.1  # error of the first part, and model error with which no move helps, over T
 _MOST_PARTS = 5
 _ATOMS = {True: 200, False: 400}  # with a melt, and of two crystals, whose entropies differ less
-OF_COMMITTEE = (Kind.RUN_FAILS, Kind.BOILS, Kind.COLLAPSES)  # changes that more data prevent
 _PHASES = """# The transition of this round's committee; resume with `quorum phases phases.toml`
 
 [potential]
@@ -284,27 +280,18 @@ def first_obstacle(settings: LearnInput, crystals: Mapping[str, Atoms]) -> str:
         return "free energies need fix gjf, which LAMMPS has since 22 Jul 2025"
     if len(crystals) == 1 and any(map(_has_molecules, crystals.values())):
         return "in active learning, free energies are for melts of atoms, not of molecules"
-    if settings.average.temperatures_K[0] * _WIDTH > _limits.PHASE_K:
-        return f"free energies are for temperatures up to {_limits.PHASE_K} K"
-    if abs(settings.average.pressure_GPa) > _limits.PHASE_GPA:
-        return f"free energies are for pressures up to {_limits.PHASE_GPA} GPa"
-    if settings.structure.atoms > _limits.PHASE_ATOMS:
-        return f"free energies are for boxes of {_limits.PHASE_ATOMS} atoms at most"
+    if settings.average.temperatures_K[0] * _WIDTH > limits.PHASE_K:
+        return f"free energies are for temperatures up to {limits.PHASE_K} K"
+    if abs(settings.average.pressure_GPa) > limits.PHASE_GPA:
+        return f"free energies are for pressures up to {limits.PHASE_GPA} GPa"
+    if settings.structure.atoms > limits.PHASE_ATOMS:
+        return f"free energies are for boxes of {limits.PHASE_ATOMS} atoms at most"
     for name, cell in crystals.items():
-        if len(cell) > _limits.CELL_ATOMS:
-            return f"the cell of {name} has more than {_limits.CELL_ATOMS} atoms"
+        if len(cell) > limits.CELL_ATOMS:
+            return f"the cell of {name} has more than {limits.CELL_ATOMS} atoms"
         if is_disordered(cell):
             return f"{name} is disordered, and the dynamics keep this one arrangement"
     return ""
-
-
-@cache
-def _has_fix_gjf() -> bool:
-    """False if LAMMPS lists its fixes, and gjf is not among them."""
-    if (program := shutil.which("lmp", path=search_path())) is None:
-        return True  # `check_programs` says so
-    listed = subprocess.run([program, "-h"], capture_output=True, text=True, env=environment())
-    return "langevin" not in listed.stdout or "gjf" in listed.stdout.split()
 
 
 def _has_molecules(cell: Atoms) -> bool:

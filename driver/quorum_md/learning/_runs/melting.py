@@ -13,13 +13,17 @@ from typing import TYPE_CHECKING
 import numpy as np
 from ase import Atoms
 
+from ..._active_learning.committee import CRYSTAL, MELT, Conditions
+from ..._active_learning.labels import is_held_out
+from ..._active_learning.programs import _time_limit
+from ..._compat.stored_reasons import with_details, with_reasons
+from ..._dft.labeller import OutOfTime
+from ..._io.files import CONTINUE, STOPPED, write_atomically, write_json, writing
 from ..._material.potential import force_field_of_model
 from ..._material.stability import FREEZES, MELTS, change_of_volume
-from ..._reasons import Kind, Reason, doubted
-from ..._stored_reasons import with_details, with_reasons
+from ..._messages.reasons import Kind, Reason, doubted
 from ...averages.free_energy import BEYOND
 from ...errors import QuorumError
-from ...files import CONTINUE, STOPPED, write_atomically, write_json, writing
 from ...lammps._running import first_error, start, watch
 from ...pinning import analyse
 from ...pinning._inner import INPUT, JOB, SERIES, Job, build_box, read_job, read_pin, write_input
@@ -29,8 +33,6 @@ from .._state.formats import PART_FORMAT
 from .._state.round import _values_of, with_brief_departures_allowed
 from .._state.rounds import CHECK_MAX, Value
 from ..input import MELTING_POINT, Dynamics
-from ..labels import OutOfTime, is_held_out
-from .snapshots import CRYSTAL, MELT, Conditions
 
 if TYPE_CHECKING:
     from ...models import Potential
@@ -151,14 +153,6 @@ seed = {seed}
 folder = "pin"
 time_limit = "{time_limit}"
 """
-
-
-def _time_limit(end: float) -> str:
-    """The time until `end`, on the clock `time.monotonic`, as a run file takes it."""
-    if not math.isfinite(end):
-        return ""
-    minutes, seconds = divmod(max(1, int(end - time.monotonic())), 60)
-    return f"{minutes // 60}:{minutes % 60:02d}:{seconds:02d}"
 
 
 @dataclass(frozen=True)

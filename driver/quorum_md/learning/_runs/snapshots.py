@@ -4,25 +4,22 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import numpy as np
 from ase import Atoms, units
 from ase.md.langevin import Langevin
 
+from ..._active_learning.cells import MELT_STRAINS, deformed, scaled
+from ..._active_learning.committee import CRYSTAL, HALTED, MELT, STRAINED_MELT, Conditions
 from ..._dft.inputs import bare
 from ..._material.stability import MOLTEN, UNBOUND, rms_displacement
 from ...units import EV_A3_GPA
 from .._pace import time_scale
-from ..cells import MELT_STRAINS, deformed, scaled
 
 if TYPE_CHECKING:
     from ...models import Potential
 
-# `config_type` of the structures: the phases, a melt with a random density, and the last frame
-# of a run that has left what the committee knows
-CRYSTAL, MELT, STRAINED_MELT, HALTED = "crystal", "melt", "strained_melt", "halted"
 FROZEN = "frozen"  # a melt that has stopped flowing
 _SECOND_CRYSTAL = "second_crystal"  # of a transition between two
 _FORCE_MAX_EV_A = 20.0  # beyond it, atoms are closer than in any crystal or melt
@@ -37,16 +34,6 @@ _VOLUME_STEP = 0.2  # largest trial change of ln V, times the square root of the
 _FLOWING, _MOLTEN_KT = 0.5, 2.0
 _BOILING = 0.95  # a melt whose volume is this near to the largest one would boil without that limit
 _N_SWAPS = 2  # trials between two looks
-
-
-@dataclass(frozen=True)
-class Conditions:
-    """State of a run, and the limit of what the committee knows."""
-
-    temperature_K: float
-    pressure_GPa: float
-    spread_eV: float  # largest standard deviation of the members' energies, per atom
-    n_members: int
 
 
 class _LeftKnown(Exception):

@@ -14,36 +14,22 @@ Nothing is removed: what is set aside goes to former-NN/.
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Callable
 from concurrent.futures import Executor
-from itertools import count
 from pathlib import Path
 
 from ase import Atoms
 
+from ..._active_learning.folder import set_aside
 from ..._dft.labeller import Labeller
 from ..._dft.store import CALCULATIONS, LABELS
 from ..._material.cells import FORMER_ANTIFLUORITE, correct_former_formula
 from ...errors import few, warn
-from ...files import CONTINUE, writing
 from .._alloy import fractions_of
 from .._crystal import as_table, from_table, is_crystal_of, read_cell
 from ..input import LearnFile
 from ..labels import Labels, settings_of
 from .rounds import FIGURE, ROUNDS, Rounds
-
-
-def set_aside(folder: Path, paths: list[Path], rounds: Path) -> Path:
-    """Move files into a new folder former-NN, with a copy of the file of the rounds."""
-    folders = (folder / f"former-{number:02d}" for number in count(1))
-    former = next(path for path in folders if not path.exists())
-    with writing(former, CONTINUE):
-        former.mkdir()
-        shutil.copy(rounds, former)
-        for path in filter(Path.exists, paths):
-            path.rename(former / path.name)
-    return former
 
 
 class Folder:

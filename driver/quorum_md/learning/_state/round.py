@@ -8,10 +8,11 @@ from typing import Any, TypeVar
 
 import numpy as np
 
-from ..._reasons import Kind, Sentences, full_reasons, kind_of, verdict_of
+from ..._active_learning.tables import MEMBERS_MIN
+from ..._messages.reasons import Kind, Sentences, full_reasons, kind_of, verdict_of
 from ...averages._origin import Origin
 from ...averages._result import Result, is_bound
-from ..input import MEMBERS_MIN, Average
+from ..input import Average
 from .verified import Record
 
 R = TypeVar("R", bound=Result)

@@ -9,18 +9,19 @@ from pathlib import Path
 from statistics import stdev
 from typing import Any
 
-from ..._reasons import full_reasons, without_advice
-from ..._stored_reasons import with_details, with_reasons
+from ..._active_learning.folder import ROUNDS, model_of
+from ..._compat.stored_reasons import with_details, with_reasons
+from ..._io.files import write_json
+from ..._messages.reasons import full_reasons, without_advice
 from ...averages.explain import rounded
 from ...errors import QuorumError
-from ...files import write_json
 from .._alloy import fractions_of
 from .._crystal import digest_of_crystal, frame_of_cells, read_cell
 from .._figure import Point, draw_errors
 from .._observable import digests_of
 from ..input import _MIXING_ENTHALPY, MELTING_POINT, LearnFile
 from . import verified as _verified
-from .formats import ROUNDS, ROUNDS_FORMAT
+from .formats import ROUNDS_FORMAT
 from .round import Round, Value
 from .verified import BEGUN, ENDED, OUTDATED, UNPAID, DftValue, Record, settings_of_verification
 
@@ -405,11 +406,6 @@ def _change(cold: Value, hot: Value) -> tuple[float, float, float]:
     sampling = math.hypot(cold.sampling_error, hot.sampling_error)
     apart = [b - a for a, b in zip(cold.members, hot.members, strict=True)]
     return hot.mean - cold.mean, sampling, stdev(apart)
-
-
-def model_of(folder: Path, number: int) -> Path:
-    """The committee of a round, counted from 1."""
-    return folder / f"round-{number:02d}" / "model.pt"
 
 
 def read_rounds(file: LearnFile, dft: dict[str, str]) -> Rounds:

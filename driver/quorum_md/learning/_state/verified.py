@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import numpy as np
 
-from ..._reasons import (
+from ..._compat.stored_reasons import with_reasons
+from ..._messages.reasons import (
     OF_MEMBERS,
     OF_REFERENCE,
     Sentences,
@@ -17,7 +18,6 @@ from ..._reasons import (
     kind_of,
     without_advice,
 )
-from ..._stored_reasons import with_reasons
 from ...averages import Result
 from ...averages.explain import rounded
 from ...averages.verdict import worst
@@ -25,7 +25,7 @@ from ...verification import Verified
 from ...verification._inner import USUAL_POINTS
 
 if TYPE_CHECKING:
-    from ..input import Dft
+    from ..._active_learning.tables import Dft
 
 CHECK_MAX = 2.5  # largest deviation of new DFT results from a committee, in its errors
 # Stages. Single points follow BEGUN, and longer runs MEASURED. UNPAID lacks the calculations.

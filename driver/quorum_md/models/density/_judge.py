@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import numpy as np
 import torch
 
-from ..._reasons import Kind, Reason
+from ..._messages.reasons import Kind, Reason
 from ...arrays import Array
 from ...averages.reliability import (
     Score,

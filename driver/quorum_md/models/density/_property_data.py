@@ -10,7 +10,7 @@ from ase import Atoms
 from ase.formula import Formula
 from metatomic.torch import ModelOutput
 
-from ... import _electric
+from ..._physics import electric
 from ...arrays import Array
 from ...errors import QuorumError, few, warn
 from ...structures._lengths import COLLAPSED, length_mistake, usual_distance
@@ -30,7 +30,7 @@ def read_labelled(path: str, name: str, kind: str | None, **stated: Any) -> list
         kind: that of `fit_tensor`; None for `fit_property`.
         stated: facts that the file lacks, as for `read_frames`.
     """
-    if kind in _electric.UNITS and stated.get("units") == "atomic":
+    if kind in electric.UNITS and stated.get("units") == "atomic":
         raise QuorumError(
             f"--units atomic: is for data of n2p2, which have no {kind}; give --property-unit "
             "atomic, and for lengths in bohr state length_unit=bohr in the file"
@@ -71,11 +71,11 @@ def _matching(atoms: Atoms, pattern: str) -> dict[str, str]:
 def _statements(atoms: Atoms, name: str, kind: str | None, unit: str) -> dict[str, str]:
     """Units of a structure's labels, by what states them: --property-unit, or the file."""
     words = [re.escape(name)]
-    if kind in _electric.UNITS:  # dipole_unit belongs to a label "dipole", if there is one
+    if kind in electric.UNITS:  # dipole_unit belongs to a label "dipole", if there is one
         spellings = kind, kind.replace("polaris", "polariz")
         words += [word for word in spellings if named(atoms, word) is None]
     stated = _matching(atoms, f"({'|'.join(words)})[-_ ]?units?")
-    if kind in _electric.UNITS and (ending := re.search("_([Dd]ebye|au)$", name)):
+    if kind in electric.UNITS and (ending := re.search("_([Dd]ebye|au)$", name)):
         stated[f"the name {name}"] = ending[1]
     return stated | ({"--property-unit": unit} if unit else {})
 
@@ -95,13 +95,13 @@ def electric_factors(
         volume_A3 = atoms.cell.volume if atoms.pbc.all() and not per_atom else None
         stated = _statements(atoms, name, kind, unit)
         sizes = [
-            _electric.unit_size(kind, own, f"structure {index}: {source}", volume_A3)
+            electric.unit_size(kind, own, f"structure {index}: {source}", volume_A3)
             for source, own in stated.items()
         ]
         if len({*sizes}) > 1:
             raise _conflict(where, stated)
         factors.append(sizes[0] if sizes else 1.0)
-        assumed = f"{_electric.UNITS[kind]} (assumed; else give --property-unit)"
+        assumed = f"{electric.UNITS[kind]} (assumed; else give --property-unit)"
         texts.append(next((f"{own} ({source})" for source, own in stated.items()), assumed))
     return np.array(factors), " and ".join(dict.fromkeys(texts))
 
@@ -152,12 +152,12 @@ def dipole_size(frames: Sequence[Atoms], dipoles: Array, has_ions: bool) -> str:
     Args:
         has_ions: True if they lack the dipole of the formal charges, whose zero is arbitrary.
     """
-    dipoles_D = dipoles / _electric.DEBYE_E_A
+    dipoles_D = dipoles / electric.DEBYE_E_A
     bulk = [k for k, atoms in enumerate(frames) if atoms.pbc.all() and not is_molecule(atoms)]
     if not bulk:
         return f"the dipole of a structure is {rms(dipoles_D):.3g} debye (rms)"
     volumes_A3 = np.array([[frames[k].cell.volume] for k in bulk])
-    size = f"{rms(dipoles[bulk] / volumes_A3) * _electric.E_A2_C_M2:.3g} C/m²"
+    size = f"{rms(dipoles[bulk] / volumes_A3) * electric.E_A2_C_M2:.3g} C/m²"
     if has_ions:
         return f"the polarisation beyond that of the formal charges is {size} (rms)"
     units = [Formula.from_list([*frames[k].symbols]).reduce() for k in bulk]

@@ -10,7 +10,7 @@ import torch
 from ase import Atoms
 from metatomic.torch import AtomisticModel, ModelMetadata
 
-from ..._model_notes import FIT_KEY
+from ..._io.model_notes import FIT_KEY
 from ...errors import QuorumError, warn
 from ...structures._weights import without_placeholders
 from ...structures.labels import digest_of, groups_of

@@ -17,7 +17,7 @@ import torch
 from ase import Atoms
 from ase.data import covalent_radii
 
-from ..._remedies import Remedy
+from ..._messages.remedies import Remedy
 from ...arrays import Array, Integers
 from ...errors import QuorumError, warn
 from ...neighbours import NeighborList, periodic_box

@@ -42,10 +42,10 @@ from metatomic.torch import (
     System,
 )
 
-from ..._limits import MEMBERS, at_most
-from ..._model_notes import carried
+from ..._io.model_notes import carried
+from ..._messages.checks import expect
+from ..._messages.limits import MEMBERS, at_most
 from ...arrays import Array
-from ...checks import expect
 from ...errors import QuorumError, warn
 from ...neighbours import Neighbours
 from ..compiled import parameters_of, sizes_of

@@ -15,10 +15,10 @@ from ase.data import chemical_symbols as _symbols
 from metatomic.torch import AtomisticModel, ModelCapabilities, ModelMetadata, ModelOutput
 from numpy.typing import NDArray
 
-from ... import _electric
-from ..._limits import FEATURE_NUMBERS, MEMBERS, at_most
+from ..._messages.checks import at_least, expect, one_of
+from ..._messages.limits import FEATURE_NUMBERS, MEMBERS, at_most
+from ..._physics import electric
 from ...arrays import Array, Integers
-from ...checks import at_least, expect, one_of
 from ...errors import QuorumError, progress, warn
 from ...neighbours import NeighborList, Neighbours
 from ...structures._molecules import whole_molecules
@@ -33,8 +33,8 @@ from ._property_data import named
 from ._tensor_model import N_RADIAL, Density, Part, TensorModel
 from .properties import MEMBERS_KEY, PropertyFit, _solve
 
-_RANKS = {"vector": 1, "tensor": 2, _electric.DIPOLE: 1, _electric.POLARISABILITY: 2}
-_UNITS = {_electric.DIPOLE: "e*angstrom", _electric.POLARISABILITY: "angstrom^3"}  # for metatomic
+_RANKS = {"vector": 1, "tensor": 2, electric.DIPOLE: 1, electric.POLARISABILITY: 2}
+_UNITS = {electric.DIPOLE: "e*angstrom", electric.POLARISABILITY: "angstrom^3"}  # for metatomic
 _MOST_CHANNELS, _MOST_PRODUCTS = 16, 1100  # the second limits centres × channels²
 _SAMPLE = 100  # structures that give the principal components and the shortest distance
 _SYMMETRIC = 0.02  # antisymmetric part, over the off-diagonal one, that is taken for noise
@@ -116,7 +116,7 @@ def fit_tensor(
     divisor = np.sqrt([[1 if per_atom else len(atoms)] for atoms in frames])
     divisor = np.repeat(divisor, [len(rows) for rows in labels], axis=0)
     size = _variation(y / divisor, parts, features, divisor)
-    if kind == _electric.DIPOLE and not per_atom and formal_charges is not None:
+    if kind == electric.DIPOLE and not per_atom and formal_charges is not None:
         y, typical = _local_dipoles(frames, y, charges_e, parts[0], features[0], name)
     else:
         typical = _typical(frames, y, kind, carriers if per_atom else ())
@@ -173,10 +173,10 @@ def _typical(frames: Sequence[Atoms], y: Array, kind: str, carriers: Sequence[st
     if kind not in _UNITS:
         return f"a label has the size {data.rms(y):.3g} (rms)"
     atom = f"an atom of {', '.join(carriers)}"
-    if kind == _electric.DIPOLE:
+    if kind == electric.DIPOLE:
         if not carriers:
             return data.dipole_size(frames, y, has_ions=False)
-        return f"the dipole at {atom} is {data.rms(y) / _electric.DEBYE_E_A:.3g} debye (rms)"
+        return f"the dipole at {atom} is {data.rms(y) / electric.DEBYE_E_A:.3g} debye (rms)"
     if not carriers:
         return data.polarisability_size(frames, y)
     return f"the mean polarisability at {atom} is {y[:, ::4].mean():.3g} Å³"
@@ -205,7 +205,7 @@ def _labels(
         raise QuorumError(f"structure {index}: {name} is not finite{advice}")
     if values.shape[1] != 6:
         return values
-    tensors, (row, column) = np.empty((len(values), 3, 3)), _electric.VOIGT
+    tensors, (row, column) = np.empty((len(values), 3, 3)), electric.VOIGT
     tensors[:, row, column] = tensors[:, column, row] = values
     return tensors.reshape(-1, 9)
 
@@ -231,7 +231,7 @@ def _charges(
     """Formal charges in e, by atomic number."""
     charges_e, symbols = np.zeros(len(_symbols)), [_symbols[z] for z in types]
     if stated is None:
-        if kind == _electric.DIPOLE and not per_atom and any(atoms.pbc.any() for atoms in frames):
+        if kind == electric.DIPOLE and not per_atom and any(atoms.pbc.any() for atoms in frames):
             if not all(map(data.is_molecule, frames)):
                 raise QuorumError(
                     "--formal-charges: the dipole of a periodic structure needs them; give one for "
@@ -242,7 +242,7 @@ def _charges(
                 "the cells have vacuum on all sides: their dipoles are taken as those of molecules"
             )
         return charges_e
-    expect(kind == _electric.DIPOLE, "--as", kind, "dipole, or no --formal-charges")
+    expect(kind == electric.DIPOLE, "--as", kind, "dipole, or no --formal-charges")
     expect({*symbols} <= {*stated}, "--formal-charges", [*stated], f"all of {', '.join(symbols)}")
     charges_e[types] = [stated[symbol] for symbol in symbols]
     is_whole = np.isfinite(charges_e).all() and (charges_e == np.rint(charges_e)).all()

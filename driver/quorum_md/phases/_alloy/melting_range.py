@@ -14,7 +14,7 @@ import numpy as np
 from scipy.optimize import minimize
 from scipy.special import softmax
 
-from ..._reasons import Kind, Reason, verdict_of
+from ..._messages.reasons import Kind, Reason, verdict_of
 from ...arrays import Array
 from ...averages._origin import Origin
 from ...averages._result import PlainResult, from_members

@@ -14,8 +14,8 @@ from ase import Atoms
 
 from ..._material.cells import COMPOUNDS, named_cell
 from ..._material.symmetry import is_disordered
+from ..._parsing.elements import _format_formula
 from ...arrays import Array, Integers
-from ...elements import _format_formula
 from ...errors import QuorumError, warn
 from ...structures._sublattices import Sublattices
 from .formula import Site, apportioned, is_one_parenthesis, merged, sites_in, total_of

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from ...elements import _counts_of
+from ..._parsing.elements import _counts_of
 from .formula import merged, sites_in
 
 Shared = tuple[tuple[str, float], ...]  # elements that do not mix, with their atomic fractions

@@ -16,7 +16,7 @@ import numpy as np
 
 from ..._material.box import Frame
 from ..._material.stability import LEAVES_SITES, PhaseChanged, change_by
-from ..._reasons import Kind, kind_of
+from ..._messages.reasons import Kind, kind_of
 from ...arrays import Array
 from ...errors import QuorumError
 from ...units import EV_A3_GPA, thermal_energy_eV

@@ -14,7 +14,7 @@ import numpy as np
 from scipy.optimize import brentq
 from scipy.special import expit
 
-from ..._reasons import Kind, Reason
+from ..._messages.reasons import Kind, Reason
 from ...arrays import Array
 from ...averages.timeseries import variance_of_mean
 from ...diagram._combination import LinearCombination

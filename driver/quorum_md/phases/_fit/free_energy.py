@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from ..._reasons import Kind, Reason, kind_of
+from ..._messages.reasons import Kind, Reason, kind_of
 from ...arrays import Array
 from ...diagram._antisites import Antisites
 from ...diagram._bases import Constant, Function, Joined, Polynomials, ThermalEnergy

@@ -9,7 +9,7 @@ from __future__ import annotations
 import numpy as np
 from scipy.special import logit
 
-from ..._reasons import Kind, Reason, kind_of
+from ..._messages.reasons import Kind, Reason, kind_of
 from ...diagram._free_energy import AnalyticPart, compute_momentum_term_eV
 from ...diagram._solubility import Solute
 from ...units import thermal_energy_eV

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 
 from ..._material.stability import LEAVES_SITES
-from ..._reasons import Kind, Reason, kind_of
+from ..._messages.reasons import Kind, Reason, kind_of
 from ...diagram._domain import SampledRange
 from ...diagram._surface import FRACTION, PRESSURE
 from ...units import thermal_energy_eV

@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 from numpy.polynomial import Legendre
 
-from ... import _limits
+from ..._messages import limits
 from ...arrays import Array
 from ...averages.timeseries import variance_of_mean
 from ...diagram._nuclei import compute_oscillator_kT
@@ -76,8 +76,8 @@ class MassIntegral:
     @property
     def change(self) -> str:
         """Why the state has no value and can get none, or ""."""
-        if self.n_beads > _limits.PHASE_BEADS:
-            return f"it needs {self.n_beads} beads, and {_limits.PHASE_BEADS} are the most"
+        if self.n_beads > limits.PHASE_BEADS:
+            return f"it needs {self.n_beads} beads, and {limits.PHASE_BEADS} are the most"
         changes = (block["change"] for kind in self.kinds for block in self.blocks(kind))
         return next((str(change) for change in changes if change), "")
 

@@ -13,7 +13,7 @@ import numpy as np
 
 from ..._material.box import Frame
 from ..._material.stability import Watch, change_by
-from ..._reasons import Kind, kind_of
+from ..._messages.reasons import Kind, kind_of
 from ...arrays import Array
 from ...errors import QuorumError
 from .._grid import State

@@ -12,7 +12,7 @@ from functools import cached_property
 
 import numpy as np
 
-from ..._reasons import Kind, Reason
+from ..._messages.reasons import Kind, Reason
 from ...arrays import Array
 from ...diagram._bases import Joined
 from ...diagram._correction import Correction, make_independent_terms

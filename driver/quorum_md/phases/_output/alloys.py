@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 
 from ..._material.composition import Composition
-from ...elements import _counts_of, mass_Da
+from ..._parsing.elements import _counts_of, mass_Da
 from .._landscape import Landscape
 from .._phase import Phase
 from .._system import System

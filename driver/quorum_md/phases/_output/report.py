@@ -8,10 +8,10 @@ from typing import Any
 
 import numpy as np
 
+from ..._io.model_notes import notes_on_tuning
 from ..._material.symmetry import symmetry_of
-from ..._model_notes import notes_on_tuning
-from ..._reasons import Kind, Reason
-from ..._text_table import aligned
+from ..._messages.reasons import Kind, Reason
+from ..._messages.text_table import aligned
 from ...averages._rounding import rounded
 from ...diagram._boundaries.missed import (
     extrapolate_crossing,

@@ -11,9 +11,9 @@ import numpy as np
 from scipy.special import ndtri
 
 from ..._material.box import Frame
+from ..._processes.native import _open_tables_library
 from ...arrays import Array
 from ...errors import QuorumError
-from ...native import _open_tables_library
 from .fit import PairTables, compute_spacing_A, compute_width_A
 
 _SKIN = 0.2  # in ρ^(−1/3)

@@ -16,7 +16,7 @@ from ase.neighborlist import neighbor_list
 
 from ..._material.box import Frame
 from ..._material.stability import LEAVES_SITES, Watch, change_by
-from ..._reasons import Kind, Reason, kind_of
+from ..._messages.reasons import Kind, Reason, kind_of
 from ...arrays import Array
 from ...errors import QuorumError
 from ...units import thermal_energy_eV

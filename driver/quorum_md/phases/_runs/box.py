@@ -14,11 +14,11 @@ from typing import Any
 
 import numpy as np
 
-from ..._lammps_words import words_of
 from ..._material.box import FilledBox, Frame
 from ..._material.potential import ForceField
+from ..._parsing.elements import mass_Da
+from ..._parsing.lammps_words import words_of
 from ...arrays import Array, Integers
-from ...elements import mass_Da
 from ...lammps.scripts import path_word
 from ...runs._departures import Outside, of_looks
 from ...units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV

@@ -9,8 +9,8 @@ from typing import Any
 import numpy as np
 from scipy.integrate import simpson
 
-from ..._crashes import crash_as_error
 from ..._material.box import Frame, trial_log
+from ..._processes.crashes import crash_as_error
 from ...arrays import Array
 from ...errors import QuorumError, warn
 from ...lammps.replica import check_masses

@@ -15,9 +15,9 @@ from typing import NamedTuple
 import numpy as np
 
 from ..._material.box import Frame
+from ..._processes.native import _open_tables_library
 from ...arrays import Array, Integers
 from ...errors import QuorumError
-from ...native import _open_tables_library
 from .box import Box
 from .swap_tables import SwapTables, tabulate_potential
 

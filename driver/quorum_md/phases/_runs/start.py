@@ -8,7 +8,7 @@ from scipy.sparse import csr_array
 
 from ..._material.box import Frame, no_volume
 from ..._material.stability import PhaseChanged
-from ..._reasons import Kind, Reason
+from ..._messages.reasons import Kind, Reason
 from ...arrays import Array, Integers
 from ...neighbours import NeighborList
 from ...units import thermal_energy_eV

@@ -14,10 +14,10 @@ from typing import Any
 
 import numpy as np
 
-from ... import files
+from ..._compat.stored_reasons import restored
+from ..._io import files
 from ..._material.box import Frame
-from ..._reasons import kind_of
-from ..._stored_reasons import restored
+from ..._messages.reasons import kind_of
 from ...errors import QuorumError
 from ...runs._departures import Outside
 from .._grid import State

@@ -13,9 +13,9 @@ from itertools import combinations, combinations_with_replacement
 
 import numpy as np
 
-from ..._lammps_words import _covers
 from ..._material.potential import ForceField
-from ..._reasons import Kind, Reason
+from ..._messages.reasons import Kind, Reason
+from ..._parsing.lammps_words import _covers
 from ...arrays import Array, Integers
 from ...errors import QuorumError
 from ...units import thermal_energy_eV

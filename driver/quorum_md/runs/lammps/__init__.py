@@ -9,11 +9,11 @@ from typing import Any
 
 import numpy as np
 
+from ..._io.tables import Column, PathLike, Table, check_finite, match_steps
 from ...arrays import Array
 from ...averages.canonical import barostat_doubt
 from ...errors import QuorumError, few, warn
 from ...structures.beside import _masses_of
-from ...tables import Column, PathLike, Table, check_finite, match_steps
 from ...units import LAMMPS_UNITS, thermal_energy_eV
 from .._assembly import assemble
 from .._stages import Stages

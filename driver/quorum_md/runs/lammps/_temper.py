@@ -11,8 +11,8 @@ from pathlib import Path
 
 import numpy as np
 
+from ..._io.tables import number
 from ...errors import QuorumError
-from ...tables import number
 from .. import _departures
 from .._departures import Departure
 from ..run import REPLICA, positive_temperature

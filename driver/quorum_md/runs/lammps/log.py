@@ -15,11 +15,11 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from ..._lammps_words import words_of
+from ..._io.files import read_digests
+from ..._io.tables import NumberRows, PathLike, taken, text_blocks, text_lines, whole_numbers
+from ..._parsing.lammps_words import words_of
 from ...arrays import Array, Integers
 from ...errors import QuorumError, warn
-from ...files import read_digests
-from ...tables import NumberRows, PathLike, taken, text_blocks, text_lines, whole_numbers
 from .. import _departures
 from .._departures import Departure
 from .._member_kind import STATEMENT

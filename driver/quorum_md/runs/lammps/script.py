@@ -11,8 +11,8 @@ from functools import cached_property
 from itertools import pairwise, takewhile
 from typing import Any
 
-from ..._reasons import Kind, Reason
-from ...tables import number
+from ..._io.tables import number
+from ..._messages.reasons import Kind, Reason
 from ...units import LAMMPS_UNITS, LammpsUnits
 from .._member_kind import STATEMENT
 from ..run import REPLICA, ColumnRoles

@@ -11,9 +11,9 @@ from itertools import groupby, pairwise, takewhile
 
 import numpy as np
 
-from ..._alarm_terms import EXTRAPOLATED
+from ..._io.tables import current_branch
+from ..._messages.alarm_terms import EXTRAPOLATED
 from ...errors import QuorumError, few
-from ...tables import current_branch
 from .._departures import Departure, up_to
 from ..run import most_common_stride
 from ._changes import change_between

@@ -1,0 +1,1 @@
+"""Former names and formats, which released programs and stored data still use."""

@@ -1,0 +1,1 @@
+"""A phase diagram from a reference method: `quorum phases` with [dft]."""

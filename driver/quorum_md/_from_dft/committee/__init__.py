@@ -1,0 +1,1 @@
+"""Step 3: fit a committee, and measure its errors."""

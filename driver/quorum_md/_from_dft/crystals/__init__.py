@@ -1,0 +1,1 @@
+"""Step 1: find the volumes and the magnetic moments of the crystals."""

@@ -1,0 +1,1 @@
+"""Progress, cost and results as text and JSON."""

@@ -1,0 +1,239 @@
+"""What `quorum phases` shows for a run file with [dft]: its check, its status and its results."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+from ..._active_learning.folder import model_of
+from ..._active_learning.loop import PERSON, describe_activity, is_active
+from ..._active_learning.reference import describe_coverage, make_reference
+from ..._dft.labeller import NeedsPerson
+from ..._io.files import STOPPED
+from ..._messages.text_table import aligned
+from ..._parsing.toml_input import _check_all_keys
+from ...diagram import Diagram
+from ...diagram._experiment import list_missed_targets
+from ...diagram._file import Remarks
+from ...diagram._output.experiment import collect_experiment, format_experiment
+from ...diagram._output.selection import list_json_temperatures_K
+from ...errors import QuorumError, few
+from ...phases._inner import candidates_of, describe_compositions, list_pressures_GPa
+from ...phases._inner import numbers as numbers_of_diagram
+from ...verification._inner import compare_tie_lines, is_like, small_starts, table_of, write_notes
+from ..crystals.moments import read_file_moments
+from ..crystals.statics import USUAL_ATOMS
+from ..input import (
+    DiagramFile,
+    DiagramInput,
+    SearchTable,
+    check_named_crystals,
+    read_diagram,
+    read_search,
+)
+from ..programs import check_codes, check_programs
+from ..result.verified import VerifiedDiagram
+from ..rounds.adoption import describe_adoption
+from ..rounds.exploration import ExploredLoop, make_loop
+from ..rounds.loop import DiagramLoop
+from ..state import check_same_dft
+from .cost import estimate_cost
+from .words import lines_of
+
+Tell = Callable[[str], None]
+
+
+def opened(path: str) -> DiagramLoop:
+    """The loop of a run file, to look at; raises `QuorumError` if its search has not ended."""
+    file = read_diagram(path)
+    if sentence := describe_adoption(file):
+        raise QuorumError(f"{sentence} in the next run; start `quorum phases {path}`")
+    check_same_dft(file)
+    if (search := read_search(file)) is None:
+        raise QuorumError(
+            f"{path}: its search for crystals has not ended; run `quorum phases {path}`"
+        )
+    return make_loop(file, search, make_reference(file), lambda _: None)
+
+
+def check(path: str, tell: Tell, with_dft: bool = False) -> int:
+    """Check all that can be known before a calculation, or after one; returns the exit code."""
+    _check_all_keys(path, DiagramInput)
+    file = read_diagram(path)
+    code = _check_input(file, tell)
+    try:
+        if with_dft:
+            estimate_cost(file, tell)
+    except NeedsPerson as error:
+        tell(f"needs manual action: {error}")
+        return PERSON
+    return code
+
+
+def _check_input(file: DiagramFile, tell: Tell) -> int:
+    check_programs(file)
+    check_codes(file, lambda code: code.check_import())
+    check_named_crystals(file)
+    if sentence := describe_adoption(file):
+        tell(f"{sentence} in the next run")
+        return 0
+    check_same_dft(file)
+    if not file.settings.dft.k_length_A:
+        tell("no k-points are given to DFT; for a code that needs them, add k_length_A in [dft]")
+    if read_search(file) is None:
+        reference = read_file_moments(file).add_to(make_reference(file))
+        for sentence in describe_coverage(reference):
+            tell(sentence)
+        names = [
+            x.name for x in candidates_of(file) if x.name not in file.settings.search.leave_out
+        ]
+        n_steps = 10 * len(list_pressures_GPa(file))
+        method = file.settings.dft.start or "DFT"
+        text = (
+            f"{method} will relax {len(names)} crystals, some {n_steps} times each: "
+            + ", ".join(names)
+        )
+        tell(textwrap.fill(text, 98, subsequent_indent="  ", break_on_hyphens=False))
+        tell("the cells and the budget follow from the crystals that it finds")
+        if any(file.folder.glob("round-*")):
+            tell(f"if these are other crystals, the rounds in {file.folder} are set aside")
+        return 0
+    loop = opened(file.path)
+    system, dft, state = loop.system, loop.settings.dft, loop.state
+    starts = small_starts(system, dft.atoms or state.n_atoms or USUAL_ATOMS, is_tight=True)
+    rows = [[x.name, str(x.n_atoms), str(len(starts[x.name].atoms))] for x in system.phases]
+    tell("\n".join(aligned([["phase", "atoms in its runs", "in a cell for DFT"], *rows])))
+    if not (dft.atoms or state.n_atoms or dft.start):
+        tell("the cells get twice as many atoms if a calculation is quick")
+    if dft.start:
+        tell(f"{dft.start} explores first; its calculations do not count towards the budget")
+    for sentence in [
+        *describe_compositions(system),
+        *describe_coverage(loop.reference),
+        *_outdated(loop),
+        *loop.list_warnings(),
+    ]:
+        tell(sentence)
+    tell(
+        f"budget: {loop.labels.n_done} of {dft.calculations} calculations are done; a diagram "
+        f"takes about {loop.n_usual} in all if its first committees are good enough"
+    )
+    return 0 if loop.is_done or dft._budget >= loop.n_usual else STOPPED
+
+
+def _outdated(loop: DiagramLoop) -> list[str]:
+    """Sentences on the changes of the input that the next start will act on."""
+    sentences: list[str] = [*loop.search.doubts]
+    if loop.state.changes:
+        sentences.append(f"{loop.state.changes}; the next start sets them aside")
+    if loop.labels.frames and (changes := loop.labels._labeller.changes()):
+        fact = f"{few(changes)}: has changed since the DFT results"
+        sentences.append(f"{fact}; the next start compares one, and may refuse it")
+    return sentences
+
+
+def status(path: str, tell: Tell) -> int:
+    """Show the search, all rounds, and what is next; returns the exit code."""
+    file = read_diagram(path)
+    activity = describe_activity(file.folder)
+    is_running = is_active(file.folder)
+    if read_search(file) is None:
+        advice = "" if is_running else f"; run `quorum phases {path}`"
+        tell(
+            "\n".join(
+                [*activity, f"not reached yet: the search for crystals has not ended{advice}"]
+            )
+        )
+        return STOPPED
+    loop = opened(path)
+    if loop.search.relaxed:
+        tell("\n".join(loop.search.lines()))
+    if isinstance(loop, ExploredLoop):
+        tell(loop.explorer.sentence())
+    for number, entry in enumerate(loop.state.rounds, 1):
+        tell("\n".join([*lines_of(loop.state, number), *entry.lines]))
+    last = f"{loop.labels.n_done} DFT calculations are done" if is_running else loop.sentence()
+    tell("\n".join([*_outdated(loop), *activity, last]))
+    return loop.code_of_end if loop.is_done and not _outdated(loop) else STOPPED
+
+
+def _shortfalls(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
+    state, sentences = loop.state, loop.shortfalls_of(verified)
+    is_of_other_round = state.n_verified < len(state.rounds)
+    if not loop.is_done or (is_of_other_round and state.last.problem not in ("", *sentences)):
+        last = loop.sentence().splitlines()[0]
+        sentences.append(f"these values are of round {state.n_verified}; {last}")
+    return sentences + _outdated(loop) + list_missed_targets(verified.compared)
+
+
+def notes_on(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
+    """Remarks on the results that change no verdict."""
+    diagram = verified.diagram
+    notes = [f"x is the fraction of {diagram.system.components[1]}"] if diagram.system.axis else []
+    notes += describe_compositions(diagram.system)
+    if loop.is_done and (number := loop.state.n_verified) < len(loop.state.rounds):
+        notes.append(f"the values are of round {number}, as later fits gave no valid result")
+    if others := sorted({*diagram.phases} - {x.phase for x in verified.study.samples}):
+        notes.append(f"{', '.join(others)}: is not stable for the committee, and is not verified")
+    for crystal in loop.search.relaxed:
+        above_meV = crystal.above_hull_meV or 0.0
+        is_dropped = not crystal.remark and crystal not in loop.search.chosen
+        if is_dropped and above_meV < SearchTable.above_hull_meV:
+            notes.append(
+                f"{crystal.name}: is left out by above_hull_meV, but may be stable, as it is only "
+                f"{above_meV:.2g} meV per atom above the static hull"
+            )
+    return [*notes, *write_notes([*verified.study.samples.values()])]
+
+
+def lines(loop: DiagramLoop, verified: VerifiedDiagram) -> tuple[list[str], bool]:
+    """The verified values as a table with notes, and True if something is lacking."""
+    notes, shortfalls = notes_on(loop, verified), _shortfalls(loop, verified)
+    table = table_of(replace(verified.verification, notes=[*notes, *shortfalls]))
+    return table + format_experiment(verified.compared), bool(shortfalls)
+
+
+def make_diagram(loop: DiagramLoop, verified: VerifiedDiagram) -> Diagram:
+    """Return the corrected diagram with the remarks of its loop."""
+    notes = tuple(notes_on(loop, verified))
+    shortfalls = tuple(_shortfalls(loop, verified))
+    return Diagram(verified.compared, Remarks(notes, shortfalls, verified.diagram.run_file))
+
+
+def numbers(loop: DiagramLoop, verified: VerifiedDiagram) -> dict[str, Any]:
+    """The JSON of the committee's diagram, in which each value has that of DFT as `dft`."""
+    diagram = verified.diagram
+    of_dft = {x.of_model: x for x in verified.verification.results.values()}
+    content = numbers_of_diagram(diagram)
+    for entry, transition in zip(content["transitions"], diagram.transitions, strict=True):
+        moved = (x for x in verified.corrected.transitions if x.of_model is transition)
+        entry["dft"] = of_dft[transition].numbers() if transition in of_dft else None
+        entry["fractions_of_dft"] = next(moved, transition).fractions
+    for entry, point in zip(content["triple_points"], diagram.triple_points, strict=True):
+        both = {"temperature": point.temperature, "pressure": point.pressure}
+        entry["dft"] = {key: of_dft[x].numbers() for key, x in both.items() if x in of_dft} or None
+    content["tie_lines"] = []
+    content["tie_lines_of_dft"] = []
+    for kelvin in list_json_temperatures_K(diagram.domain):
+        corrected = compare_tie_lines(verified.corrected, kelvin)
+        content["tie_lines_of_dft"] += [x.numbers() for x in corrected]
+        for line in diagram.tie_lines(kelvin):
+            like = next((x.numbers() for x in corrected if is_like(line, x)), None)
+            content["tie_lines"].append(line.numbers() | {"dft": like})
+    shortfalls = _shortfalls(loop, verified)
+    return content | {
+        **collect_experiment(verified.compared),
+        "shortfalls": shortfalls,
+        "reached": not shortfalls,
+        "n_calculations": loop.labels.n_done,
+        "n_rounds": len(loop.state.rounds),
+        "n_single_points": verified.n_single_points,
+        "force_error": verified.verification.force_error,
+        "model": str(model_of(loop.file.folder, loop.state.n_verified)),
+        "reference": loop.reference.name,
+        "start": loop.explorer.method if isinstance(loop, ExploredLoop) else None,
+        "cells": verified.verification._cells,
+        "candidates": loop.search.numbers(),
+    }

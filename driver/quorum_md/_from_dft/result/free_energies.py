@@ -1,0 +1,198 @@
+"""The diagram of one committee, by `quorum phases` in a process of its own."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import cache
+from pathlib import Path
+
+import numpy as np
+from ase import Atoms
+
+from ..._active_learning.committee import OF_COMMITTEE
+from ..._active_learning.folder import FILE
+from ..._active_learning.programs import _time_limit
+from ..._dft.labeller import OutOfTime
+from ..._io.files import STOPPED, write_atomically
+from ..._messages.reasons import Kind
+from ...arrays import Array
+from ...diagram import Transition
+from ...diagram._boundaries.missed import extrapolate_crossing
+from ...errors import QuorumError
+from ...lammps._running import first_error, is_from_outside
+from ...models import load_potential
+from ...phases._inner import (
+    OUTPUT,
+    Landscape,
+    PhaseTable,
+    begin_search_at,
+    carry_free_energies,
+    missing_phases,
+    nearest_rung_K,
+    read_choices,
+    read_landscape,
+    run_as_child,
+    why_none,
+)
+from ..crystals.statics import Static
+from ..input import DiagramFile, text_for_committee
+
+_RUNS = "runs"
+# default error of the verified values: of a temperature, also in a T–x diagram; of the pressures
+_PART, _PART_OF_BINARY = 0.01, 0.02
+_OF_RUNS = 0.65  # part of it that the runs of the committee aim at; the verification adds to it
+_STEPS_OF_DEFAULT = 100_000  # that a default goal may take after the first pass, or as many again
+_WIDER, _MOST_WIDENINGS = (0.85, 1.12), 3  # factors on the ends of a T–x diagram that is cut off
+
+
+class NoDiagram(Exception):
+    """A committee has no transition to verify. `needs_data` is false if DFT should have none."""
+
+    def __init__(self, sentence: str, needs_data: bool) -> None:
+        super().__init__(sentence)
+        self.needs_data = needs_data
+
+
+def stable_transitions(diagram: Landscape) -> list[Transition]:
+    """The stable transitions that have a temperature or a pressure as their goal."""
+    return [x for x in diagram.transitions if x.is_stable and x.kind != "critical"]
+
+
+def goals_of(file: DiagramFile, diagram: Landscape) -> dict[str, float]:
+    """The error that verified values are to have, by their unit."""
+    goal, system = file.settings.goal, diagram.system
+    kelvins = [x.temperature_K for x in stable_transitions(diagram)] or system.temperatures_K
+    goal_K = goal.error_K or (_PART_OF_BINARY if system.axis else _PART) * float(np.mean(kelvins))
+    part = goal_K / float(np.ptp(system.temperatures_K) or system.temperatures_K[0])
+    return {"K": goal_K, "GPa": goal.error_GPa or part * float(np.ptp(system.pressures_GPa))}
+
+
+@dataclass(frozen=True)
+class FreeEnergies:
+    """The runs of `quorum phases` in the folder of a round."""
+
+    file: DiagramFile
+    folder: Path
+    statics: Sequence[Static]
+    end: float  # time limit, on the clock `time.monotonic`
+    tell: Callable[[str], None]
+
+    def rough(self, range_K: Sequence[float], is_binary: bool) -> Landscape:
+        """Run every state once, in a range that has the transitions; raises `NoDiagram`."""
+        is_given = bool(self.file.settings.state.temperatures_K)
+        if not (is_given or is_binary):
+            begin_search_at(self.folder / _RUNS, float(np.sqrt(np.prod(range_K))))
+        kelvins = range_K if is_given or is_binary else ()
+        diagram = self._run(kelvins, {"K": max(range_K), "GPa": 1e4})
+        for _ in range(_MOST_WIDENINGS if is_binary and not is_given else 0):
+            if (wider_K := _widened(diagram)) == [*diagram.system.temperatures_K]:
+                break
+            self.tell(
+                "  the melt ends outside the range; continuing from {:g} to {:g} K".format(*wider_K)
+            )
+            diagram = self._run(wider_K, {"K": max(range_K), "GPa": 1e4})
+        _check_transitions(diagram)
+        return diagram
+
+    def inherit(self, rough: Landscape, earlier_model: Path) -> None:
+        """Take over the reference free energies of an earlier round, so that fewer steps follow."""
+        try:
+            earlier = read_landscape(str(earlier_model.with_name(FILE)))
+        except QuorumError:  # its runs have failed, or were removed
+            return
+        load = cache(load_potential)
+
+        def compute_gaps_eV(structures: Sequence[Atoms]) -> Array:
+            new, old = (
+                load(path).evaluate(structures, forces=False, member_energies=False)
+                for path in (self.folder / earlier_model.name, earlier_model)
+            )
+            return np.array([x.energy_eV - y.energy_eV for x, y in zip(new, old, strict=True)])
+
+        if n_carried := carry_free_energies(earlier, rough, compute_gaps_eV):
+            self.tell(f"  reference free energies carried over from the last diagram: {n_carried}")
+
+    def refined(self, rough: Landscape) -> Landscape:
+        """Go on until the sampling errors leave room for those of the verification."""
+        goals = {unit: _OF_RUNS * x for unit, x in goals_of(self.file, rough).items()}
+        system, goal = rough.system, self.file.settings.goal
+        spent = sum(survey.steps for survey in rough.surveys)
+        most = math.inf if goal.error_K or goal.error_GPa else spent + max(spent, _STEPS_OF_DEFAULT)
+        diagram = self._run(() if system.finds_range else system.temperatures_K, goals, most)
+        _check_transitions(diagram)
+        return diagram
+
+    def _run(
+        self, kelvins: Sequence[float], errors: dict[str, float], most_steps: float = math.inf
+    ) -> Landscape:
+        self._write(kelvins, errors, most_steps)
+        output = self.folder / OUTPUT
+        code = run_as_child(self.folder / FILE, self.file.settings.run.ranks, self.tell)
+        if code == STOPPED:
+            raise OutOfTime
+        if code and is_from_outside(code, output):
+            raise QuorumError(f"{self.folder}: {first_error(output)}")
+        diagram = read_landscape(str(self.folder / FILE))
+        if code or not diagram.has_first_pass:
+            raise NoDiagram(f"{self.folder}: {first_error(output)}", needs_data=True)
+        return diagram
+
+    def _write(self, kelvins: Sequence[float], errors: dict[str, float], most_steps: float) -> None:
+        settings = self.file.settings
+        state = replace(settings.state, temperatures_K=tuple(sorted({*kelvins})))
+        goal = replace(
+            settings.goal,
+            error_K=float(f"{errors['K']:.3g}") * (len(state.temperatures_K) != 1),
+            error_GPa=float(f"{errors['GPa']:.3g}") * (len(state.pressure_GPa) > 1),
+            most_steps=int(min(most_steps, settings.goal.most_steps)),
+        )
+        output = replace(settings.output, folder=_RUNS, time_limit=_time_limit(self.end))
+        phases = settings.phases | {x.phase.name: _with_lattice(x) for x in self.statics[::-1]}
+        tables = {"state": state, "goal": goal, "output": output, "phases": phases}
+        write_atomically(self.folder / FILE, text_for_committee(self.file, self.folder, **tables))
+
+
+def _with_lattice(static: Static) -> PhaseTable:
+    """The table of a crystal with the lattice parameters of DFT, if it is a lattice by name."""
+    table, unit = static.phase.table, static.phase.unit
+    if not table.structure:
+        return table
+    factor = (static.volumes_A3[0] * len(unit) / unit.get_volume()) ** (1 / 3)
+    a_A = factor * (table.lattice_A or unit.cell.lengths()[0])
+    if table.c_A:  # the ratio stays exactly, and with it the identity of the phase
+        return table
+    return replace(table, lattice_A=round(float(a_A), 3))
+
+
+def _widened(diagram: Landscape) -> list[float]:
+    """The range of a T–x diagram, with room for the melt at both ends."""
+    ends_K = [*diagram.system.temperatures_K]
+    for end in diagram.binary.find_cut_ends() if diagram.binary else ():
+        ends_K[end] = nearest_rung_K(ends_K[end] * _WIDER[end])
+    return ends_K
+
+
+def read_widened_fractions(folder: Path) -> dict[str, tuple[float, ...]]:
+    """Return the fractions to which the diagram in the folder of a round has widened solutions."""
+    return read_choices(folder / _RUNS).fractions
+
+
+def _check_transitions(diagram: Landscape) -> None:
+    """Raise `NoDiagram` if a phase is lost by a fault of the committee, or no boundary is left."""
+    lacking = [
+        why_none(x).about(x.phase.name)
+        for x in diagram.surveys
+        if x.phase.name not in diagram.phases
+    ]
+    if faults := [x for x in lacking if x.kind in (*OF_COMMITTEE, Kind.STICKS)]:
+        raise NoDiagram(faults[0].fact, needs_data=True)
+    kelvins = np.linspace(*diagram.system.temperatures_K, 9)
+    if any(x.is_stable for x in diagram.transitions) or any(map(diagram.tie_lines, kelvins)):
+        return
+    if missing := missing_phases(diagram):
+        raise NoDiagram(missing[0], needs_data=True)
+    crossing = extrapolate_crossing(diagram.domain, diagram.competing)
+    where = f": by their slopes, {crossing.words}" if crossing else ""
+    raise NoDiagram(f"no transition lies in the range{where}; give another range in [state]", False)

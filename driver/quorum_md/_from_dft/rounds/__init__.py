@@ -1,0 +1,1 @@
+"""The decisions on which step comes next."""

@@ -1,0 +1,1 @@
+"""Step 2: make the structures that the reference method computes."""

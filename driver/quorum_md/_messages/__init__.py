@@ -1,0 +1,1 @@
+"""Checks, reasons, advice and tables: the parts of what users are told."""

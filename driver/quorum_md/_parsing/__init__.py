@@ -1,0 +1,1 @@
+"""Readers of what people type: values, formulas, run files and LAMMPS scripts."""

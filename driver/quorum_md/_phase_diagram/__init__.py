@@ -1,0 +1,1 @@
+"""`phase_diagram`, which serves both a potential and a reference method."""

@@ -1,0 +1,235 @@
+"""`quorum phases` as a Python function."""
+
+from __future__ import annotations
+
+import math
+import os
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from ase import Atoms
+
+from .._active_learning.loop import LOCK, build_plugin
+from .._active_learning.reference import make_reference
+from .._dft.handover import SCRIPT, write_calculator
+from .._dft.labeller import NeedsPerson, OtherSettings
+from .._from_dft._inner import (
+    DiagramInput,
+    make_diagram,
+    make_lattice_phases,
+    read_diagram,
+    read_search,
+    run_loop,
+)
+from .._io.files import CONTINUE, STOPPED, lock, sha256_of, write_atomically, writing
+from .._io.tables import PathLike
+from .._messages import limits
+from .._messages.checks import at_least, expect
+from .._parsing.toml_input import _check_all_keys, _has_teacher
+from ..diagram import Diagram
+from ..errors import QuorumError, UnfinishedError, warn
+from ..lammps._running import first_error
+from ..models import load_potential
+from ..models.potential import find_model
+from ..phases import analyse
+from ..phases._inner import OUTPUT, PhasesInput, PhaseTable, read_landscape, run_as_child, searched
+from .arguments import Tables, convert_phases, merge_tables, write_run_file
+
+Tell = Callable[[str], None]
+
+
+def _print_progress(text: str) -> None:
+    sys.stdout.write(f"{text}\n")
+    sys.stdout.flush()
+
+
+def phase_diagram(
+    run_file: PathLike | None = None,
+    *,
+    calculator: Any = None,
+    model: PathLike | None = None,
+    formula: str | None = None,
+    structure: str | None = None,
+    phases: Atoms | Sequence[Atoms] | Mapping[str, Atoms | Mapping[str, Any]] | None = None,
+    melt: bool = True,
+    temperatures_K: float | Sequence[float] | None = None,
+    pressure_GPa: float | Sequence[float] | None = None,
+    error_K: float | None = None,
+    folder: PathLike | None = None,
+    ranks: int | None = None,
+    settings: Mapping[str, Mapping[str, Any]] | None = None,
+    tell: Callable[[str], None] | None = _print_progress,
+) -> Diagram:
+    """Compute a melting point or a phase diagram, as `quorum phases` does.
+
+    All work is kept in a folder. So the same call resumes after an interruption, and returns a
+    finished diagram without new runs.
+
+    Args:
+        run_file: a phases.toml, in place of the arguments from `calculator` to `folder`.
+        calculator: the reference method, to which a committee is fitted and then corrected. It is
+            an ASE calculator, a function that makes one, or such a function of the atoms.
+        model: in place of `calculator`, a model file or the name of a shipped model.
+        formula: "Cu" or "MgO"; "Cu-Ag" for all compositions. Its crystals are searched among common
+            prototypes, and their melt is added.
+        structure: the lattice of `formula`, such as "fcc", in place of that search.
+        phases: one cell of each crystal. By name they may also be keys of the table [phases].
+        melt: False leaves out the melt, which is added to a `structure`, and to `phases` that all
+            are `Atoms`.
+        temperatures_K: the lowest and the highest one; for a melting point they can be found.
+        pressure_GPa: one pressure, by default 0, or the lowest and the highest one.
+        error_K: the error that transition temperatures are to have.
+        folder: place of the generated phases.toml and of all runs; by default "phase_diagram".
+        ranks: MPI ranks of the runs, which the function starts by itself.
+        settings: further keys of phases.toml by table, as in ``{"dft": {"at_once": 4}}``.
+        tell: takes each line on the progress, which is printed by default; None discards it.
+
+    Returns:
+        The diagram. If a goal is missed or a phase is lost, it has `shortfalls`, with a warning.
+
+    Raises:
+        UnfinishedError: the time limit or the budget was reached first, or no result was found.
+        QuorumError: bad input, a folder of other input, or calculations that keep failing.
+    """
+    tell = tell or (lambda _: None)
+    if ranks is not None:
+        at_least("ranks", ranks)
+        limits.at_most("ranks", ranks, limits.WORKERS)
+    if run_file is not None:
+        is_path = isinstance(run_file, str | os.PathLike)
+        expect(is_path, "run_file", type(run_file).__name__, "a path; name the other arguments")
+        others = calculator, model, formula, structure, phases, folder, settings
+        if not melt or any(x is not None for x in (*others, temperatures_K, pressure_GPa, error_K)):
+            raise QuorumError("run_file: takes no arguments but ranks and tell; put them into it")
+        if ranks is not None and _has_teacher(str(run_file)):
+            raise QuorumError(f"ranks: {run_file} has [dft]; give ranks in its table [run]")
+        return _run_file(str(run_file), ranks or 1, tell)
+    phase_tables, files = _list_phases(formula, structure, phases, melt)
+    given: Tables = {
+        "dft": {"calculator": None if calculator is None else f"{SCRIPT}:calculator"},
+        "potential": {"model": model},
+        "search": {"formula": None if structure else formula},
+        "phases": phase_tables,
+        "state": {"temperatures_K": temperatures_K, "pressure_GPa": pressure_GPa},
+        "goal": {"error_K": error_K},
+    }
+    tables = merge_tables(given, settings or {})
+    if not tables.keys() & {"dft", "potential"} or not (calculator is None or model is None):
+        raise QuorumError("phase_diagram: expected one of calculator, model and run_file; give one")
+    if "dft" in tables:
+        tables = merge_tables(tables, {"run": {"ranks": ranks}})
+    if calculator is not None:
+        files |= write_calculator(calculator)
+    return _run_tables(tables, files, Path(folder or "phase_diagram"), ranks or 1, tell)
+
+
+def _list_phases(
+    formula: str | None, structure: str | None, phases: Any, with_melt: bool
+) -> tuple[dict[str, Any], dict[str, bytes]]:
+    """Return the table [phases] and its files; the arguments are those of `phase_diagram`."""
+    for key, value in {"formula": formula, "structure": structure}.items():
+        expect(
+            isinstance(value, str | None), key, type(value).__name__, "a text; give Atoms as phases"
+        )
+    if not formula and (structure or phases is None):
+        raise QuorumError('formula: is missing; give it, as in formula="Cu", or give only phases')
+    if formula and not structure and not with_melt:
+        raise QuorumError("melt: a search for crystals always adds it; give structure or phases")
+    table, files = convert_phases({} if phases is None else phases, with_melt and not formula)
+    if formula and structure:
+        of_lattice = make_lattice_phases(formula, structure.lower())
+        table = {name: x for name, x in of_lattice.items() if with_melt or not x.melt} | table
+    return table, files
+
+
+def _run_tables(
+    tables: Tables, files: Mapping[str, bytes], folder: Path, ranks: int, tell: Tell
+) -> Diagram:
+    """Write a run file into a folder, and run it."""
+    with writing(folder, CONTINUE):
+        folder.mkdir(parents=True, exist_ok=True)
+    with lock(folder / LOCK):
+        if "search" in tables and "dft" not in tables:
+            tables["phases"] = _search_with_model(tables, folder, tell) | tables.get("phases", {})
+            del tables["search"]
+        paths = [folder / name for name in ("phases.toml", *files)]
+        former = {path: path.read_bytes() for path in paths if path.is_file()}
+        write_run_file(paths[0], tables, files)
+        try:
+            return _run_file(str(paths[0]), ranks, tell)
+        except (UnfinishedError, NeedsPerson):
+            raise
+        except QuorumError as error:  # a refused call leaves the folder with its former input
+            for path, content in former.items():
+                write_atomically(path, content)
+            if SCRIPT in files and isinstance(error.__cause__ or error, OtherSettings):
+                raise QuorumError(
+                    f"calculator: does not reproduce the results in {folder}; give the calculator "
+                    "that made them, or another folder"
+                ) from error
+            raise
+
+
+def _search_with_model(tables: Tables, folder: Path, tell: Tell) -> dict[str, PhaseTable]:
+    """Find the crystals of a formula, with a model in the place of DFT."""
+    if "model" not in tables["potential"]:
+        raise QuorumError("formula: a search needs a model or a calculator; give structure too")
+    model = find_model(tables["potential"]["model"]).resolve()
+    pressures = {k: x for k, x in tables.get("state", {}).items() if k == "pressure_GPa"}
+    search: Tables = {
+        "dft": {"calculator": f"{SCRIPT}:calculator"},
+        "search": tables["search"],
+        "state": pressures,
+        "output": {"folder": f"crystals-{sha256_of(model)[:8]}"},
+    }
+    files = write_calculator(partial(_load_calculator, str(model)))
+    write_run_file(folder / "search.toml", search, files)
+    file = read_diagram(str(folder / "search.toml"))
+    return (read_search(file) or searched(file, make_reference(file), math.inf, tell)).phases
+
+
+def _load_calculator(model: str) -> Any:
+    return load_potential(model).calculator()
+
+
+def _run_file(path: str, ranks: int, tell: Tell) -> Diagram:
+    has_reference = _has_teacher(path)
+    _check_all_keys(path, DiagramInput if has_reference else PhasesInput)
+    diagram = _run_with_reference(path, tell) if has_reference else _run_model(path, ranks, tell)
+    for sentence in diagram.shortfalls:
+        warn(f"{path}: {sentence}")
+    return diagram
+
+
+def _run_with_reference(path: str, tell: Tell) -> Diagram:
+    code, loop = run_loop(path, None, tell)
+    if loop is None:
+        raise UnfinishedError(f"{path}: has stopped in the search for crystals; call again")
+    verified = loop.result()
+    diagram = make_diagram(loop, verified) if verified else None
+    if diagram is None or code == STOPPED:
+        raise UnfinishedError(f"{path}: {loop.sentence().splitlines()[0]}", diagram)
+    return diagram
+
+
+def _run_model(path: str, ranks: int, tell: Tell) -> Diagram:
+    """Run the free energies of a potential in processes of their own, as LAMMPS may crash."""
+    runs = read_landscape(path)  # raises for bad input, and for a folder of other input
+    if runs.potential.has_model:
+        build_plugin(tell)
+    output = runs.system.file.folder.resolve() / OUTPUT
+    with writing(output.parent, CONTINUE):
+        output.parent.mkdir(parents=True, exist_ok=True)
+    tell(f"free energies of {path}")
+    code = run_as_child(Path(path), ranks, tell, output)
+    if code not in (0, STOPPED):
+        raise QuorumError(f"{output.parent}: {first_error(output)}")
+    diagram = analyse(path)
+    if code == STOPPED:
+        raise UnfinishedError(f"{path}: was stopped before its end; call again to resume", diagram)
+    if not diagram.phases:
+        raise UnfinishedError(f"{path}: {diagram.shortfalls[0]}")
+    return diagram

@@ -1,0 +1,1 @@
+"""Symbols of units, electric quantities, and ladders of temperatures."""

@@ -1,0 +1,1 @@
+"""MPI ranks, child programs and compiled libraries."""

@@ -1,0 +1,154 @@
+"""Start and end of a job on several MPI ranks, with its GPUs and files."""
+
+from __future__ import annotations
+
+import os
+import socket
+import sys
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from ..errors import QuorumError, as_sentence, warn
+from .programs import how_to_install_lammps
+
+# environment variables in which launchers give the number of processes, and the number of a process
+# on its machine
+_LAUNCHED = ("OMPI_COMM_WORLD_SIZE", "PMI_SIZE", "MV2_COMM_WORLD_SIZE")
+_LOCAL_RANK = (
+    *("MPI_LOCALRANKID", "OMPI_COMM_WORLD_LOCAL_RANK", "MV2_COMM_WORLD_LOCAL_RANK"),
+    *("PMI_LOCAL_RANK", "SLURM_LOCALID"),
+)
+
+
+def run_on_all(command: str, debug: bool, work: Callable[[Any], int]) -> int:
+    """Call `work(world)` on all ranks, with the MPI communicator of the job.
+
+    A rank that fails prints its error and ends the others, which may be waiting for it.
+
+    Args:
+        command: name of the command, for errors.
+        debug: print tracebacks.
+
+    Returns:
+        The exit code of `work`.
+
+    Raises:
+        QuorumError: mpi4py or LAMMPS is missing, or the launcher belongs to another MPI.
+    """
+    if int(os.environ.get("MPI_LOCALNRANKS", "1")) > (os.cpu_count() or 1):
+        # MPICH's collectives in shared memory occupy a core while they wait, which other ranks need
+        os.environ.setdefault("MPIR_CVAR_DEVICE_COLLECTIVES", "none")
+    local_ranks = [int(os.environ[name]) for name in _LOCAL_RANK if name in os.environ]
+    if local_ranks:  # before MPI starts: if it supports GPUs, it looks for them then
+        choose_gpu(local_ranks[0])
+    try:
+        import h5py  # noqa: F401 - before LAMMPS, whose HDF5 it would take for its own
+        from mpi4py import MPI  # before LAMMPS, so that it uses the same library
+
+        import lammps  # noqa: F401
+    except (ImportError, RuntimeError) as error:  # the second if mpi4py finds no MPI library
+        fact = str(error).partition("\n")[0]
+        raise QuorumError(f"{command}: {fact}; {how_to_install_lammps()}") from error
+    world = MPI.COMM_WORLD
+    if world.size == 1 and (n_started := _n_started()) > 1:
+        raise QuorumError(
+            f"{command}: {n_started} processes were started, but each sees itself alone: use the "
+            "mpiexec of mpi4py, or `srun --mpi=pmi2` with MPICH"
+        )
+    try:
+        machine = world.Split_type(MPI.COMM_TYPE_SHARED)  # ranks of this machine
+        if not local_ranks:
+            choose_gpu(machine.rank)
+        if machine.size > 1:
+            cores = machine.allgather(_own_cores())
+            if machine.rank == 0:
+                _warn_of_shared_cores(cores)
+        return work(world)
+    except (Exception, KeyboardInterrupt) as error:
+        if world.size == 1:
+            raise
+        # mostly all ranks fail for the same reason: let the first one report it and end the others
+        time.sleep(min(0.5 * world.rank, 1.0))
+        sentence = as_sentence(error)
+        if debug or sentence is None:
+            sys.excepthook(type(error), error, error.__traceback__)
+        else:
+            sys.stderr.write(f"error: {sentence}\n")
+        sys.stdout.flush()
+        sys.stderr.flush()
+        time.sleep(0.3)  # launchers lose output that is printed just before the end
+        world.Abort(2)
+        return 2
+
+
+def _n_started() -> int:
+    """Number of processes that the launcher of this process has started; 1 without a launcher."""
+    # a shell from `srun --pty bash` is the first of several tasks, but runs a command once
+    names = _LAUNCHED if "SLURM_PTY_PORT" in os.environ else (*_LAUNCHED, "SLURM_STEP_NUM_TASKS")
+    counts = [os.environ.get(name, "") for name in names]
+    return max((int(count) for count in counts if count.isdecimal()), default=1)
+
+
+def _own_cores() -> frozenset[int]:
+    """Cores that this process may use; all of the machine where the system binds no processes."""
+    if hasattr(os, "sched_getaffinity"):
+        return frozenset(os.sched_getaffinity(0))
+    return frozenset(range(os.cpu_count() or 1))
+
+
+def _warn_of_shared_cores(cores_of_ranks: Sequence[frozenset[int]]) -> None:
+    """Warn if ranks of one machine, or their OMP_NUM_THREADS, outnumber the cores they may use."""
+    given = os.environ.get("OMP_NUM_THREADS", "")
+    n_threads = max(int(given), 1) if given.isdecimal() else 1
+    all_cores = frozenset().union(*cores_of_ranks)
+    for cores in (all_cores, *dict.fromkeys(cores_of_ranks)):
+        n_ranks = sum(own <= cores for own in cores_of_ranks)
+        if n_ranks > 1 and n_ranks * n_threads > len(cores):
+            ranks = (
+                f"{n_ranks} ranks of {n_threads} threads" if n_threads > 1 else f"{n_ranks} ranks"
+            )
+            shared = "1 core" if len(cores) == 1 else f"{len(cores)} cores"
+            advice = "start fewer ranks or threads, or give them more cores"
+            if "SLURM_JOB_ID" in os.environ and len(cores) < (os.cpu_count() or 1):
+                advice = "start them with `srun --mpi=pmi2`, which gives each rank its own"
+            warn(f"{ranks} share {shared}, which makes all of them slower; {advice}")
+            return
+
+
+def choose_gpu(rank: int) -> None:
+    """Let this process see one GPU only: its `rank` on the machine modulo the number of GPUs.
+
+    Nothing changes if the launcher has given every rank its own GPU.
+    """
+    for name in ("CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES"):
+        if name in os.environ:
+            devices = [device for device in os.environ[name].split(",") if device.strip()]
+            if len(devices) > 1:
+                os.environ[name] = devices[rank % len(devices)]
+            return
+    count = len(list(Path("/dev").glob("nvidia[0-9]*")))
+    if count > 1:
+        os.environ["CUDA_VISIBLE_DEVICES"] = str(rank % count)
+
+
+def same_files(world: Any, files: Mapping[str, str]) -> None:
+    """Raise `QuorumError` on all ranks unless they read identical files.
+
+    Machines with their own disks may have different copies of a model.
+
+    Args:
+        files: SHA-256 of the files of this rank, by name.
+    """
+    if world.size == 1:
+        return
+    hosts = world.allgather((socket.gethostname(), dict(files)))
+    first_host, first_files = hosts[0]
+    for rank, (host, host_files) in enumerate(hosts):
+        for name, digest in first_files.items():
+            if host_files.get(name) != digest:
+                raise QuorumError(
+                    f"{name}: rank {rank} on {host} reads another file than rank 0 on "
+                    f"{first_host}; copy one to all machines, or give a path that they share"
+                )

@@ -1,0 +1,166 @@
+"""The relaxation of candidate crystals by DFT, all in the same batches."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+from ase import Atoms
+from ase.build import make_supercell
+from ase.calculators.singlepoint import SinglePointCalculator
+from ase.filters import FrechetCellFilter
+from ase.optimize import BFGS
+
+from ..._dft.inputs import MOMENTS, RELAX_AT, bare
+from ..._dft.labeller import Labeller, NeedsPerson
+from ..._dft.reference import Reference, prepare_static
+from ..._material.symmetry import primitive_of
+from ...arrays import Array
+from ...units import EV_A3_GPA
+
+_MOST_STEPS = 40
+_FORCE_EV_A = 0.01
+_N_ATTEMPTS = 5  # a search has hundreds of calculations, and needs all of them
+# After so many steps a candidate is given up if it lies further above the hull than this plus so
+# many times its last gain.
+_EARLY_STEPS = 6
+_HOPELESS_EV = 0.2
+_GAINS_TO_COME = 10
+
+
+class Candidate(NamedTuple):
+    """A crystal before it is relaxed."""
+
+    name: str
+    prototype: str  # "" for a file of the user
+    atoms: Atoms
+
+
+class Relaxation:
+    """The primitive cell of a candidate on its way to least enthalpy at one pressure.
+
+    Attributes:
+        fraction: its place on the axis of compositions.
+        enthalpy_eV: per atom, in the last step that has a result; infinite before the first.
+        above_hull_eV: the distance of that enthalpy from the hull at this pressure.
+        failure: the reason why DFT has given no result for its last step, or "".
+    """
+
+    def __init__(self, candidate: Candidate, fraction: float, pressure_GPa: float) -> None:
+        self.candidate = candidate
+        self.fraction = fraction
+        self.pressure_GPa = pressure_GPa
+        self.enthalpy_eV = math.inf
+        self.above_hull_eV = math.inf
+        self.failure = ""
+        self.is_running = True
+        given = candidate.atoms
+        # a smaller cell may not have room for the magnetic order
+        self._atoms = given.copy() if given.has(MOMENTS) else primitive_of(given)
+        self._first = self._atoms.copy()
+        self._repeats = np.rint(given.cell.array @ np.linalg.inv(self._atoms.cell.array))
+        self._gain_eV = math.inf
+        self._filter = FrechetCellFilter(self._atoms, scalar_pressure=pressure_GPa / EV_A3_GPA)
+        self._optimizer = BFGS(
+            self._filter, logfile=None, maxstep=0.05 * len(self._atoms), alpha=20
+        )
+
+    def is_hopeless(self, margin_eV: float = 0.0) -> bool:
+        """Return whether further steps cannot bring it within `margin_eV` of the hull."""
+        return self.above_hull_eV > max(margin_eV, _HOPELESS_EV) + _GAINS_TO_COME * self._gain_eV
+
+    def prepare_step(self, reference: Reference) -> Atoms:
+        """Return the next structure for DFT."""
+        return prepare_static(reference, self._atoms, self._first, self.candidate.name)
+
+    def move_to(self, result: Atoms) -> None:
+        """Continue from the structure at which a job has ended its own relaxation."""
+        self._atoms.set_cell(result.cell)
+        self._atoms.positions = result.positions
+        self.take(result, is_last=False)
+
+    def take(self, result: Atoms | str, is_last: bool) -> None:
+        """Take the result of a step or the reason for its failure, and move on unless at rest."""
+        if isinstance(result, str):
+            self.failure = result
+            self.is_running = False
+            return
+        if "stress" not in result.calc.results:
+            raise NeedsPerson(
+                "DFT gives no stress, which [search] needs; name the crystals instead"
+            )
+        atoms = self._atoms
+        atoms.calc = SinglePointCalculator(atoms, **result.calc.results)
+        work_eV = self.pressure_GPa / EV_A3_GPA * atoms.get_volume()
+        enthalpy_eV = (result.get_potential_energy() + work_eV) / len(atoms)
+        self._gain_eV = abs(self.enthalpy_eV - enthalpy_eV)
+        self.enthalpy_eV = enthalpy_eV
+        self.is_running = np.abs(self._filter.get_forces()).max() > _FORCE_EV_A and not is_last
+        if self.is_running:
+            self._optimizer.step()
+
+    def build_cell(self) -> Atoms:
+        """Return the relaxed crystal in the cell in which it was given."""
+        return make_supercell(bare(self._atoms), self._repeats)
+
+
+def relax_all(relaxations: Sequence[Relaxation], labeller: Labeller) -> None:
+    """Relax candidates, with one batch of calculations for each step."""
+    reference = labeller.reference
+    if reference.is_queued and reference.reads(RELAX_AT):
+        _relax_within_jobs(relaxations, labeller)
+    for step in range(1, _MOST_STEPS + 1):
+        running = [x for x in relaxations if x.is_running]
+        structures = [x.prepare_step(reference) for x in running]
+        for relaxation, result in zip(running, _calculate(structures, labeller), strict=True):
+            relaxation.take(result, step == _MOST_STEPS)
+        for pressure_GPa in {x.pressure_GPa for x in relaxations}:
+            rivals = [x for x in relaxations if x.pressure_GPa == pressure_GPa]
+            above_eV = measure_above_hull_eV(
+                [x.fraction for x in rivals], [x.enthalpy_eV for x in rivals]
+            )
+            for relaxation, distance_eV in zip(rivals, above_eV, strict=True):
+                relaxation.above_hull_eV = float(distance_eV)
+                if step >= _EARLY_STEPS and relaxation.is_hopeless():
+                    relaxation.is_running = False
+        if not any(x.is_running for x in relaxations):
+            return
+
+
+def _calculate(structures: Sequence[Atoms], labeller: Labeller) -> list[Atoms | str]:
+    """Calculate one step. If all of many structures fail twice, further attempts will fail too."""
+    results = labeller.calculate_aside(structures, 2)
+    n_failed = sum(isinstance(result, str) for result in results)
+    if n_failed == 0 or n_failed == len(results) > 2:
+        return results
+    return labeller.calculate_aside(structures, _N_ATTEMPTS)
+
+
+def _relax_within_jobs(relaxations: Sequence[Relaxation], labeller: Labeller) -> None:
+    """Let each job relax its crystal. Where that fails, single steps start from the beginning."""
+    structures = [x.prepare_step(labeller.reference) for x in relaxations]
+    for relaxation, atoms in zip(relaxations, structures, strict=True):
+        atoms.info[RELAX_AT] = relaxation.pressure_GPa
+    results = labeller.calculate_aside(structures, 2)
+    for relaxation, result in zip(relaxations, results, strict=True):
+        if not isinstance(result, str):
+            relaxation.move_to(result)
+
+
+def measure_above_hull_eV(fractions: Sequence[float], enthalpies_eV: Sequence[float]) -> Array:
+    """Return the enthalpy of each crystal above the lowest mixture of two others.
+
+    An enthalpy that is not finite is unknown, and gives an infinite distance.
+    """
+    is_known = np.isfinite(enthalpies_eV)
+    places = np.array(fractions)[is_known]
+    known_eV = np.array(enthalpies_eV)[is_known]
+    hull_eV = np.array([known_eV[places == place].min() for place in places])
+    for pair in np.argwhere(places[:, None] < places):
+        chord_eV = np.interp(places, places[pair], known_eV[pair], np.inf, np.inf)
+        hull_eV = np.minimum(hull_eV, chord_eV)
+    above_eV = np.full(len(fractions), np.inf)
+    above_eV[is_known] = known_eV - hull_eV
+    return above_eV
