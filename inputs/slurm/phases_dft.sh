@@ -22,12 +22,19 @@ export OMP_NUM_THREADS=1             # threads of each rank
 # the DFT jobs have the resources that dft.sh asks for, not those of this job
 unset SLURM_CPUS_PER_TASK SLURM_MEM_PER_CPU SLURM_MEM_PER_NODE SLURM_NTASKS_PER_NODE
 
-quorum phases phases.toml --submit --plot phases.png --json phases.json
-code=$?
+while true; do
+    quorum phases phases.toml --submit --plot phases.png --json phases.json
+    code=$?
+    [ $code = 3 ] && [ -e "$folder/queued.txt" ] || break
 
-if [ $code = 3 ] && [ -s "$folder/queued.txt" ]; then
-    exec sbatch --dependency="afterany:$(paste -s -d : "$folder/queued.txt")" phases_dft.sh
-fi
+    # a dependency needs jobs on this cluster; otherwise the next job looks again later
+    when="--begin=now+15minutes"
+    if squeue -h -u "$(id -u)" -t all -o %A | grep -qxFf "$folder/queued.txt"; then
+        when="--dependency=afterany:$(paste -s -d : "$folder/queued.txt")"
+    fi
+    sbatch "$when" phases_dft.sh && exit
+    sleep 300                        # the queue has no place for the next job, so this one goes on
+done
 
 # 0: all is done; 3: stopped, submit again; else see the last lines
 echo "quorum phases ended with code $code"

@@ -19,7 +19,7 @@ from ase.io import read, write
 from made_up_phases import Alone, K
 from test_phases_dft import NOISE_KT, ZEROS_EV, drawn_sample, ignore_deficits
 
-from quorum_md._dft import jobs, labeller
+from quorum_md._dft import batch, jobs, labeller
 from quorum_md._from_dft import start
 from quorum_md._from_dft.committee import fitter
 from quorum_md._from_dft.result import free_energies
@@ -144,7 +144,7 @@ def install(monkeypatch, models, dft):
 
     made_up_phases.use(monkeypatch, models)
     monkeypatch.setattr(jobs.Job, "_run_command", lambda job, _: dft.run_job(job))
-    monkeypatch.setattr(labeller, "side_by_side", run_batch)
+    monkeypatch.setattr(batch, "side_by_side", run_batch)
     monkeypatch.setattr(labeller, "check_label_units", lambda *_: None)  # the forces are random
     monkeypatch.setattr(start, "check_programs", lambda _: None)
     monkeypatch.setattr(loop.DiagramLoop, "_prepare", lambda *_, **__: None)

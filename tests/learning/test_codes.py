@@ -89,6 +89,7 @@ def test_vasp(tmp_path, monkeypatch):
     incar = dict(re.findall(r"(\w+) = (.*)", Path("INCAR").read_text()))
     assert (incar["ISPIN"], float(incar["NELECT"]), incar["LWAVE"]) == ("2", 63.0, ".FALSE.")
     assert "-2.5" in incar["MAGMOM"]
+    assert int(incar["NBANDS"]) >= 32 + len(mesh)
     assert (incar["ISMEAR"], float(incar["SIGMA"])) == ("-1", pytest.approx(0.12926))
     write_inputs(listed)
     lines = Path("KPOINTS").read_text().splitlines()

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -84,8 +85,18 @@ class BaseLabels(ABC):
         return self._label(structures, extra, 0)
 
     def _label(self, structures: Sequence[Atoms], extra: int, n_spare: int) -> list[Atoms]:
-        try:
+        with self._naming_run_file():
             return self._labeller.label(structures, extra, n_spare)
+
+    def _confirm(self) -> None:
+        """Raise `QuorumError` unless the method is that of the stored results."""
+        with self._naming_run_file():
+            self._labeller.confirm()
+
+    @contextmanager
+    def _naming_run_file(self) -> Iterator[None]:
+        try:
+            yield
         except OtherSettings as error:
             raise self.file.error("dft", f"{error} in [output]") from error
 

@@ -44,6 +44,7 @@ _ENTROPY_PATTERNS = {
     "vasp-out": (r"EENTRO = +(-?\d+\.\d+)", 1.0),
     "cp2k": (r"Electronic entropic energy: +(-?\d+\.\d+)", HARTREE_EV),
 }
+_ENERGIES_OF_AIMS = r"Total energy uncorrected *: *(\S+) eV[\s\S]*?free energy *: *(\S+) eV"
 # TS over g σ², for a density of states g that is constant across the width σ
 _ENTROPY_FACTORS = {FERMI_DIRAC: math.pi**2 / 3, GAUSSIAN: 0.5}
 _INSULATOR_EV = 1e-6  # largest TS per atom if no state is near the Fermi level
@@ -85,8 +86,23 @@ def record_output(result: Atoms, output: Path | None) -> None:
             pattern, unit_eV = _ENTROPY_PATTERNS[kind]
             values = re.findall(pattern, text)
             entropy_eV = -float(values[-1]) * unit_eV if values else math.nan
+        elif kind == "aims-output":  # ASE gives its free energy as `energy` too
+            pairs = re.findall(_ENERGIES_OF_AIMS, text)
+            entropy_eV = float(pairs[-1][0]) - float(pairs[-1][1]) if pairs else math.nan
     if read_smearing(result) and math.isfinite(entropy_eV):
         result.info.setdefault(ENTROPY, float(entropy_eV))
+
+
+def remove_misread(result: Atoms) -> bool:
+    """Remove from a stored result what 0.4.0 may have misread; return whether there was any."""
+    settings = parse_settings(result)
+    if settings.get("the code") == "FHI-aims" and not result.info.get(ENTROPY):
+        result.info.pop(ENTROPY, None)
+        return True
+    if settings.get("the code") == "GPAW" and "the functional" not in settings:
+        result.info[SETTINGS_KEY] = re.sub(r"; the cutoff[^;]*", "", result.info[SETTINGS_KEY])
+        return True
+    return False
 
 
 def read_smearing(result: Atoms) -> Smearing | None:

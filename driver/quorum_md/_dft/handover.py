@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import hashlib
 import inspect
 import os
 import sys
+from functools import partial
 from typing import Any
 
 from ..errors import QuorumError
@@ -21,7 +21,6 @@ import sys
 from pathlib import Path
 
 METHOD_NAME = {name!r}
-DIGEST = {digest!r}
 INFO_KEYS = {keys!r}  # of atoms.info, that the calculator reads
 
 with open(Path(__file__).with_name({pickle!r}), "rb") as stream:
@@ -49,7 +48,8 @@ def write_calculator(calculator: Any) -> dict[str, bytes]:
     import cloudpickle  # unlike pickle, it takes classes and functions of a notebook
 
     is_ready = hasattr(calculator, "get_potential_energy") and not isinstance(calculator, type)
-    name = getattr(calculator, "__name__", type(calculator).__name__)
+    maker = calculator.func if isinstance(calculator, partial) else calculator
+    name = getattr(maker, "__name__", type(maker).__name__)
     if not (is_ready or callable(calculator)) or hasattr(calculator, "positions"):
         raise QuorumError(
             f"calculator: got {name}, expected an ASE calculator or a function that returns one; "
@@ -62,23 +62,26 @@ def write_calculator(calculator: Any) -> dict[str, bytes]:
             f"calculator: {name} cannot be passed to another process ({str(error):.100}); give a "
             "function that makes it, as in calculator=lambda: EMT()"
         ) from error
-    needs_atoms = not is_ready and _needs_argument(calculator)
+    call = "" if is_ready else _choose_call(calculator, isinstance(maker, type))
     script = _TEXT.format(
         name=name if name.isidentifier() else "the calculator",
-        digest=hashlib.sha256(pickled).hexdigest(),
         keys=[key for key in (ELECTRONIC_TEMPERATURE,) if key.encode() in pickled],
         pickle=_PICKLE,
-        call_once="" if is_ready or needs_atoms else "()",
-        call_each="(atoms)" if needs_atoms else "",
+        call_once="" if is_ready or call else "()",
+        call_each=call,
     )
     places = cloudpickle.dumps((os.getcwd(), [*map(os.path.abspath, sys.path)]))
     return {_PICKLE: places + pickled, SCRIPT: script.encode()}
 
 
-def _needs_argument(function: Any) -> bool:
+def _choose_call(function: Any, is_class: bool) -> str:
+    """Return the arguments with which a function gets each structure; "" if it takes none."""
     signature = inspect.signature(function)
+    named = signature.parameters.get("atoms")
+    if named and named.kind is not named.POSITIONAL_ONLY and not is_class:
+        return "(atoms=atoms)"
     try:
         signature.bind()
     except TypeError:
-        return True
-    return "atoms" in signature.parameters and not isinstance(function, type)
+        return "(atoms)"
+    return ""

@@ -13,6 +13,7 @@ A `Job` may run in any thread, process or machine, so all that others know of it
     unfinished.extxyz   what the command writes; it becomes output.extxyz once that has ended well
 
 The command of a job that was killed goes on. The next job in this folder adopts it.
+An attempt at a batch job counts only if Slurm has accepted that job, and has ended it.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ from . import outputs, slurm
 from .workers import Workers
 
 INPUT, UNFINISHED, OUTPUT, STAMP = "input.extxyz", "unfinished.extxyz", "output.extxyz", ".settings"
-_LOCK, _STOP, _EXIT, _PRINTED = ".lock", ".stop", ".exit", "output.txt"
+_LOCK, _STOP, _EXIT, PRINTED = ".lock", ".stop", ".exit", "output.txt"
 ATTEMPTS = "attempts.txt"
 _DETACH = ".detach"
 _BEGUN = ".begun"
@@ -53,6 +54,14 @@ class Suspended(KeyboardInterrupt):
 
 class InQueue(str):
     """The outcome of a job that does not wait: the numbers of its active batch jobs."""
+
+
+class Refused(str):
+    """The outcome of a job that Slurm will never accept: the words of sbatch."""
+
+
+class Deferred(str):
+    """The outcome of a job that Slurm may accept later: the words of sbatch."""
 
 
 class _Stopped(Exception):
@@ -105,13 +114,26 @@ class Job:
             except (_Stopped, KeyboardInterrupt):
                 if (self.folder / _DETACH).exists() and self._batch_jobs():
                     return "stopped"
-                slurm.cancel(self._batch_jobs())
+                slurm.cancel(self._batch_jobs(), self._text(PRINTED))
                 (self.folder / _BEGUN).unlink(missing_ok=True)
                 return "stopped"
             (self.folder / _BEGUN).unlink(missing_ok=True)
             if not self.keep_wave_functions:
                 outputs.remove_wave_functions(self.folder)
             return problem
+
+    def read_submitted(self) -> list[str]:
+        """Return the numbers of the batch jobs of the last attempt."""
+        return slurm.find_submitted(self._text(PRINTED))
+
+    def withdraw(self) -> bool:
+        """Cancel the batch job without counting an attempt; return whether Slurm has done so."""
+        slurm.cancel(self._batch_jobs(), self._text(PRINTED))
+        jobs = self._batch_jobs()
+        if any(jobs[number] != "COMPLETING" for number in slurm.active(jobs)):
+            return False
+        (self.folder / _BEGUN).unlink(missing_ok=True)
+        return True
 
     def _attempt(self, lock: IO[str]) -> str:
         """Calculate until there is a result or no attempt is left; returns the last problem."""
@@ -121,8 +143,8 @@ class Job:
             (self.folder / ATTEMPTS).unlink(missing_ok=True)
         while len(read_failed_attempts(self.folder)) < self.n_attempts:
             problem = self._calculate(lock)
-            if not problem:
-                return ""
+            if not problem or isinstance(problem, Refused | Deferred):
+                return problem
             self._pause(0)  # the signal that ended the command may be stopping the whole run
             self._record_failure(problem)
         return read_failed_attempts(self.folder)[-1]
@@ -166,10 +188,10 @@ class Job:
 
     def _adopt(self) -> bool:
         """Wait for the batch jobs of an earlier job; True if it has left a result."""
-        if not (self.folder / OUTPUT).exists() and (self.folder / _PRINTED).exists():
+        if not (self.folder / OUTPUT).exists() and (self.folder / PRINTED).exists():
             code = self._text(_EXIT).strip()
             jobs, has_waited = self._await_batch_jobs()
-            is_submitted = bool(jobs or slurm.find_submitted(self._text(_PRINTED)))
+            is_submitted = bool(jobs or self.read_submitted())
             is_pending = is_submitted and (self.folder / _BEGUN).exists()
             if jobs:
                 has_succeeded = [*jobs.values()][-1] == slurm.COMPLETED
@@ -195,29 +217,31 @@ class Job:
         state = [*jobs.values()][-1] if jobs else ""
         if state == slurm.COMPLETED and (code == "0" or has_waited) and self._keep(_GRACE_S):
             return ""
+        if not has_waited and (refusal := slurm.find_refusal(self._text(PRINTED))):
+            return Deferred(refusal) if slurm.PASSING.search(refusal) else Refused(refusal)
         return self._explain(code, jobs)
 
     def _explain(self, code: str, jobs: dict[str, str]) -> str:
         """Return why a command with this exit code and these batch jobs has given no result."""
         number, state = [*jobs.items()][-1] if jobs else ("", "")
-        said = outputs.end_of(self.folder / _PRINTED)
+        said = outputs.end_of(self.folder / PRINTED)
         if code == "0" and state in ("", slurm.COMPLETED):
             said = "; ".join(filter(None, ["the command has not written {output}", said]))
         reason = f"{said or 'no message'} (exit code {code})"
         if jobs:
             reason = "; ".join(filter(None, [f"job {number} ended as {state}", said]))
-        of_job = slurm.output_files(number) if jobs else []
-        return "; ".join([reason, *outputs.last_words(self.folder, of_job, [_PRINTED, ATTEMPTS])])
+        of_job = slurm.output_files(number, self._text(PRINTED)) if jobs else []
+        return "; ".join([reason, *outputs.last_words(self.folder, of_job, [PRINTED, ATTEMPTS])])
 
     def _run_command(self, lock: IO[str]) -> None:
         """Run the command in a process group of its own, which is ended if the job is stopped."""
         lock.truncate(0)
         if self.workers:
-            (self.folder / _PRINTED).write_text("")
+            (self.folder / PRINTED).write_text("")
             code = self.workers.calculate(self.folder, self.stamp, lambda: self._pause(0))
             (self.folder / _EXIT).write_text(f"{code}\n")
             return
-        with open(self.folder / _PRINTED, "wb") as log:
+        with open(self.folder / PRINTED, "wb") as log:
             process = subprocess.Popen(
                 [*_SHELL, *self.words], cwd=self.folder, stdin=lock, stdout=log, stderr=log,
                 start_new_session=True,
@@ -237,13 +261,13 @@ class Job:
 
     def _detach_if_queued(self) -> None:
         """Raise `_Detached` if the job only submits, and its command has named a batch job."""
-        if self.submits_only and (numbers := slurm.find_submitted(self._text(_PRINTED))):
+        if self.submits_only and (numbers := self.read_submitted()):
             raise _Detached(*numbers)
 
     def _batch_jobs(self) -> dict[str, str]:
-        if not (self.folder / _PRINTED).exists():
+        if not (self.folder / PRINTED).exists():
             return {}
-        return slurm.jobs_of(self.folder, self._text(_PRINTED))
+        return slurm.jobs_of(self.folder, self._text(PRINTED))
 
     def _await_batch_jobs(self) -> tuple[dict[str, str], bool]:
         """The batch jobs of the folder once all have ended, and whether some had not yet."""

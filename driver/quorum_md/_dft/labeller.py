@@ -1,7 +1,8 @@
 """Results for structures: from the store if it has them, else from the DFT code.
 
-Results belong to the settings of DFT. If a file of these has changed, a kept structure is computed
-again, and the comparison decides whether the old and the new results may stand together.
+A calculator is known by its results: every start computes one stored structure again. A command
+may wait in a queue, so it does that only if one of its files has changed. During a run, these files
+are watched for both.
 """
 
 from __future__ import annotations
@@ -18,35 +19,25 @@ import numpy as np
 from ase import Atoms
 from ase.calculators.singlepoint import SinglePointCalculator
 
-from ..errors import QuorumError, few, progress, warn
+from ..errors import QuorumError, few, warn
 from ..structures.consistency import check_label_units
-from ..units import EV_A3_GPA
 from . import moments
+from .batch import NeedsPerson as NeedsPerson
+from .batch import OutOfTime as OutOfTime
+from .batch import Submitted as Submitted
+from .batch import run_batch
+from .comparison import describe_differences, rank_for_comparison
 from .electrons import read_smearing
 from .inputs import ELECTRONIC_TEMPERATURE, FINER_MESH, MOMENTS, PURPOSE, bare, name_of, stated
-from .jobs import INPUT, UNFINISHED, InQueue, Job, read_failed_attempts, side_by_side
+from .jobs import INPUT, UNFINISHED, Job, read_failed_attempts
 from .reference import Reference
 from .settings import Settings, has_grown, read_settings
 from .store import FAILED, NAME, Store
 from .workers import Workers
 
 _MOST_FAILURES, _FEW_FAILURES = 0.2, 4  # part of all calculations that may fail, or these
-# largest differences of two results with the same settings: well below the errors of any fit
-_SAME_MEV, _SAME_EV_A, _SAME_GPA = 0.2, 0.005, 0.05
 N_ATTEMPTS = 3  # at a calculation that ends without an output
-_MOVED_EV_A = 0.05  # smaller forces are those of a perfect crystal
-
-
-class NeedsPerson(QuorumError):
-    """The loop cannot go on by itself."""
-
-
-class OutOfTime(Exception):
-    """The time limit or the number of calculations is reached."""
-
-
-class Submitted(OutOfTime):
-    """Batch jobs, whose numbers are the arguments, are in the queue, and nobody waits for them."""
+_N_REPEATS = 3  # of a structure whose new result differs, to measure the noise of a calculator
 
 
 class OtherSettings(QuorumError):
@@ -181,7 +172,9 @@ class Labeller:
         """The result of a structure, which is not kept; raises `NeedsPerson` if there is none."""
         if not self.reference.submits_only:  # else an earlier start may have submitted it
             self.store.forget(name)
-        ((_, problem),) = self._run({name: atoms}, n_attempts)
+        # the time limit must not let the results of an unchecked calculator pass
+        budget = Budget() if self.code.calculator else None
+        ((_, problem),) = self._run({name: atoms}, n_attempts, budget)
         try:
             if problem:
                 raise QuorumError(problem)
@@ -206,7 +199,7 @@ class Labeller:
         return [results[name_of(atoms)] for atoms in structures]
 
     def _run(
-        self, structures: dict[str, Atoms], n_attempts: int
+        self, structures: dict[str, Atoms], n_attempts: int, budget: Budget | None = None
     ) -> Generator[tuple[str, str], None, None]:
         """Calculate structures in one batch, and yield the name and the problem of each."""
         reference = self.reference
@@ -225,20 +218,7 @@ class Labeller:
                 reference.submits_only,
             )
             jobs.append(job)
-        ended = side_by_side(jobs, reference.executor, reference.at_once, self.budget.left_s)
-        queued: list[str] = []
-        try:
-            with closing(ended), progress(len(jobs), "DFT", "structures") as bar:
-                for job, problem in ended:
-                    if isinstance(problem, InQueue):
-                        queued += problem.split()
-                    else:
-                        yield job.folder.name, problem
-                        bar.update()
-        except TimeoutError:
-            raise OutOfTime from None
-        if queued:
-            raise Submitted(*sorted(queued, key=int))
+        return run_batch(jobs, reference, (budget or self.budget).left_s, self.tell)
 
     def _take(self, name: str, problem: str, batch: Sequence[str]) -> None:
         """Keep the result of a calculation, or the reason why there is none."""
@@ -301,6 +281,12 @@ class Labeller:
         kept = self.store.record.settings
         return self._settings().changes(kept) if kept else []
 
+    def replaces_rejected(self) -> bool:
+        """Return whether the results are rejected, and of other settings; it may calculate."""
+        if not self.store.record.is_rejected:
+            return False
+        return bool(self.changes() or (self.code.calculator and self.compare(self.store.own)))
+
     def confirm(self) -> None:
         """Make sure that the settings of DFT are those of the results; raises `OtherSettings`."""
         store, record = self.store, self.store.record
@@ -308,7 +294,8 @@ class Labeller:
         if not has_begun and (self._fails_too_often() or not store.frames) and store.failures:
             store.forget_failures()
         now, kept = self._settings(), record.settings
-        if kept and now.digest == kept.digest:
+        is_due = bool(self.code.calculator and not has_begun and (kept or store.own))
+        if kept and now.digest == kept.digest and not is_due:
             return
         changes = now.changes(kept) if kept else []
         logs = []
@@ -316,26 +303,31 @@ class Labeller:
             data = [name for name in changes if name in kept.data and name in now.data]
             logs = [name for name in data if has_grown(self.code.root / name, kept.data[name])]
             logs = logs if store.frames else data
-        if not store.frames and (not logs or logs != changes):
-            record.digests.clear()
-        elif logs != changes and now.digest not in record.digests:
-            self._compare_kept(few(name for name in changes if name not in logs))
+        is_new = logs != changes and now.digest not in record.digests
+        if not store.frames:
+            if (not logs or logs != changes) and (changes or not kept):
+                record.digests.clear()
+        elif is_new or is_due:
+            self._compare_kept(few(x for x in changes if x not in logs) if is_new else "")
             logs += self.read_settings().changes(now)  # the calculation has written them
         record.settings = replace(now, data={k: x for k, x in now.data.items() if k not in logs})
         record.digests = [*dict.fromkeys([*record.digests, now.digest, record.settings.digest])]
         store.save_record()
 
     def _compare_kept(self, changed: str) -> None:
-        """Raise `OtherSettings` unless the changed files give a kept result again."""
-        self.tell(f"{changed}: has changed; computing a kept structure again, to compare")
-        differences = self._compare(self.store.own or self.store.frames)
-        if differences != "":
+        """Raise `OtherSettings` unless a kept result comes out again; `changed` may name files."""
+        subject = changed or self.code.calculator
+        cause = "has changed; " if changed else ""
+        self.tell(f"{subject}: {cause}computing a kept structure again, to compare")
+        differences = self.compare(self.store.own or self.store.frames)
+        if differences or (changed and differences is None):
             found = f"and with it {differences}" if differences else "and none can be compared"
             raise OtherSettings(
-                f"{changed}: has changed since the first results, {found}; put it back, or give "
+                f"{subject}: has changed since the first results, {found}; put it back, or give "
                 "another folder"
             )
-        self.tell(f"{changed}: the result is the same")
+        if changed:
+            self.tell(f"{changed}: the result is the same")
 
     def confirm_earlier(self, frames: Sequence[Atoms], where: str) -> None:
         """Make sure, once, that results of another run agree with the settings of DFT."""
@@ -345,7 +337,7 @@ class Labeller:
         if not frames or names & set(record.compared):
             return
         self.tell(f"{where}: computing one of these structures again, to compare")
-        if differences := self._compare(frames):
+        if differences := self.compare(frames):
             raise OtherSettings(
                 f"{where}: the settings of DFT change {differences}; use the settings that made "
                 "these results, or leave them out"
@@ -357,27 +349,36 @@ class Labeller:
         record.compared.append(frames[0].info[NAME])
         self.store.save_record()
 
-    def _compare(self, frames: Sequence[Atoms]) -> str | None:
+    def compare(
+        self, frames: Sequence[Atoms], change: Callable[[Atoms], Atoms] = Atoms.copy
+    ) -> str | None:
         """Calculate one of these results again, and say how it differs; None if none can be.
 
-        It is the newest small one with forces. These show settings that energy and stress do not,
-        and the first structures are too near to the ideal crystal to show all.
+        `change` makes the new input from the former one. Only a command spends the budget on it.
         """
-        own = {atoms.info[NAME] for atoms in self.store.own}
-        newest = [x for x in reversed(frames) if x.info.get(PURPOSE) != FINER_MESH]
-        for kept in sorted(newest, key=lambda x: (abs(x.get_forces()).max() < _MOVED_EV_A, len(x))):
+        for kept in rank_for_comparison(frames):
             name = kept.info[NAME]
-            if (asked := self.store.input_of(name) if name in own else self.as_input(kept)) is None:
-                continue
-            if self.n_left <= self._n_running:
-                raise OutOfTime
-            if ELECTRONIC_TEMPERATURE in kept.info:
-                asked.info[ELECTRONIC_TEMPERATURE] = kept.info[ELECTRONIC_TEMPERATURE]
-            result = self.calculate(asked, f"again-{self._settings().digest[:10]}", N_ATTEMPTS)
+            is_own = (self.store.calculations / name / INPUT).exists()
+            if (asked := self.store.input_of(name) if is_own else self.as_input(kept)) is not None:
+                if ELECTRONIC_TEMPERATURE in kept.info:
+                    asked.info[ELECTRONIC_TEMPERATURE] = kept.info[ELECTRONIC_TEMPERATURE]
+                return self._repeat(change(asked), kept)
+        return None
+
+    def _repeat(self, asked: Atoms, kept: Atoms) -> str:
+        name = f"again-{self._settings().digest[:10]}-{name_of(asked)}"
+        if self.code.command and self.n_left <= self._n_running:
+            raise OutOfTime
+        repeats = [self.calculate(asked, name, N_ATTEMPTS)]
+        if self.code.command:
             self.store.record.n_compared += 1
             self.store.save_record()
-            return _differences(result, kept)
-        return None
+        elif describe_differences(repeats, kept):
+            self.tell("the result differs; repeating it, to measure the noise of the calculator")
+            while len(repeats) < _N_REPEATS and describe_differences(repeats, kept):
+                self.close()  # a calculator that stays loaded would answer from its cache
+                repeats.append(self.calculate(asked, name, N_ATTEMPTS))
+        return describe_differences(repeats, kept)
 
 
 def fails_too_often(n_failed: int, n_done: int, has_results: bool) -> bool:
@@ -399,19 +400,3 @@ def _for_units(frames: Sequence[Atoms]) -> list[Atoms]:
     counts = Counter(keys)
     pairs = zip(frames, keys, strict=True)
     return [_without(atoms, "forces") if counts[key] > 1 else atoms for atoms, key in pairs]
-
-
-def _differences(result: Atoms, kept: Atoms) -> str:
-    """The quantities in which two results of one structure differ, as text."""
-    new, old = result.calc.results, kept.calc.results
-    sizes = {  # factor to the unit, largest difference, unit
-        "energy": (1e3 / len(kept), _SAME_MEV, "meV per atom"),
-        "forces": (1.0, _SAME_EV_A, "eV/Å"),
-        "stress": (EV_A3_GPA, _SAME_GPA, "GPa"),
-    }
-    texts = []
-    for name, (factor, most, unit) in sizes.items():
-        if name in new and name in old:
-            off = factor * np.max(np.abs(new[name] - old[name]))
-            texts += [f"the {name} by {off:.3g} {unit}"] if off > most else []
-    return ", ".join(texts)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Executor
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -30,6 +30,7 @@ from .settings import read_settings
 # Least electronic temperature of training data. Colder electrons need more k-points.
 LEAST_TRAINING_K = 1000.0
 _MANY_AT_ONCE = 8
+FERROMAGNETS = {"Fe": 2.3, "Co": 1.2, "Ni": 0.6}  # with the moments in μB that ASE gives them
 PERFECT = ":perfect"  # ends the `config_type` of a perfect crystal
 
 
@@ -129,3 +130,27 @@ def prepare_static(reference: Reference, atoms: Atoms, cell: Atoms, name: str) -
         ELECTRONIC_TEMPERATURE: LEAST_TRAINING_K,
     }
     return reference.prepare(atoms, info, cell, name)
+
+
+def describe_spin(reference: Reference, elements: Iterable[str], cell: Atoms | None = None) -> str:
+    """Return a sentence on whether the structures get magnetic moments, which turn spin on.
+
+    `cell` is a structure for DFT, if these bring their own moments.
+    """
+    sources = [f"{x} {moment:g} μB" for x, moment in reference.magnetic_moments.items() if moment]
+    sources += [f"{name} as in its file" for name in reference.site_moments]
+    if cell is not None and cell.get_initial_magnetic_moments().any():
+        sources.append("the crystal")
+    if sources:
+        return f"spin: on, with the initial moments of {', '.join(sources)}"
+    fact = "spin: off unless the method itself has it, as no magnetic moments are given"
+    magnets = sorted(({*elements} & {*FERROMAGNETS}) - {*reference.magnetic_moments})
+    if not magnets:
+        return fact
+    example = ", ".join(f"{x} = {FERROMAGNETS[x]}" for x in magnets)
+    advice = f"give magnetic_moments = {{ {example} }} in [dft], or 0 for none"
+    if reference.code.is_of_options:
+        advice = "call atoms.set_initial_magnetic_moments in its script"
+    elif cell is not None:
+        advice = "give initial_magmoms in the crystal's file, or magnetic_moments for an alloy"
+    return f"warning: {fact}; for DFT of magnetic {' and '.join(magnets)}, {advice}"

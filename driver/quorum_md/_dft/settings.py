@@ -14,13 +14,13 @@ import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 
 from .._io.files import sha256_of
 from .code import Code
 
 _SCRIPT_BYTES = 200_000  # larger files are data
-_HASHED_BYTES = 50_000_000  # of larger files only the size counts
 _WORD = re.compile(r"[\w./~+@-]+")
 
 
@@ -60,8 +60,7 @@ def read_settings(code: Code, folder: Path, ignored: Collection[Path] = ()) -> S
         seen.add(path)
         name = str(path.relative_to(code.root) if path.is_relative_to(code.root) else path)
         if (text := _script(path, is_named=name in code.given_words)) is None:
-            size = path.stat().st_size
-            data[name] = f"{size}:{sha256_of(path) if size <= _HASHED_BYTES else ''}"
+            data[name] = _describe_data(path)
             continue
         scripts[name] = _digest(text)
         whole.append(sha256_of(path))
@@ -76,6 +75,19 @@ def has_grown(path: Path, before: str) -> bool:
     with suppress(OSError), open(path, "rb") as file:
         return hashlib.sha256(file.read(int(size))).hexdigest() == digest
     return False
+
+
+def _describe_data(path: Path) -> str:
+    """Return "BYTES:SHA-256". A large file is read again only after it has been written to."""
+    status = path.stat()
+    if status.st_size <= _SCRIPT_BYTES:
+        return f"{status.st_size}:{sha256_of(path)}"
+    return f"{status.st_size}:{_hash_once(path, (status.st_ino, status.st_ctime_ns))}"
+
+
+@cache
+def _hash_once(path: Path, version: tuple[int, int]) -> str:
+    return sha256_of(path)
 
 
 def _digest(text: str) -> str:

@@ -26,7 +26,7 @@ from ..structures._write import format_frames, write_frames
 from ..structures.labels import take_results
 from ..structures.read import read_frames
 from . import moments
-from .electrons import RECORDED_KEYS, record_output
+from .electrons import RECORDED_KEYS, record_output, remove_misread
 from .inputs import (
     ELECTRONIC_TEMPERATURE,
     PURPOSE,
@@ -72,6 +72,8 @@ class Store:
             content = _FORMAT.read(path, "remove it")
             settings = content.pop("settings")
             self.record = Record(settings and Settings(**settings), **content)
+        for atoms in filter(remove_misread, self.frames):
+            self._read_output_again(atoms)
 
     def save_record(self) -> None:
         """Write settings.json."""
@@ -146,9 +148,21 @@ class Store:
             name = atoms.info[NAME]
             if name in asked and ELECTRONIC_TEMPERATURE not in atoms.info:
                 atoms.info |= describe_k_points(asked[name])
-                with suppress(QuorumError, OSError):  # its folder may have been removed
-                    info = self.result_of(name).info
-                    atoms.info |= {key: info[key] for key in RECORDED_KEYS if key in info}
+                self._read_output_again(atoms)
+
+    def _read_output_again(self, atoms: Atoms) -> None:
+        with suppress(QuorumError, OSError):  # its folder may have been removed
+            info = self.result_of(atoms.info[NAME]).info
+            atoms.info |= {key: info[key] for key in RECORDED_KEYS if key in info}
+
+    def replace(self, frames: Sequence[Atoms]) -> None:
+        """Keep these results in place of all present ones."""
+        self.frames = []
+        self._texts = []
+        if frames:
+            self.add(frames)
+        else:
+            self.path.unlink(missing_ok=True)
 
     def add(self, frames: Sequence[Atoms]) -> None:
         """Keep results."""

@@ -15,6 +15,7 @@ from .._messages.checks import _duration_words
 from . import moments, slurm
 from .electrons import read_smearing
 from .inputs import MOMENTS, stated
+from .jobs import PRINTED
 from .labeller import Labeller, NeedsPerson
 
 _NAME = "trial"
@@ -44,7 +45,7 @@ def time_calculation(labeller: Labeller, atoms: Atoms, tell: Callable[[str], Non
     result = labeller.calculate(atoms, _NAME)
     seconds = time.monotonic() - start_s
     cost = Cost(seconds, max(seconds * _count_cores(folder), _read_processor_time_s() - used_s))
-    if usage := slurm.read_usage(folder):
+    if usage := slurm.read_usage(folder, (folder / PRINTED).read_text(errors="replace")):
         cost = Cost(*usage)
     if reason := moments.other_state(result, []):
         raise NeedsPerson(f"{folder}: {reason}")

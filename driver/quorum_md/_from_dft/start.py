@@ -9,9 +9,10 @@ from dataclasses import replace
 from .._active_learning.loop import LOCK, MET, PERSON, end_of
 from .._active_learning.reference import make_reference
 from .._dft.labeller import NeedsPerson, OutOfTime, Submitted
+from .._dft.reference import describe_spin
 from .._io.files import CONTINUE, STOPPED, lock, write_atomically, writing
 from ..errors import QuorumError, few
-from ..phases._inner import searched
+from ..phases._inner import elements_in, searched
 from .crystals.moments import read_file_moments
 from .input import check_named_crystals, make_start_file, read_diagram, read_search
 from .programs import check_programs
@@ -56,7 +57,7 @@ def run_loop(
         )
     check_programs(file)
     check_named_crystals(file)
-    read_search(file)  # raises for a fault in [search]
+    is_searched = read_search(file) is not None  # raises for a fault in [search]
     if not describe_adoption(file):
         check_same_dft(file)
     reference = replace(make_reference(file, executor), submits_only=submits_only)
@@ -71,6 +72,8 @@ def run_loop(
         (file.folder / _QUEUED).unlink(missing_ok=True)
         try:
             adopt_folder(file, tell)
+            if not is_searched:
+                tell(describe_spin(for_search, elements_in(file.settings.search.formula)))
             search = searched(
                 start, for_search, end, tell if start is file else tell_as_start(file, tell)
             )
@@ -80,10 +83,11 @@ def run_loop(
             code = loop.run_steps()
         except Submitted as jobs:
             write_atomically(file.folder / _QUEUED, "".join(f"{x}\n" for x in jobs.args))
-            tell(
-                f"in the queue: {len(jobs.args)} DFT jobs ({few(jobs.args)}); when they have "
-                f"ended, resume with `quorum phases {path} --submit`"
-            )
+            fact = "no DFT job is in the queue; when Slurm takes jobs again"
+            if jobs.args:
+                listed = f"{len(jobs.args)} DFT jobs ({few(jobs.args)})"
+                fact = f"in the queue: {listed}; when they have ended"
+            tell(f"{fact}, resume with `quorum phases {path} --submit`")
             return STOPPED, None
         except OutOfTime:
             tell(f"stopped in the search for crystals; resume with `quorum phases {path}`")

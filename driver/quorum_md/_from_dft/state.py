@@ -2,7 +2,7 @@
 
 | kept            | depends on                            | if that changes                     |
 |-----------------|---------------------------------------|-------------------------------------|
-| results of DFT  | its files                             | one is computed again and compared  |
+| results of DFT  | its calculator, or its files          | one is computed again and compared  |
 |                 | k_length_A, magnetic moments          | refused: another folder             |
 | rounds          | phases, range, sizes, seed, committee | set aside; new ones use all results |
 | verified values | [goal], single_points, check_atoms    | the last round goes on              |
@@ -166,6 +166,16 @@ class DiagramRounds:
         self._changed = []
         self.save()
         return sentence
+
+    def discard(self, outputs: list[Path]) -> Path:
+        """Set aside the rounds and `outputs` for good, with all earlier ones; return their place."""
+        folder = self.file.folder
+        self.rounds = []
+        self.save()
+        former = set_aside(folder, [*folder.glob("round-*"), *outputs], self.path)
+        for path in folder.glob(f"former-*/{FILE}"):
+            path.rename(path.with_suffix(".discarded"))
+        return former
 
     def _former(self) -> Path | None:
         """The newest folder whose rounds were set aside and have the present input."""

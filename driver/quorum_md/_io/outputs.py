@@ -85,9 +85,16 @@ class ReportFile(OutputFile):
     """All numbers of a command in JSON."""
 
     holds = "results of quorum in JSON"
-    # A report has a number of members or a model error, or is the list of `quorum cv`. States of
-    # runs have checksums.
-    pattern = rb'(?s)\s*({(?!.*"has_checksum").*"(n_members|model_error\w*)":|\[\s*{\s*"values":)'
+    # A report has one of these keys, or is the list of `quorum cv`. States of runs have checksums.
+    _KEYS = rb'"(n_members|model_error\w*)":|"written_by": "quorum-md"|"quorum-md diagram"'
+    pattern = rb'(?s)\s*({(?!.*"has_checksum").*(' + _KEYS + rb')|\[\s*{\s*"values":)'
+
+    def write(self, content: str | bytes) -> None:
+        """Write a report. One that has no result yet is signed, so that it is recognised too."""
+        data = content.encode() if isinstance(content, str) else content
+        if not re.match(self.pattern, data):
+            data = re.sub(rb'^{(?=\s*")', b'{\n "written_by": "quorum-md",', data)
+        super().write(data)
 
 
 class TableFile(OutputFile):

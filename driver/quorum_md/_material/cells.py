@@ -75,6 +75,7 @@ def named_cell(
         except Exception as error:  # noqa: BLE001  # ase raises several kinds
             reason = error
         else:
+            unit = sites_of(unit)  # ASE gives Fe, Co and Ni magnetic moments
             return unit if a_A else with_loose_bonds(unit)
     fact = f'"{structure}" of "{formula}" cannot be built ({reason})'
     advice = "correct it, or give a file"

@@ -66,7 +66,7 @@ def phase_diagram(
     """Compute a melting point or a phase diagram, as `quorum phases` does.
 
     All work is kept in a folder. So the same call resumes after an interruption, and returns a
-    finished diagram without new runs.
+    finished diagram without new runs. Each call checks the calculator on one stored structure.
 
     Args:
         run_file: a phases.toml, in place of the arguments from `calculator` to `folder`.

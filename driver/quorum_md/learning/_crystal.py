@@ -67,7 +67,7 @@ def _named_cell(table: StructureTable, alloy: str) -> Atoms:
     """The primitive cell of a lattice, by default with the measured volumes of its elements."""
     cell = cells.named_cell(table.structure, table._of_lattice, table.lattice_A, table.c_A)
     if table.lattice_A:
-        return cells.sites_of(cell)
+        return cell
     volume_A3 = np.nan
     if table.structure not in cells.COMPOUNDS:
         fractions = fractions_of(alloy) if alloy else {table._of_lattice: 1.0}

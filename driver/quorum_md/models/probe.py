@@ -11,6 +11,7 @@ The results are kept in ``$XDG_CACHE_HOME/quorum-md`` (default ~/.cache), by the
 from __future__ import annotations
 
 import math
+import os
 import sys
 import warnings
 from contextlib import suppress
@@ -34,6 +35,10 @@ from .systems import SystemPotential, dense_rows
 BASELINE_OUTPUT = "energy/baseline"  # output with the energy of a baseline
 
 FORMAT = 3  # raise when the meaning of a fact changes
+
+# Without a writable cache, this variable tells the programs of a run which models are known.
+_KNOWN = "QUORUM_KNOWN_MODELS"
+_KNOWN_LETTERS = 10_000
 
 
 @dataclass(frozen=True)
@@ -66,7 +71,8 @@ def probe(model: SystemPotential) -> ModelFacts:
 def is_known(path: Path) -> bool:
     """True if this user has made a model file, or used it before."""
     with suppress(OSError, QuorumError):
-        return _cache_file(sha256_of(path)).exists()
+        digest = sha256_of(path)
+        return digest in os.environ.get(_KNOWN, "") or _cache_file(digest).exists()
     return False
 
 
@@ -78,6 +84,7 @@ def say_first_use(path: Path) -> None:
             f"{path} is a program: it can run any code with your permissions; open files of "
             "people you trust (this is said at the first use of a file)"
         )
+        remember(path)
 
 
 @cache
@@ -88,11 +95,15 @@ def say(text: str) -> None:
 
 
 def remember(path: Path) -> None:
-    """Remember that this user has made a model file, see `is_known`."""
+    """Remember that this user has made a model file or was warned of it, see `is_known`."""
     with suppress(OSError, QuorumError):
-        cached = _cache_file(sha256_of(path))
-        make_folder(cached.parent)
-        cached.touch()
+        digest = sha256_of(path)
+        try:
+            cached = _cache_file(digest)
+            make_folder(cached.parent)
+            cached.touch()
+        except (OSError, QuorumError):
+            os.environ[_KNOWN] = f"{digest} {os.environ.get(_KNOWN, '')}"[:_KNOWN_LETTERS]
 
 
 def _cache_file(digest: str) -> Path:

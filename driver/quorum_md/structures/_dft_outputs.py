@@ -99,6 +99,9 @@ def check_calculation(result: Atoms, files: Iterable[Path], since_s: float) -> P
     """
     files = [*files]
     path = check_newest_output(files, since_s)
+    for outcar in (x for x in files if x.name == "OUTCAR" and x.stat().st_mtime >= since_s):
+        if any("highest band is occupied" in line for line in lines_of(outcar, "an output")):
+            raise QuorumError("OUTCAR: the highest band is occupied; raise NBANDS")
     if path is None or not any("EXX-fraction" in line for line in lines_of(path, "an output")):
         return path or find_gpaw_log(files, since_s)
     first = next(line for line in lines_of(path, "an output") if line.startswith("!"))

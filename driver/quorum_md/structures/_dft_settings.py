@@ -49,8 +49,10 @@ _PATTERNS = {
         "the smearing": r"Occupation type: (?P<value>.+)",
     },
     "gpaw": {
-        "the cutoff in eV": r"(?:Cutoff energy|ecut): +(?P<value>[\d.]+)",
-        "the functional": r"(?:Using the |\bxc[:=] ?'?)(?P<value>[A-Za-z][\w-]+)(?: Exch|'|\n)",
+        "the cutoff in eV": r"(?:Cutoff(?: energy)?:|ecut=|(?<!solver:\n  )ecut:) *"
+        r"(?P<value>[\d.]+)",
+        "the functional": r"(?:Using the |\bxc[:=] ?(?:XC\(name=)?'?|xc functional:\s+name: )"
+        r"(?P<value>[A-Za-z][\w-]+)(?: Exch|'|\n)",
         "the smearing": r"(?P<value>(?:Fermi-Dirac|Marzari-Vanderbilt|Methfessel-Paxton)"
         r"\W+width[=:] *[\d.]+)",
     },

@@ -18,7 +18,7 @@ from .._dft.in_process import InProcessLabeller
 from .._dft.inputs import FINER_MESH, K_MESH, PURPOSE, name_of, with_mesh
 from .._dft.jobs import INPUT
 from .._dft.labeller import Labeller
-from .._dft.reference import Reference
+from .._dft.reference import Reference, describe_spin
 from .._dft.store import NAME, Store
 from .._io.files import CONTINUE, lock, writing
 from .._io.tables import PathLike
@@ -201,6 +201,10 @@ def verified(
     if not isinstance(dft, Dft):
         in_process = InProcessLabeller(reference)
         return run(lambda structures, _: in_process.label(structures), "")
+    if tell is not None:
+        frame = samples[0].frames.structures[0]
+        elements = (x for sample in samples for x in sample.frames.structures[0].symbols)
+        tell(describe_spin(reference, elements, frame))
     folder = Path(dft.folder).resolve()
     with writing(folder, CONTINUE):
         folder.mkdir(parents=True, exist_ok=True)

@@ -9,13 +9,21 @@ SETTINGS = {
     "encut": 520,  # eV
     "prec": "Accurate",
     "ediff": 1e-6,
-    "ismear": -1,  # Fermi–Dirac; add nbands if VASP warns that its highest band is occupied
+    "ismear": -1,  # Fermi–Dirac
     "lreal": False,
     "isif": 2,  # stress
     "lorbit": 11,  # magnetic moments of the atoms
     "lwave": False,
     "lcharg": False,
 }
+
+
+def count_bands(vasp, atoms, kT_eV):
+    """Bands for each spin. Hot electrons reach further above the Fermi level than VASP expects."""
+    vasp.initialize(atoms)  # finds the POTCAR files
+    moment = abs(atoms.get_initial_magnetic_moments().sum())
+    n_majority = (vasp.default_nelect_from_ppp() + moment) / 2
+    return round(n_majority + max(0.2 * n_majority, len(atoms) * max(1.0, 5 * kT_eV))) + 4
 
 
 def calculator(atoms):
@@ -29,4 +37,6 @@ def calculator(atoms):
     charge = round(float(atoms.get_initial_charges().sum()), 6)
     vasp = Vasp(command=COMMAND, charge=charge or None, sigma=kT_eV, **k_points, **SETTINGS)
     vasp.float_params.setdefault("nelect", None)  # without it, ASE 3.30 fails on a charge
+    if "nbands" not in SETTINGS:
+        vasp.set(nbands=count_bands(vasp, atoms, kT_eV))
     return vasp

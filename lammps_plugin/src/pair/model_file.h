@@ -78,6 +78,8 @@ inline std::string sha256_of(const std::string &name)
 // notes are shared with quorum_md.models.probe, and are ignored if others may write to their folder.
 inline bool is_first_use(const std::string &sha256)
 {
+  const char *known = std::getenv("QUORUM_KNOWN_MODELS");    // of a parent without a cache
+  if (known && std::string(known).find(sha256) != std::string::npos) return false;
   const char *given = std::getenv("XDG_CACHE_HOME"), *home = std::getenv("HOME");
   const bool own = given && given[0] == '/';
   if (!own && !home) return true;

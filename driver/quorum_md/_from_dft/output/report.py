@@ -11,6 +11,7 @@ from ..._active_learning.folder import model_of
 from ..._active_learning.loop import PERSON, describe_activity, is_active
 from ..._active_learning.reference import describe_coverage, make_reference
 from ..._dft.labeller import NeedsPerson
+from ..._dft.reference import describe_spin
 from ..._io.files import STOPPED
 from ..._messages.text_table import aligned
 from ..._parsing.toml_input import _check_all_keys
@@ -20,7 +21,7 @@ from ...diagram._file import Remarks
 from ...diagram._output.experiment import collect_experiment, format_experiment
 from ...diagram._output.selection import list_json_temperatures_K
 from ...errors import QuorumError, few
-from ...phases._inner import candidates_of, describe_compositions, list_pressures_GPa
+from ...phases._inner import candidates_of, describe_compositions, elements_in, list_pressures_GPa
 from ...phases._inner import numbers as numbers_of_diagram
 from ...verification._inner import compare_tie_lines, is_like, small_starts, table_of, write_notes
 from ..crystals.moments import read_file_moments
@@ -84,6 +85,7 @@ def _check_input(file: DiagramFile, tell: Tell) -> int:
         tell("no k-points are given to DFT; for a code that needs them, add k_length_A in [dft]")
     if read_search(file) is None:
         reference = read_file_moments(file).add_to(make_reference(file))
+        tell(describe_spin(reference, elements_in(file.settings.search.formula)))
         for sentence in describe_coverage(reference):
             tell(sentence)
         names = [
@@ -111,7 +113,7 @@ def _check_input(file: DiagramFile, tell: Tell) -> int:
         tell(f"{dft.start} explores first; its calculations do not count towards the budget")
     for sentence in [
         *describe_compositions(system),
-        *describe_coverage(loop.reference),
+        *loop.describe_reference(),
         *_outdated(loop),
         *loop.list_warnings(),
     ]:
@@ -125,7 +127,7 @@ def _check_input(file: DiagramFile, tell: Tell) -> int:
 
 def _outdated(loop: DiagramLoop) -> list[str]:
     """Sentences on the changes of the input that the next start will act on."""
-    sentences: list[str] = [*loop.search.doubts]
+    sentences: list[str] = [*loop.search.doubts, *loop.labels.default_moments.doubts]
     if loop.state.changes:
         sentences.append(f"{loop.state.changes}; the next start sets them aside")
     if loop.labels.frames and (changes := loop.labels._labeller.changes()):

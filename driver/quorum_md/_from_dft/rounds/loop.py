@@ -30,7 +30,7 @@ from ..._active_learning.melts import has_order
 from ..._active_learning.reference import describe_coverage
 from ..._dft.labeller import OutOfTime
 from ..._dft.naming import name_method
-from ..._dft.reference import LEAST_TRAINING_K, PERFECT, Reference
+from ..._dft.reference import LEAST_TRAINING_K, PERFECT, Reference, describe_spin
 from ..._io.files import CONTINUE, writing
 from ..._messages.checks import _duration_words
 from ..._messages.reasons import Kind, Reason, problem_in
@@ -132,8 +132,13 @@ class DiagramLoop(Loop):
         self.state = DiagramRounds(file, self.system)
         if not ignores_file_moments(file):
             reference = read_file_moments(file).add_to(reference)
-        self._labels = DiagramLabels(file, reference.executor, end, tell, reference)
+        self._labels = self._open_labels(reference)
         self._verified: dict[int, VerifiedDiagram] = {}  # by the number of the round
+
+    def _open_labels(self, reference: Reference) -> DiagramLabels:
+        labels = DiagramLabels(self.file, reference.executor, self.end, self.tell, reference)
+        labels.default_moments.of_files = [x.name for x in self.search.relaxed if not x.prototype]
+        return labels
 
     @property
     def labels(self) -> DiagramLabels:
@@ -159,20 +164,41 @@ class DiagramLoop(Loop):
         return int(bool(self.state.last.problem))
 
     def _take_over(self) -> None:
-        is_rejected = self.labels._store.record.is_rejected and self.labels._labeller.changes()
+        is_rejected = self.labels._labeller.replaces_rejected()
         # other k-points or moments are allowed while only perfect crystals have results
         if is_rejected or (find_changed_dft(self.file) and self.labels.frames):
             kept = [self.labels._store.path, self.labels.folder]
             former = set_aside(self.file.folder, kept, self.state.path)
             self.tell(f"the input has changed: the results so far are now in {former}")
-            self._labels = DiagramLabels(
-                self.file, self.labels.executor, self.end, self.tell, self.reference
-            )
+            self._labels = self._open_labels(self.reference)
+        self.labels._confirm()
+        if difference := self.labels.default_moments.adopt():
+            self._set_aside_default_moments(difference)
         self.labels.compute([])
         if sentence := self.state.take_over(
             [self.file.folder / name for name in (CSV_NAME, TDB_NAME)]
         ):
             self.tell(sentence)
+
+    def _set_aside_default_moments(self, difference: str) -> None:
+        """Set aside the results with these moments, and the committees that have learned them."""
+        moments = self.labels.default_moments
+        if any(moments.correct(x) is not x for x in self.labels.given):
+            advice = "remove the structures that have them, or give them as magnetic_moments"
+            raise self.file.error("dft", f"results: {difference}; {advice}")
+        store = self.labels._store
+        former = self.state.discard([self.file.folder / x for x in (CSV_NAME, TDB_NAME)])
+        write_frames(former / store.path.name, moments.affected)
+        self.tell(
+            f"{difference}: those {len(moments.affected)} results and the rounds are now in "
+            f"{former}; new rounds use all other results"
+        )
+        store.replace([x for x in store.frames if moments.correct(x) is x])
+
+    def describe_reference(self) -> list[str]:
+        """Return sentences on how the reference method treats spin and hot electrons."""
+        elements = self.system.file.settings.potential.elements
+        return [describe_spin(self.reference, elements), *describe_coverage(self.reference)]
 
     def sentence(self) -> str:
         return describe_outcome(self.state, self.labels.n_done, self.n_usual, self.method)
@@ -228,7 +254,7 @@ class DiagramLoop(Loop):
 
     def _begin(self) -> None:
         self._prepare(needs_lammps=True)
-        for sentence in describe_coverage(self.reference):
+        for sentence in self.describe_reference():
             self.tell(sentence)
         self._find_volumes()
         guesses_K = [guess_of_melting_K(x.bulk_energy_eV) for x in self.statics]
@@ -336,7 +362,8 @@ class DiagramLoop(Loop):
     def _wanted_in(self, number: int) -> list[Atoms]:
         """The structures that a round has asked for."""
         path = model_of(self.file.folder, number).with_name(WANTED)
-        return read_frames(path) if path.stat().st_size else []
+        frames = read_frames(path) if path.stat().st_size else []
+        return [*map(self.labels.default_moments.correct, frames)]
 
     def _round(self, number: int) -> Round:
         """New structures for DFT, a committee fitted to all of them, and its errors."""
@@ -586,7 +613,7 @@ class DiagramLoop(Loop):
             self.system.measurements,
             runs_supercells=not self.labels.only_kept,
         )
-        verified.doubt(self.search.doubts)
+        verified.doubt([*self.search.doubts, *self.labels.default_moments.doubts])
         if ignores_file_moments(self.file):
             fact = "the DFT results of this folder lack the magnetic moments of the crystals' files"
             verified.doubt(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from functools import cached_property
 
 import numpy as np
 from ase import Atoms
@@ -26,6 +27,7 @@ from ..._material.cells import sites_of
 from ...errors import QuorumError
 from ...phases._inner import Phase, System
 from ...verification._inner import Start, small_starts, with_volume
+from ..crystals.default_moments import DefaultMoments
 from ..crystals.statics import USUAL_ATOMS, Static, arranged
 
 # `config_type` is the name of the phase for a frame of a run; others have one of these after it,
@@ -45,12 +47,17 @@ class DiagramLabels(BaseLabels):
 
     only_kept = False  # nothing is calculated, not even to compare changed settings
 
+    @cached_property
+    def default_moments(self) -> DefaultMoments:
+        """The results to which an earlier release gave magnetic moments by mistake."""
+        return DefaultMoments(self._labeller)
+
     def _compute_all(self, structures: Sequence[Atoms], n_spare: int = 0) -> list[Atoms]:
         if not self.only_kept:
             return super()._compute_all(structures, n_spare)
         self._store.describe_former(structures)
-        kept = {atoms.info[NAME]: atoms for atoms in self.frames}
-        if self._labeller.missing(structures):
+        kept = {atoms.info[NAME]: atoms for atoms in map(self.default_moments.correct, self.frames)}
+        if {*self._labeller.missing(structures)} - kept.keys():
             path = self._store.path
             raise QuorumError(f"{path}: lacks results that were there; put it back from a copy")
         return [kept[name] for name in map(name_of, structures) if name in kept]

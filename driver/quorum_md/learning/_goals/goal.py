@@ -27,6 +27,7 @@ from ..._active_learning.melts import neighbour_distances_A, packed_melts
 from ..._active_learning.reference import describe_coverage
 from ..._dft.inputs import bare
 from ..._dft.labeller import OutOfTime
+from ..._dft.reference import describe_spin
 from ...verification._inner import BatchPlan
 from .._plan import Plan
 from .._runs.snapshots import FROZEN, snapshot
@@ -207,10 +208,13 @@ class Goal(ABC):
         return self.batch_plan.count_extra(bool(self.settings.dft.k_points))
 
     def describe_reference(self) -> list[str]:
-        """Return sentences on the electrons and the magnetism of a transition."""
+        """Return sentences on spin, and on the electrons and the magnetism of a transition."""
+        reference = self.folder.labeller.reference
+        cell = self.plan.checked
+        spin = describe_spin(reference, cell.symbols, cell)
         if not self.settings.average._transition:
-            return []
-        return describe_coverage(self.folder.labeller.reference, self.plan.checked)
+            return [spin]
+        return [spin, *describe_coverage(reference, cell)]
 
     @property
     def is_last_chance(self) -> bool:

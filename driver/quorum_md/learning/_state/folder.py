@@ -103,7 +103,9 @@ class Folder:
         """Set aside what belongs to another input, confirm the settings of DFT, and note both."""
         rounds, folder = self.rounds, self.file.folder
         of_rounds = [*folder.glob("round-*"), folder / FIGURE]
-        if self.begins_anew:
+        if self.begins_anew or (
+            not rounds.stored.get("rounds") and self.labeller.replaces_rejected()
+        ):
             former = self._set_aside([*of_rounds, folder / LABELS, folder / CALCULATIONS])
             self.tell(f"the input has changed: the rejected results are now in {former}")
             self.labels, self.begins_anew, rounds.n_earlier = self._new_labels(), False, 0
@@ -137,7 +139,8 @@ class Folder:
         if self.begins_anew or not self.labels.frames:
             return self.rounds.sentence(0 if self.begins_anew else n_done)
         if changes := self.labeller.changes():
-            cure = f"`quorum learn {name}` compares" if self.labels.n_left > 0 else (
+            can_compare = self.labels.n_left > 0 or self.labeller.code.calculator
+            cure = f"`quorum learn {name}` compares" if can_compare else (
                 "allow one more calculation in [dft], to compare"
             )  # fmt: skip
             return f"not known: {few(changes)} has changed since the DFT results; {cure}"

@@ -35,6 +35,7 @@ from ...errors import QuorumError, few
 from ...structures._write import write_frames
 from ...structures.labels import digest_of
 from .._input import PhaseTable
+from .calculations import choose_calculations
 from .prototypes import POLYTYPES, elements_in, fits, prototypes_of
 from .relaxation import Candidate, Relaxation, measure_above_hull_eV, relax_all
 
@@ -94,7 +95,7 @@ class Search:
 
     file: SearchFile
     relaxed: list[Relaxed] = field(default_factory=list)
-    settings: str = ""  # a digest of those of DFT
+    settings: str = ""  # names the folder of its calculations
     pressures_GPa: list[float] = field(default_factory=list)  # of its relaxations
     has_former_rules: bool = False  # an earlier release made it, and its rounds have those phases
 
@@ -313,13 +314,12 @@ def searched(
     folder = file.folder / FOLDER
     ignored = [file.folder, file.place(Path(file.path).name)]
     labeller = Labeller(reference, Store(folder), Budget(end=end), ignored, tell)
-    of_dft = labeller.read_settings().digest, reference.k_length_A, reference.magnetic_moments
-    settings = _fingerprint(of_dft, 10)
-    if search and search.settings == settings:
-        return search
-    labeller.store.calculations = folder / f"dft-{settings}"
     candidates = candidates_of(file)
     with closing(labeller):
+        starts = [Relaxation(x, 0.0, 0.0).prepare_step(reference) for x in candidates]
+        settings = choose_calculations(labeller, starts, search.settings if search else "")
+        if search and search.settings == settings:
+            return search
         search = Search(
             file, _relax(file, candidates, labeller), settings, list_pressures_GPa(file)
         )
