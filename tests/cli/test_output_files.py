@@ -4,6 +4,7 @@ The parsers say which options name outputs, so that a new one is tested as well.
 """
 
 import argparse
+import json
 import os
 import re
 import shutil
@@ -21,7 +22,7 @@ from ase.calculators.singlepoint import SinglePointCalculator
 import quorum_md.cli.start
 from ipi_like import INPUT, harmonic_run, write_run
 from quorum_md import figures
-from quorum_md._io.outputs import FigureFile, OutputFile, TrainingFile, check_outputs
+from quorum_md._io.outputs import FigureFile, OutputFile, ReportFile, TrainingFile, check_outputs
 from quorum_md.cli import COMMANDS, main, parser_of, write_report
 from quorum_md.errors import QuorumError
 from quorum_md.models.committee import check_output
@@ -300,3 +301,9 @@ def test_a_command_that_fails_leaves_nothing(folder, argon_file, capsys):
     ase.io.write("nb.extxyz", bulk("Nb", cubic=True))
     for trajectory in ("nb.extxyz", "data"):  # an unknown element; no structures
         refused(capsys, "score", trajectory, "--models", argon_file, "-o", "scored.extxyz")
+
+
+def test_a_report_without_results_may_be_replaced(tmp_path):
+    for n in (1, 2):
+        ReportFile(tmp_path / "a.json").write(json.dumps({"rounds": n}))
+    assert json.loads((tmp_path / "a.json").read_text())["rounds"] == 2

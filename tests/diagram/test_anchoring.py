@@ -18,6 +18,7 @@ from quorum_md.diagram import _measurements
 from quorum_md.diagram._anchoring import _extend_limits_K, list_matches
 from quorum_md.diagram._domain import SampledRange
 from quorum_md.diagram._experiment import _measure_expansion
+from quorum_md.diagram._measurements import look_up, make_tables
 from quorum_md.diagram._output.experiment import tabulate_comparisons
 from quorum_md.errors import QuorumError
 from quorum_md.phases._system import read_system
@@ -223,3 +224,10 @@ def test_the_volume_change_is_that_at_the_melting_point():
         found = _measure_expansion(replace(point, _balance=point._balance.substitute(phases)))
         scores.append((found.mean - 100 * np.expm1(5e-5 * point.mean)) / found.sampling_error)
     assert abs(np.mean(scores)) < 0.4 and 0.7 < np.std(scores) < 1.3
+
+
+def test_the_handbook_names_its_substance_and_lacks_suspect_entries():
+    assert look_up({"Si": 1, "O": 2}).source.startswith("Silicon dioxide (cristobalite) in the CRC")
+    assert not any(map(look_up, [{"Ga": 1, "As": 1}, {"Ga": 1, "Sb": 1}, {"As": 2, "O": 3}]))
+    with pytest.raises(QuorumError, match="less than"):
+        make_tables({"eutectic_K": 1e300})

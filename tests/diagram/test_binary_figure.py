@@ -12,9 +12,10 @@ from made_up_binaries import NAMES, make_diagram, write_system
 from matplotlib.path import Path as Outline
 from matplotlib.text import Text
 
-from quorum_md import QuorumError
+from quorum_md import QuorumError, figures
 from quorum_md.cli import main
 from quorum_md.diagram._domain import Domain
+from quorum_md.diagram._output.assessed import read_database
 from quorum_md.diagram._output.measured import read_points
 from quorum_md.diagram._output.mixing import list_enthalpies
 from quorum_md.diagram._output.names import typeset
@@ -109,6 +110,8 @@ def test_celsius_weight_percent_and_measured_points():
     "text",
     [
         "x,T_K\n0.25,1000\n",
+        "100 x_Ag,T/K,ΔT (K),σ(x_Ag)\n25,1000,2,0.1\n",
+        "at% Ag;T_C\n25,000;726,850\n",
         "Liquidus, table 2\n\nT (°C);at% Ag;note\r\n726,85;25;\r\n;;\r\n",
         "# T / K\tmole fraction of Cu\n1000\t0.75\n",
         '\ufeff"wt.% Ag", temperature in K, x error\n36.136, 1.0e3, 0.1\n',
@@ -132,12 +135,41 @@ def test_measured_points_in_any_spelling(text):
         ("T_K,x\n# a comment\n#DIV/0!,0.25\n", "line 3"),
         ("T_K,x,wt% Ag\n1000,0.25,36\n", "one composition"),
         ("T_K,x\n", "no row"),
+        ("1000/T (K),x\n1,0.25\n", "no heading"),
+        ("T_K,1-x_Ag\n1000,0.25\n", "no heading"),
+        ("T_K,10³ x_Ag\n1000,0.25\n", "no heading"),
+        pytest.param("T_K,x,label\n1000,0.2," + "a" * 200_000, "shorten", id="long"),
     ],
 )
 def test_unclear_points_are_refused(text, message):
     Path("a.csv").write_text(text)
     with pytest.raises(QuorumError, match=message):
         read_points("a.csv", CU_AG)
+
+
+def test_a_point_just_beside_the_axis_lies_on_it():
+    Path("a.csv").write_text("at% Ag,T_K\n-0.08,950\n100.2,960\n")
+    assert read_points("a.csv", CU_AG)["a"].tolist() == [[0, 950], [1, 960]]
+
+
+def test_a_database_without_the_pair_is_named():
+    text = "".join(f"ELEMENT {x} FCC_A1 1 0 0 !\n" for x in ("AG", "AU", "CU"))
+    text += "PHASE LIQUID % 1 1 !\nCONSTITUENT LIQUID :AG,AU,CU: !\n"
+    text += "PARAMETER G(LIQUID,{};0) 1 100; 6000 N !\n"
+    Path("a.tdb").write_text(text.format("AG,CU"))
+    read_database("a.tdb", CU_AG)
+    Path("a.tdb").write_text(text.format("AG,AU,CU"))
+    with pytest.warns(QuorumWarning, match="a.tdb: has no parameter with both"):
+        read_database("a.tdb", CU_AG)
+
+
+def test_a_label_gets_a_font_that_has_its_letters():
+    """STIX comes with matplotlib, and has the first letter. Hardly any font has Tangsa."""
+    figure = figures.new_figure(1, 1)
+    label = figure.text(0, 0, "\u306e\U00016a70")
+    with pytest.warns(QuorumWarning, match="no installed font has \U00016a70;"):
+        figures.save(figure, "a.png")
+    assert len(label.get_fontfamily()) == 2
 
 
 @pytest.mark.slow

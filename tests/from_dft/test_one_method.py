@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from ase.io import read
 from made_up_dft import MadeUpDft, run_phases
+from made_up_phases import MASSES
 from test_phases_dft import FCC, MELT, ZEROS_EV
 from test_phases_loop import prepare  # noqa: F401
 
@@ -31,6 +32,7 @@ class SpinDft(MadeUpDft):
 @pytest.fixture
 def write_nickel(prepare, monkeypatch):  # noqa: F811
     monkeypatch.setitem(ZEROS_EV, "Ni", -100.0)
+    monkeypatch.setitem(MASSES, "Ni", 58.69)
     return lambda dft, keys="": prepare(dft, keys, NICKEL, more="[goal]\nerror_K = 40")
 
 

@@ -454,6 +454,19 @@ def test_atoms_that_are_held(folder):
     assert not moved[:3].any() and moved[3:].sum() > 12
 
 
+def test_held_atoms_in_dynamics_and_swaps_have_a_temperature(folder):
+    held = "<fixatoms> [ 0, 1, 2 ] </fixatoms>"
+    motions = dynamics(2, 50).replace("<dynamics", f"{held}<dynamics"), swaps(["Cu", "Ni"], 1, held)
+    text = simulation(
+        force_field=direct(),
+        systems=system(*motions, kelvin=600),
+        steps=4,
+        outputs="<properties filename='out' stride='1'> [ temperature{kelvin} ] </properties>",
+    )
+    run_input(folder, text, OURS)
+    assert np.loadtxt(next(folder.glob("*.out"))).min() >= 600 * 3 / len(crystal()) - 0.01
+
+
 def test_a_state_of_other_swaps(folder):
     run_input(folder, short_run(), OURS)
     text = without_checksum(continued(folder, "RESTART", 8))

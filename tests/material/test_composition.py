@@ -20,7 +20,8 @@ from quorum_md.learning._report import numbers
 from quorum_md.learning._state.folder import Folder
 from quorum_md.learning._state.rounds import Round
 from quorum_md.learning.input import read_learn
-from quorum_md.phases._alloy.sites import arrangements
+from quorum_md.phases._alloy.formula import sites_in, whole_counts
+from quorum_md.phases._alloy.sites import arrangements, on_lattice
 from quorum_md.phases._output.alloys import alloy_numbers, describe_compositions
 from quorum_md.phases._system import read_system
 from quorum_md.pinning.crystal import identity_of
@@ -244,3 +245,21 @@ def test_an_antifluorite_is_told_from_one_on_the_wrong_sites(monkeypatch):
         begun.rounds.add(Round(40, 0, 8, 1.0, 1.0, 0.1, []))
     with pytest.raises(QuorumError, match="wrong sites"):
         Folder(read_learn("x.toml"))
+
+
+@pytest.mark.parametrize(
+    ("formula", "counts"),
+    [
+        ("Ni50(Co30Cr20)", [5, 3, 2]),
+        ("(Co0.3Cr0.2)Ni0.5", [3, 2, 5]),
+        ("(Ti50Zr50)C", [1, 1, 2]),
+        ("(CoCr)94Al6", [47, 47, 6]),
+    ],
+)
+def test_shares_of_the_whole_count_within_parentheses(formula, counts):
+    assert [*whole_counts(sites_in(formula)).values()] == counts
+
+
+def test_carbon_on_the_sites_of_iron_gives_a_warning():
+    with pytest.warns(QuorumWarning, match="C on the sites of fcc"):
+        on_lattice("fcc", "Fe0.96C0.04", 3.6, 0.0)

@@ -16,7 +16,7 @@ from ase.io import read
 from dft_tools import change
 
 from quorum_md._active_learning.reference import make_reference
-from quorum_md._dft import jobs, labeller
+from quorum_md._dft import jobs
 from quorum_md._dft.labeller import NeedsPerson
 from quorum_md._from_dft.crystals.moments import read_file_moments
 from quorum_md._from_dft.input import read_diagram, system_for, with_phases
@@ -61,7 +61,7 @@ def cluster(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(prototypes, "PROTOTYPES", [BY_NAME[x] for x in ("fcc", "bcc", "sc")])
     monkeypatch.setattr(jobs.Job, "_run_command", lambda job, _: made.run_job(job))
-    monkeypatch.setattr(labeller, "side_by_side", made.run_batch)
+    monkeypatch.setattr("quorum_md._dft.batch.side_by_side", made.run_batch)
     monkeypatch.setattr(sys, "argv", ["label.py", jobs.INPUT, jobs.UNFINISHED])
     monkeypatch.setitem(sys.modules, "dft", SimpleNamespace(calculator=lambda _: EMT()))
     Path("label.py").write_bytes(LABEL.read_bytes())

@@ -5,7 +5,7 @@ import pytest
 
 from quorum_md._material.symmetry import symmetry_of
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.structures.read import read_frames
+from quorum_md.structures.read import _read_sites, read_frames
 
 CUBE, HEXAGONAL = (5.4, 5.4, 5.4, 90, 90, 90), (3.2, 3.2, 5.2, 90, 90, 120)
 SILICON = "_chemical_formula_sum Si\n_cell_formula_units_Z 8"
@@ -93,3 +93,19 @@ def test_symbols_and_isotopes(read):
     atoms = read("F m -3 m", "LI1+ 0 0 0\nT 0.5 0.5 0.5", "_chemical_formula_sum 'Li T'")
     assert atoms.get_chemical_formula() == "H4Li4"
     assert atoms.get_masses()[[0, -1]] == pytest.approx([6.94, 3.016], abs=1e-3)
+
+
+@pytest.mark.parametrize("second", ["0 0 0", "0.5 0.5 0"])
+def test_two_valences_fill_one_site(read, second):
+    atoms = read("Fm-3m", f"Mn3+ 0 0 0 0.7\nMn4+ {second} 0.3", column="occupancy")
+    assert atoms.get_chemical_formula() == "Mn4"
+    with pytest.raises(QuorumError, match="Mn 0.9"):
+        read("Fm-3m", f"Mn3+ 0 0 0 0.7\nMn4+ {second} 0.2", column="occupancy")
+
+
+def test_rounded_shares_fill_one_site(read, tmp_path):
+    elements = "Al Co Cr Cu Fe Ni".split()
+    with pytest.raises(QuorumError):  # it is no single structure
+        read("Fm-3m", "\n".join(f"{x} 0 0 0 0.17" for x in elements), column="occupancy")
+    (atoms,) = _read_sites(tmp_path / "a.cif", "-1", True)
+    assert atoms.info["occupancy"]["0"] == pytest.approx(dict.fromkeys(elements, 1 / 6))

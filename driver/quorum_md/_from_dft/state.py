@@ -168,7 +168,7 @@ class DiagramRounds:
         return sentence
 
     def discard(self, outputs: list[Path]) -> Path:
-        """Set aside the rounds and `outputs` for good, with all earlier ones; return their place."""
+        """Set aside the rounds and `outputs` for good, as all earlier ones; return their place."""
         folder = self.file.folder
         self.rounds = []
         self.save()

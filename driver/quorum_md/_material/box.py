@@ -11,11 +11,12 @@ from typing import Any, NamedTuple, Self
 import numpy as np
 from ase import Atoms
 
-from .._messages.reasons import problem_in
+from .._messages.reasons import Problem, problem_in
 from .._parsing.elements import mass_Da
 from .._parsing.toml_input import InputFile, _TableError
 from ..arrays import Array, Integers
 from ..errors import QuorumError
+from ..lammps import scripts
 from ..lammps.replica import Replica, _LammpsError
 from ..units import EV_A3_GPA, LAMMPS_UNITS
 from .potential import SKIN, ForceField
@@ -91,7 +92,17 @@ class FilledBox(Replica):
         self._get(lambda: self._lmp.create_atoms(self.n_atoms, ids, types, positions))
         self.do(*(f"mass {k} {mass_Da(name)!r}" for k, name in enumerate(table.elements, 1)))
         self.do(SKIN, "neigh_modify one 10000")  # the search for a volume compresses
-        self.do(*self._commands, "neigh_modify every 1 delay 0 check yes")
+        for command in self._commands:
+            try:
+                self._do(command)
+            except _LammpsError as error:  # LAMMPS may not say which file it was reading
+                problem = problem_in(error)
+                line = scripts.Line(self.potential.name, 0, command)
+                files = scripts._describe_potential_files(self.potential.root.joinpath, [line])
+                advice = [f"{x}, so check that file and `{command:.80}`" for x in files]
+                fact = "; ".join([problem.fact, *(advice if self.potential.table.script else ())])
+                raise _LammpsError(Problem(fact, problem.advice)) from error
+        self.do("neigh_modify every 1 delay 0 check yes")
         self._check(self.potential.name)
 
     def do(self, *commands: str) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 from typing import Any
@@ -15,7 +15,7 @@ from typing import Any
 from ase.data import atomic_numbers
 
 from .._parsing.elements import _format_formula, mass_Da
-from ..errors import QuorumError
+from ..errors import QuorumError, warn
 
 _UNIT = re.compile(r"(?i)\(?\s*(?:(wt|weight|mass)|at|atomic|mol)\.?[ -]?%\s*\)?")
 _DASH = re.compile("[-‐‑–−]")
@@ -23,6 +23,7 @@ _ELEMENT = "(?P<element>[A-Z][a-z]?)"
 _NUMBER = r"(?P<number>\d{1,3}(?:\.\d{1,9})?)?"
 _SUM_TOLERANCE_PERCENT = 0.101  # as for three times 33.3
 _PARTS = 100_000  # a formula has five decimals
+_INTERSTITIAL = {"H", "B", "C", "N", "O"}
 _EXAMPLES = '"Ti-6Al-4V wt%" or "Ti90Al6V4 wt%"'
 
 
@@ -79,6 +80,17 @@ def _read_percentages(text: str) -> dict[str, float]:
             f"write it like {_EXAMPLES}"
         )
     return {x: float(number) if number else 100 - total for x, number in numbers.items()}
+
+
+def warn_of_interstitials(structure: str, elements: Iterable[str]) -> None:
+    """Warn if a metallic lattice is to have elements on its sites that usually lie between them."""
+    names = {*elements}
+    small = sorted(names & _INTERSTITIAL)
+    if structure in ("fcc", "bcc", "hcp") and 0 < len(small) < len(names):
+        warn(
+            f"formula: puts {' and '.join(small)} on the sites of {structure}, although such atoms "
+            "are usually interstitial; for that, give a cell with them as a file"
+        )
 
 
 @dataclass(frozen=True)

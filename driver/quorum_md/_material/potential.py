@@ -128,6 +128,11 @@ class ForceField:
         """Names of the model files by their SHA-256."""
         return {digest: name for name, digest in self.files.items() if name.endswith(".pt")}
 
+    def describe_files(self) -> list[str]:
+        """Return a sentence on the files that a script reads, if it has any."""
+        lines = self.lines if self.table.script else ()
+        return scripts._describe_potential_files(self.root.joinpath, lines)
+
     def followed_by(self, *commands: str) -> ForceField:
         """The same potential with further commands, which name no file."""
         lines = (Line(self.name, 0, command) for command in commands)
@@ -250,7 +255,7 @@ def force_field_of_model(
 def _of_script(file: InputFile[Any], table: PotentialTable, command: str) -> ForceField:
     name, where = table.script, f"{file.path}: [potential]: script"
     lines = scripts.read_script(file.place, name, where)
-    early, rest = scripts.before_box(scripts.read_text(file.place, name, where))
+    early, rest = scripts.before_box(scripts._read_for_lammps(file.place, name, where))
     # the script may repeat what the table says; LAMMPS takes these commands only before the box
     repeated = [["units", table.units], ["atom_style", table.atom_style]]
     rest, own = scripts._without_commands(rest, repeated), [*map(words_of, rest.splitlines())]

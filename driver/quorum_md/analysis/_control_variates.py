@@ -57,7 +57,12 @@ class ControlVariates:
         if frames is None or len(frames) < _FEWEST_FRAMES or run.energies_eV.shape[1] < 2:
             return None
         is_plain = run.n_beads == 1 and run.weights is None and not (run.biases or run.departures)
-        unfit = {Trait.SOME_ATOMS, Trait.OPEN_BOUNDARY, Trait.MODE_TEMPERATURES} & run._traits
+        unfit = run._traits & {
+            Trait.SOME_ATOMS,
+            Trait.OPEN_BOUNDARY,
+            Trait.MODE_TEMPERATURES,
+            Trait.HELD_ATOMS,
+        }
         good = is_plain and not unfit and not run.doubts and run.reference_name == "mean"
         return cls(run, frames) if good else None
 

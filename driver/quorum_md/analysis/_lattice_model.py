@@ -39,6 +39,7 @@ class Lattice:
         self.n_sites = len(sites_A)
         self._n_elements = n_elements
         self._unlike = np.triu_indices(n_elements, 1)
+        # vacuum only widens this search; the shells follow from the distances that it finds
         spacing_A = np.cbrt(abs(np.linalg.det(cell_A)) / self.n_sites)
         periodic = np.ones(3, dtype=bool)
         i, j, vectors_A = neighbours_within(sites_A[None], cell_A[None], periodic, 2.6 * spacing_A)

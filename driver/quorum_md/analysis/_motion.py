@@ -13,9 +13,10 @@ from ..averages.timeseries import block_length
 from ..neighbours import complete_cells
 from ..observables import Trajectory
 from ..observables._crystal import flips
+from ..observables._spacing import has_vacuum, measure_atomic_volume_A3
 from ..observables.frames import pairs_within
 from ..runs._conditions import Trait, vapour
-from ..runs._relaxation import FEWEST_ROWS, LARGEST_SPACING_A, Motion, motion_of, typical_motions
+from ..runs._relaxation import FEWEST_ROWS, Motion, motion_of, typical_motions
 from ..runs._swaps import UNCOUNTED, Turnover, find_rarest, of_median_row, rank_turnover
 from ..runs.run import REPLICA, Run
 from ..structures._density_waves import has_bragg_peaks
@@ -30,7 +31,6 @@ _LATTICE_FRAMES = 1200
 _ATOMS_OF_STATES = 2_000_000  # most atoms in the samples of all states of an exchange
 _TAIL = 32  # consecutive frames in which bonds are measured
 _LONGEST_BOND_A = 4.0
-_VACUUM_A = 6.0  # layered crystals have thinner gaps
 
 
 class _Path:
@@ -66,14 +66,16 @@ class _Path:
         self._squares_A2 += [*np.transpose(means_A2)]
         self.steps += frames.steps.tolist()
         if self._has_swaps:  # LAMMPS exchanges elements, and i-PI positions
-            spacing_A = np.cbrt(self._start.volumes_A3[0] / frames.n_atoms)
-            if not frames.pbc.all():
-                spacing_A = LARGEST_SPACING_A
+            spacing_A = np.cbrt(self._atomic_volume_A3)
             has_jumped = np.linalg.norm(jumps @ cell_A, axis=2) > 0.7 * spacing_A
             has_changed = has_jumped | (path.species[1:] != path.species[:-1])
             count = partial(np.bincount, minlength=len(self.changes))
             self.changes += count(path.species[:-1][has_changed])
             self._n_seen += count(frames.species.ravel())
+
+    @cached_property
+    def _atomic_volume_A3(self) -> float:
+        return measure_atomic_volume_A3(self._start)
 
     def spans(self, n_steps: int) -> bool:
         """False for frames of a small part of a run, which say little of it."""
@@ -93,11 +95,12 @@ class _Path:
         start, atoms = self._start, self.tail.atoms(len(self.tail) - 1)
         names = [start.elements[kind] for kind in np.unique(start.species[0])]
         squares_A2 = np.array(self._squares_A2)[in_order(np.array(self.steps))]
-        volume_A3 = atoms.get_volume() / len(atoms)
+        volume_A3 = measure_atomic_volume_A3(self.tail.part(slice(-1, None)))
         motions = [motion_of(*x, volume_A3) for x in zip(names, squares_A2.T, strict=True)]
         if any(motion.state in ("creeps", "unknown") for motion in motions):
             parts = atoms, *(atoms[atoms.numbers == z] for z in np.unique(atoms.numbers))
-            if any(has_bragg_peaks(part) for part in parts if len(part) <= _MOST_FOR_PEAKS):
+            filled = volume_A3 * len(atoms) / atoms.get_volume()
+            if any(has_bragg_peaks(part, filled) for part in parts if len(part) <= _MOST_FOR_PEAKS):
                 motions = [
                     x if x.state == "flows" else x._replace(state="vibrates") for x in motions
                 ]
@@ -208,7 +211,8 @@ class Survey(Watched):
             Trait.CENTROIDS: run.n_beads > 1 and first.centroid,
             Trait.ONE_BEAD: n_files < run.n_beads and not first.centroid,
             Trait.SOME_ATOMS: is_part,
-            Trait.OPEN_BOUNDARY: not first.pbc.all() or (not is_part and _has_vacuum(path.tail)),
+            Trait.OPEN_BOUNDARY: not first.pbc.all()
+            or (not is_part and path.tail is not None and has_vacuum(path.tail)),
         }
         run = replace(run, _traits=run._traits | {trait for trait in found if found[trait]})
         if is_part:
@@ -246,19 +250,6 @@ class Survey(Watched):
         steps = max(1, int(period_fs / 6 / timestep_fs))
         advice = f"write frames more often, every {steps} steps"
         return Reason(Kind.RARE_FRAMES, fact, advice, "invalid")
-
-
-def _has_vacuum(frames: Frames | None) -> bool:
-    """True if the last frame has a nearly empty layer, as a periodic slab or a droplet has."""
-    if frames is None:
-        return False
-    inverse = np.linalg.inv(frames.cells[-1])
-    fractions = np.sort(frames.positions[-1] @ inverse % 1, axis=0)
-    n_vapour = frames.n_atoms // 100  # atoms that the layer may hold
-    widths = ((np.roll(fractions, -1 - n_vapour, axis=0) - fractions) % 1).max(axis=0)
-    is_thick = widths / np.linalg.norm(inverse, axis=0) > _VACUUM_A
-    # a gas has such gaps by chance, but few atoms are missing from them
-    return bool((is_thick & (widths * frames.n_atoms > 30 + 10 * n_vapour)).any())
 
 
 def _bond_inertias(frames: Frames) -> Iterator[tuple[str, float]]:

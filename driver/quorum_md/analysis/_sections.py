@@ -217,7 +217,9 @@ def files_by_run(
 
 def trajectory_of_each(runs: Sequence[Run], files: TrajectoryFiles) -> TrajectoryFiles:
     """The trajectory files of runs that are averaged apart; they may share one."""
-    if len(files) == 1 < len(files[0]) and all(run.n_beads == 1 for run in runs):
+    if len(runs) == 1 < len(files):
+        files = [[file for own in files for file in own]]
+    if len(files) == 1 < len(files[0]) == len(runs) and all(run.n_beads == 1 for run in runs):
         files = [[file] for file in files[0]]  # the shell expanded dump.*
     if len(files) not in (0, 1, len(runs)):
         raise QuorumError(

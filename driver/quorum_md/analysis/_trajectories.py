@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import glob
 import inspect
+import os
 import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -35,6 +37,7 @@ from ..runs._ipi_masses import masses_beside
 from ..runs._overlaps import Group
 from ..runs.pool import _choose_group, _pool_group, pooled_order
 from ..runs.run import Observable, Run
+from ..structures._sequences import join_files
 from ._control_variates import ControlVariates
 from ._lattice_members import LatticeMembers
 from ._motion import Survey, along_replicas
@@ -64,6 +67,8 @@ class TrajectoryObservables:
         trajectories: Sequence[Sequence[Trajectory]],
         timestep_fs: float | None = None,
     ) -> None:
+        if len(runs) == 1 < len(trajectories):
+            trajectories = [[file for files in trajectories for file in files]]
         if len(trajectories) != len(runs):
             raise QuorumError(
                 f"--trajectory: got {len(trajectories)} for {len(runs)} run(s); give one for each"
@@ -78,12 +83,7 @@ class TrajectoryObservables:
         samples, of_order = [], []
         has_order = any(name.partition(":")[0] == _ORDER for name in names)
         for run, files in zip(runs, trajectories, strict=True):
-            if len(files) not in (1, run.n_beads):
-                raise QuorumError(
-                    f"--trajectory: got {len(files)} files for a run of {run.n_beads} bead(s), "
-                    "expected one for each; join those of restarts (cat a.dump b.dump > all.dump)"
-                )
-            files = [with_masses(run._stages.select_frames(file), run) for file in files]
+            files = open_files(run, files)
             step_fs = run.timestep_fs if timestep_fs is None else timestep_fs
             sources = _computed_sources(names, run)
             requests = [_request(name, step_fs, run.temperature_K, function) for name in plain]
@@ -280,9 +280,35 @@ def _check_alike(name: str, parts: Sequence[tuple[Run, Series]], paths: Sequence
             )
 
 
-def opened(path: PathLike | Trajectory, reading: Mapping[str, Any] | None) -> Trajectory:
-    """A trajectory, opened with the keywords `reading` unless it is open."""
-    return path if isinstance(path, Trajectory) else Trajectory(path, **(reading or {}))
+def _open_all(
+    paths: Sequence[PathLike | Trajectory], reading: Mapping[str, Any] | None
+) -> list[Trajectory]:
+    """Open files with the keywords `reading`, unless they are open. A name may have a `*`."""
+    files = []
+    for path in paths:
+        if isinstance(path, Trajectory):
+            files.append(path)
+        else:
+            names = [] if os.path.exists(path) else sorted(glob.glob(os.fspath(path)))
+            files += [Trajectory(name, **(reading or {})) for name in names or [path]]
+    return files
+
+
+def open_files(
+    run: Run, paths: Sequence[PathLike | Trajectory], reading: Mapping[str, Any] | None = None
+) -> list[Trajectory]:
+    """Return the trajectory of each bead of a run, or of one, with the facts of that run."""
+    files = _open_all(paths, reading)
+    facts = run._dump_facts(files[0].path) if run._dump_facts and files else None
+    files = [run._stages.select_frames(x._with_run(facts)) for x in files]
+    if len(files) not in (1, run.n_beads):
+        files = join_files(files)
+    if len(files) not in (1, run.n_beads):
+        raise QuorumError(
+            f"--trajectory: got {len(files)} files for a run of {run.n_beads} bead(s), expected "
+            "one for each; give those of all beads, and i-PI's --input"
+        )
+    return [with_masses(x, run) for x in files]
 
 
 def paths_in(files: TrajectoryFiles) -> list[PathLike]:
@@ -392,7 +418,7 @@ def along_trajectories(
         name = "".join(names[:1])
         raise QuorumError(f"--observable {name}: needs positions, but there is no --trajectory")
     reading = {**(reading or {}), "_together": paths_in(files)}
-    beads = [[opened(path, reading) for path in paths] for paths in files]
+    beads = [_open_all(paths, reading) for paths in files]
     return TrajectoryObservables(runs, names, beads, timestep_fs)
 
 

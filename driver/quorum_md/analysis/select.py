@@ -18,7 +18,12 @@ from ..runs.pool import pooled
 from ..runs.run import Run
 from ..structures.read import _read_without_options
 from ._sections import as_runs, files_by_run, observables_of
-from ._trajectories import TrajectoryFiles, along_trajectories, opened, paths_in, with_masses
+from ._trajectories import (
+    TrajectoryFiles,
+    along_trajectories,
+    open_files,
+    paths_in,
+)
 
 
 class _Candidates(NamedTuple):
@@ -131,12 +136,12 @@ def _of_runs(
 ) -> list[_Candidates]:
     """Candidates from runs: the frames whose positions are known."""
     # a path integral gives the positions of its first bead
-    files = [files[0] for files in trajectories or [run.trajectories for run in runs] if files]
+    files = [files for files in trajectories or [run.trajectories for run in runs] if files]
     if len(files) != len(runs):
         raise QuorumError("the run does not say where its positions are; give --trajectory")
-    candidates, reading = [], {**(reading or {}), "_together": paths_in([files])}
-    for run, path in zip(runs, files, strict=True):
-        trajectory = with_masses(run._stages.select_frames(opened(path, reading)), run)
+    candidates, reading = [], {**(reading or {}), "_together": paths_in(files)}
+    for run, paths in zip(runs, files, strict=True):
+        trajectory = open_files(run, paths, reading)[0]
         stored = np.concatenate([frames.steps for frames in trajectory.chunks()])
         common = np.isin(run.steps, stored)
         if common.any():

@@ -24,12 +24,19 @@ REACTIONS = (
     *("eutectoid", "monotectoid", "peritectoid", "critical"),
 )
 HANDBOOK = "CRC Handbook of Chemistry and Physics, by the package chemicals"
+IN_HANDBOOK = f" in the {HANDBOOK}"  # follows the name of the substance in a source
 _GIVEN = "[measured]"
 _AMBIENT_GPA = 0.001
 _ENTROPIES_K = 0.1, 5.0  # of fusion per atom: silica has 0.2, and silicon 3.6
 _MOST_TARGETS = 3  # among the invariant points
 _SAME_FRACTION = 1e-6
 _SAME_K = 3.0  # between two sources of a melting point
+_HIGHEST = 1e5  # of a temperature in K, and of a latent heat in kJ/mol
+_SUSPECT = {  # entries of the handbook that are left out
+    "AsGa": "its 87.6 kJ/mol are far below the calorimetric 106.7",
+    "GaSb": "its entropy of fusion is less than half that of InSb and InAs",
+    "As2O3": "it has the melting point of arsenolite, and the latent heat of claudetite",
+}
 _INSTALL = "install the package chemicals, or give melting_K and latent_kJ_mol"
 
 
@@ -47,6 +54,9 @@ class MeasuredTable:
     def __post_init__(self) -> None:
         for key in ("melting_K", "latent_kJ_mol", "temperature_K"):
             expect(getattr(self, key) >= 0, key, getattr(self, key), "a positive number")
+            expect(
+                getattr(self, key) < _HIGHEST, key, getattr(self, key), f"less than {_HIGHEST:g}"
+            )
         expect(0 <= self.fraction < 1, "fraction", self.fraction, "a mole fraction from 0 to 1")
 
     @staticmethod
@@ -127,11 +137,13 @@ def _read_handbook() -> dict[Any, Measurement] | None:
         return None
     kelvins = miscdata.CRC_inorganic_data["Tm"].dropna().to_dict()
     found: dict[Any, list[Measurement]] = {}
-    for number, formula, J_mol in phase_change.Hfus_data_CRC[["Formula", "Hfus"]].itertuples():
-        if number in kelvins:
+    heats = phase_change.Hfus_data_CRC[["Chemical", "Formula", "Hfus"]]
+    for number, substance, formula, J_mol in heats.itertuples():
+        if number in kelvins and formula not in _SUSPECT:
+            source = f"{substance}{IN_HANDBOOK}"
             counts = Formula(formula).count()
             latent_eV = 1e-3 * J_mol * KJ_MOL_EV / sum(counts.values())
-            entry = Measurement(formula, MELTING, kelvins[number], 0.0, HANDBOOK, False, latent_eV)
+            entry = Measurement(formula, MELTING, kelvins[number], 0.0, source, False, latent_eV)
             # the two values of phosphorus are those of different allotropes
             if latent_eV < _ENTROPIES_K[1] * thermal_energy_eV(entry.temperature_K):
                 found.setdefault(_make_key(counts), []).append(entry)
@@ -258,6 +270,8 @@ def _take_from_handbook(name: str, domain: Domain) -> Measurement:
         raise QuorumError(f"the table is for ambient pressure, unlike this diagram; {advice}")
     if _read_handbook() is None:
         raise QuorumError(f"the table is missing; {_INSTALL}")
+    if fault := _SUSPECT.get(Formula(name).reduce()[0].format("hill")):
+        raise QuorumError(f"the entry of the table is not used, as {fault}; {advice}")
     if (found := look_up(Formula(name).count())) is None:
         raise QuorumError(f"is not in the table; {advice}")
     return found

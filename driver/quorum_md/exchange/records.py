@@ -30,7 +30,7 @@ from .._parsing.toml_input import from_table
 from .._physics.ladders import reduced_energies
 from ..errors import QuorumError
 from ..runs._departures import Departure, of_looks, up_to
-from ..runs._exchange_swaps import LOG, SWAPS_PER_ATOM, add_swaps
+from ..runs._exchange_swaps import LOG, SWAPS_PER_ATOM, add_logged_facts
 from ..runs.records import open_record, write_dataset, write_records
 from ..runs.run import REPLICA, Bias, ColumnRoles, Run
 from ..units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
@@ -293,7 +293,7 @@ def write_exchange_records(
         departures = up_to(departures, int(run.steps.max(initial=0)))
         runs[state] = replace(run, n_atoms=n_atoms, departures=departures)
     # the counts are in the columns already
-    runs = [replace(run, _swaps=None) for run in add_swaps(runs, Path(path).parent)]
+    runs = [replace(run, _swaps=None) for run in add_logged_facts(runs, Path(path).parent)]
     write_records(path, runs, more)
 
 

@@ -22,7 +22,7 @@ from ..averages.timeseries import variance_of_mean
 from ..errors import QuorumError
 from ..figures import BLUE, DARK, colors, legend, new_panels, plain, style
 from ..figures._colors import series_color
-from ..runs._exchange_swaps import add_swaps
+from ..runs._exchange_swaps import add_logged_facts
 from ..runs._relaxation import LEAST_SWAPS
 from ..runs.ipi import load_run
 from ..runs.ipi_files import read_properties
@@ -179,7 +179,7 @@ def conclusion(folder: Path, header: JournalHeader, exchange: Exchange, mixing: 
 def _frozen_order(folder: Path, header: JournalHeader, rows: JournalRows) -> list[str]:
     """A sentence if an element was hardly swapped, which round trips do not show."""
     states = [state_run(folder / NAME, header, rows, s) for s in range(len(header.temperatures_K))]
-    coldest = min(add_swaps(states, folder), key=lambda run: run.temperature_K)
+    coldest = min(add_logged_facts(states, folder), key=lambda run: run.temperature_K)
     if not coldest._swaps:
         return []
     per_atom, element = coldest._swaps.turnover(coldest.steps, coldest._replicas)

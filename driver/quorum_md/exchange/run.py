@@ -28,9 +28,12 @@ from .._processes.mpi import same_files
 from ..arrays import Array
 from ..errors import QuorumError, progress
 from ..lammps.replica import TYPE, Configuration, Sample, SystemFacts, X
+from ..lammps.scripts import _describe_potential_files
 from ..runs._exchange_swaps import SWAPS_PER_ATOM
+from ..runs.lammps._held import judge_thermostats
+from ..runs.lammps.log import _read_script_of_state
 from . import records
-from .input import RemdFile, biases_of, files_of, script_identity
+from .input import RemdFile, biases_of, files_of, script_identity, script_lines
 from .layout import LammpsStates
 
 
@@ -231,6 +234,10 @@ class _Run:
             return 0
         facts = self._build()
         self._n_atoms = sum(facts.atoms_of_type)
+        if self.root:
+            self._check_thermostats()
+            for line in _describe_potential_files(self.file.place, script_lines(self.file)):
+                self.tell(line)
         if self.root and self.attempt == 0:
             self._warn_of_gaps(self._n_atoms)
         self._open_files(facts, sizes)
@@ -258,6 +265,16 @@ class _Run:
         for file in (self.journal, self._lock, *self.frames.values()):
             if file is not None:
                 file.close()
+
+    def _check_thermostats(self) -> None:
+        """Refuse a thermostat that counts held atoms. Only LAMMPS knows the sizes of the groups."""
+        replica = self.states.replicas[0]
+        replica._lmp.flush_buffers()
+        for reason in judge_thermostats(_read_script_of_state(replica.log)):
+            if self.attempt:
+                raise self.file.error("lammps", f"script: {reason}, in another folder")
+            replica.log.unlink()  # the corrected script is to be read from its start
+            raise self.file.error("lammps", f"script: {reason}")
 
     def _warn_of_gaps(self, n_atoms: int) -> None:
         """Warn if two neighbours can hardly ever exchange."""

@@ -6,6 +6,7 @@ Figures do not use pyplot, with its display and global state. Only drawing impor
 from __future__ import annotations
 
 import io
+import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -13,7 +14,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from .._io.outputs import FigureFile
-from ..errors import QuorumError
+from ..errors import QuorumError, warn
+from ._fonts import add_fallback_fonts
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -196,7 +198,11 @@ def _rendered(figure: Figure, kind: str, path: str | Path, look: str | None = No
     """A figure as "png", "pdf" or "svg", for the file `path`."""
     metadata = {"pdf": {"CreationDate": None}, "svg": {"Date": None}}.get(kind, {})
     buffer = io.BytesIO()
-    with style(look):
+    with style(look), warnings.catch_warnings():
+        if missing := add_fallback_fonts(figure):
+            warnings.filterwarnings("ignore", "Glyph")
+        if missing and kind != "svg":
+            warn(f"{path}: no installed font has {missing:.20}; install one, or write an SVG file")
         try:
             figure.savefig(buffer, format=kind, metadata=metadata)
         except ValueError as error:  # a formula in a label

@@ -26,6 +26,7 @@ from ipi.engine.beads import Beads
 from ipi.engine.cell import Cell
 from ipi.engine.forcefields import FFDirect, ForceField
 from ipi.engine.forces import ForceComponent
+from ipi.engine.motion.multi import MultiMotion
 from ipi.engine.simulation import Simulation
 from ipi.inputs import forcefields
 from ipi.inputs.simulation import InputSimulation
@@ -42,6 +43,8 @@ from .._io.files import write_atomically
 from ..errors import QuorumError, warn
 from .input import checksum, instruction, read_input, state_line
 from .model import Reply
+
+MultiMotion.enstype = ""  # the temperature of i-PI 3.3.1 asks for it if atoms are held
 
 
 def motions(motion: Any, kind: str = "") -> list[Any]:

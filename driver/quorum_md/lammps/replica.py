@@ -12,6 +12,7 @@ from __future__ import annotations
 import hashlib
 import math
 import re
+import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -28,7 +29,7 @@ from ..arrays import Array
 from ..errors import QuorumError
 from ..units import LAMMPS_UNITS
 from .plugin import PLUGIN, _announce, _usable_folder
-from .scripts import path_word, variable_text
+from .scripts import _read_for_lammps, path_word, read_text, variable_text
 
 # columns of `Configuration.rows`; optional properties of atoms begin at MORE
 TYPE, IMAGE, X, V, F, MORE = 0, 1, slice(2, 5), slice(5, 8), slice(8, 11), 11
@@ -139,12 +140,24 @@ class Replica:
         Raises `QuorumError` if LAMMPS refuses the script, or states cannot exchange such a system.
         """
         self._open()
-        self._get(lambda: self._lmp.file(structure), structure)
+        self._run_script(structure)
         if self._masses_Da:
             self._change_masses()
         self._check(structure)
         self.save(restart)
         self.close()
+
+    def _run_script(self, name: str) -> None:
+        """Run a script, which finds the files beside it."""
+        # only the first rank of LAMMPS reads a script, and it reports one that is missing
+        is_there = self.comm.rank == 0 and Path(name).is_file()
+        text = _read_for_lammps(Path, name, self.label) if is_there else ""
+        if not is_there or text == read_text(Path, name, self.label):
+            self._get(lambda: self._lmp.file(name), name)
+            return
+        with tempfile.NamedTemporaryFile("w", encoding="utf-8") as file:
+            print(text, file=file, flush=True)
+            self._get(lambda: self._lmp.file(file.name), name)
 
     def _change_masses(self) -> None:
         """Set `_masses_Da`; each atom keeps its kinetic energy."""
@@ -172,7 +185,7 @@ class Replica:
             self._set("pressure", self.pressure_GPa / unit)
         if self._potential:
             self._get(lambda: self._lmp.commands_string(self._potential), "[potential]")
-        self._get(lambda: self._lmp.file(script), script)
+        self._run_script(script)
         self._check(script)
         self._find_members()
         for number, name in enumerate(self.columns):

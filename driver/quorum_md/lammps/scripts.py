@@ -28,6 +28,7 @@ _REPORTS = (
 BEFORE_BOX = ("newton", "processors", "atom_modify", "dimension", "package")
 # file names that certainly belong to a potential
 _FILE = re.compile(r"[\w./+-]*\.(eam|alloy|fs|adp|meam|sw|tersoff|pt|pth|pb|yace)")
+_READS_FILES = re.compile(r"\w+_(style|coeff)|read_\w+|include|molecule|variable")
 Place = Callable[[str], Path]  # resolves a file name of a script to its path
 
 
@@ -51,7 +52,7 @@ def read_script(place: Place, name: str, where: str, above: tuple[str, ...] = ()
     `where` names the script's key for errors, and `above` lists the scripts that include this one.
     """
     commands: list[Line] = []
-    for start, command in commands_of(read_text(place, name, where)):
+    for start, command in commands_of(_read_with_paths(place, name, where)):
         words = words_of(command)
         commands.append(Line(name, start, command))
         if words[0] == "if":
@@ -70,6 +71,49 @@ def read_text(place: Place, name: str, where: str) -> str:
     """The unparsed text of a script; raises `QuorumError` if it cannot be read."""
     with reading(f"{where}: {name}", "give the path of a LAMMPS script"):
         return place(name).read_text(encoding="utf-8", errors="replace")
+
+
+def _read_with_paths(place: Place, name: str, where: str) -> str:
+    """The text of a script, in which the files beside it have paths from the folder of the run.
+
+    A file in the folder of the run comes first, and one of LAMMPS last.
+    """
+    text = read_text(place, name, where)
+    commands = (words_of(command) for _, command in commands_of(text))
+    named = {x for words in commands if _READS_FILES.fullmatch(words[0]) for x in words[1:]}
+    for word in sorted(x for x in named if "." in x and not os.path.exists(place(x))):
+        beside = place(name).parent.resolve() / word
+        if not os.path.isfile(beside):
+            continue
+        other = _find(place, word)  # an equal file keeps the commands, which folders have stored
+        if other is None or sha256_of(other) != sha256_of(beside):
+            path = path_word(beside, place("").resolve())
+            path = unquoted(path) if re.fullmatch(r'"[\w./+-]+"', path) else path
+            pattern = rf"""(?<!\S)(["']?){re.escape(word)}\1(?![^\s#])"""
+            text = re.sub(pattern, path.replace("\\", r"\\"), text)
+    return text
+
+
+def _read_for_lammps(place: Place, name: str, where: str, above: tuple[str, ...] = ()) -> str:
+    """As `_read_with_paths`; included scripts that need such paths are written out."""
+    lines = _read_with_paths(place, name, where).splitlines(keepends=True)
+    for k, line in enumerate(lines):
+        match words_of(line):
+            case ["include", other] if other not in (name, *above) and place(other).is_file():
+                text = _read_for_lammps(place, other, where, (name, *above))
+                if text != read_text(place, other, where):
+                    lines[k] = text + "\n"
+    return "".join(lines)
+
+
+def _describe_potential_files(place: Place, lines: Iterable[Line]) -> list[str]:
+    """Return a sentence that names the files of a pair style and their origin, if it has any."""
+    words = (x for line in lines if line.words[0].startswith("pair_") for x in words_of(line.text))
+    names = []
+    for word in dict.fromkeys(x for x in words if "." in x):
+        if path := _find(place, word) or _find(place, Path(word).name):
+            names.append(os.path.normpath(path) if place(word).exists() else f"{path} of LAMMPS")
+    return [f"the potential is read from {', '.join(names)}"] if names else []
 
 
 def variable_text(value: object) -> str:

@@ -16,6 +16,7 @@ from .._dft.match import SAME_A, nearest_atoms
 from .._dft.moments import read_initial_moments
 from .._io.files import _fingerprint
 from .._material import cells
+from .._material.composition import warn_of_interstitials
 from .._material.symmetry import freedom_of
 from .._messages.reasons import problem_in
 from .._messages.remedies import Remedy, worded
@@ -66,6 +67,7 @@ def read_sublattices(file: LearnFile) -> Sublattices | None:
 def _named_cell(table: StructureTable, alloy: str) -> Atoms:
     """The primitive cell of a lattice, by default with the measured volumes of its elements."""
     cell = cells.named_cell(table.structure, table._of_lattice, table.lattice_A, table.c_A)
+    warn_of_interstitials(table.structure, fractions_of(alloy) if alloy else ())
     if table.lattice_A:
         return cell
     volume_A3 = np.nan

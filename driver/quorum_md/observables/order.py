@@ -17,6 +17,7 @@ from ..neighbours import perpendicular_widths
 from ..structures.frames import Frames, check_periodic
 from ..structures.trajectory import first_structure
 from ._crystal import UnitCells, crystal_named
+from ._spacing import has_vacuum, measure_distances_A
 from .frames import Axis, Bonds, PerFrame, Series, nearest_neighbours, neighbours_within
 from .structure import check_cutoff, pair_counts, pairs_of
 
@@ -27,7 +28,8 @@ from .structure import check_cutoff, pair_counts, pairs_of
 # doi:10.1107/S0021889871006174. α = 0 in a random alloy (−1/(N − 1) on average at fixed
 # composition), negative for i ≠ j where unlike neighbours are preferred (−1 in the first shell of
 # B2), 1 where there are none. P_ij is taken from the pairs of the whole shell, so that α_ij = α_ji
-# even if thermal motion gives the species different numbers of neighbours.
+# even if thermal motion gives the species different numbers of neighbours. Beside vacuum, a
+# segregated element has fewer neighbours, so c_j is its share in the ends of the shell's pairs.
 #
 # Neighbours are found by distance, in windows that scale with the volume. If vibrations blur the
 # shells, atoms are assigned to the sites of a reference lattice, whose neighbours do not change.
@@ -39,6 +41,9 @@ _SHELLS: dict[str, tuple[float, tuple[float, ...]]] = {
     "fcc": (1 / 4, (1 / 2, 1, 3 / 2, 2, 5 / 2, 3, 7 / 2)),
     "diamond": (1 / 8, (3 / 16, 1 / 2, 11 / 16, 1, 19 / 16, 3 / 2, 27 / 16)),
 }
+_N_NEAREST = {"sc": 6, "bcc": 8, "fcc": 12, "diamond": 4}
+_POROUS = 0.95  # measured lattice parameter over that of the box, below which the box has voids
+_CROWDED = 1.25  # neighbours in the first shell over their ideal number, which no crystal reaches
 _ROUNDS = 3  # iterations of assigning atoms and removing the drift of the crystal
 # q̄_6 of 12 neighbours: 0.37 or more in bcc and fcc however hot, 0.1 to 0.2 in melts and glasses
 _LEAST_ORDER = 0.25
@@ -63,12 +68,19 @@ def short_range_order(
             place of `lattice`.
         sites: count on the sites of an ideal structure: "first" (the first frame) or a file.
     """
-    check_periodic(first, "short-range order")
+    if sites is not None:
+        check_periodic(first, "short-range order")
     if len(first.elements) < 2:
         raise QuorumError(f"short-range order: has only {first.elements[0]}, expected two elements")
     assignment = None if sites is None else _Sites(first, sites)
     ideal = first.part(slice(0, 1)) if assignment is None else assignment.frames
-    windows = _windows(ideal, shells, lattice, windows_A)
+    windows = _windows(shells, lattice, windows_A)
+    is_open = has_vacuum(ideal)
+    if lattice is not None:
+        measured_A = float(_measure_constants_A(ideal, lattice)[0])
+        of_box_A = np.cbrt(float(ideal.volumes_A3[0]) / ideal.n_atoms / _SHELLS[lattice][0])
+        is_open = is_open or measured_A < _POROUS * of_box_A
+        windows = windows * (measured_A if is_open else of_box_A)
     check_cutoff(first, "windows_A", float(windows.max()))
     # the windows are some of the bins of a histogram
     edges = np.unique(windows)
@@ -77,43 +89,59 @@ def short_range_order(
     crystal = assignment is None and lattice in ("bcc", "fcc")  # True until a frame has melted
     last = first
 
+    def find_scales(frames: Frames) -> Array:
+        if not is_open:
+            return np.cbrt(frames.volumes_A3 / ideal.volumes_A3)
+        if lattice is None:
+            return np.ones(len(frames))
+        return _measure_constants_A(frames, lattice) / measured_A
+
     def evaluate(frames: Frames) -> Array:
         nonlocal crystal, last
         last = frames.part(slice(-1, None))
         crystal = crystal and _is_crystal(frames, str(lattice))
         if assignment is None:
-            histograms = pair_counts(frames, edges, np.cbrt(frames.volumes_A3 / ideal.volumes_A3))
+            histograms = pair_counts(frames, edges, find_scales(frames))
         else:
             frames = replace(frames, species=assignment.species(frames))
             histograms = pair_counts(frames, edges, ideal=ideal)
         counts = np.stack([x[..., columns] for x in histograms])
-        total, c = counts.sum(axis=(1, 2), keepdims=True), frames.counts / frames.n_atoms
+        total = counts.sum(axis=(1, 2), keepdims=True)
+        c = frames.counts[:, :, None] / frames.n_atoms
+        if is_open:
+            c = counts.sum(axis=2) / np.maximum(total[:, 0], 1)
         if not total.all() or not (0 < c).all():
             raise QuorumError(
                 f"short-range order: between steps {frames.steps[0]} and {frames.steps[-1]} a "
                 "shell is empty or an element is missing; give other windows, or another run"
             )
-        fractions = counts / (c[:, :, None, None] * total)
-        c = c[:, None, :, None]
+        fractions = counts / (c[:, :, None] * total)
+        c = c[:, None]
         alpha = (fractions - c) / (np.eye(len(frames.elements))[:, :, None] - c)
         return alpha[:, a, b].swapaxes(1, 2)
 
     (number,) = (x.sum(axis=(0, 1))[columns] for x in pair_counts(ideal, edges))
     per_atom_A3 = float(ideal.volumes_A3[0]) / first.n_atoms
+    where = "beside vacuum" if is_open else f"at {per_atom_A3:.3f} Å³ per atom"
     notes = [
-        f"shell {k}: {low:.3f} to {high:.3f} Å at {per_atom_A3:.3f} Å³ per atom, "
-        f"{count / first.n_atoms:.2f} neighbours"
+        f"shell {k}: {low:.3f} to {high:.3f} Å {where}, {count / first.n_atoms:.2f} neighbours"
         for k, ((low, high), count) in enumerate(zip(windows, number, strict=True), 1)
     ]
     notes.append(
         f"a random alloy of {first.n_atoms} atoms has −1/(N − 1) = {-1 / (first.n_atoms - 1):.4f}"
     )
+    if is_open:
+        notes.append("beside vacuum, the concentration of an element is its share in the bonds")
+    n_nearest = number[0] / first.n_atoms
+    if lattice is not None and n_nearest > _CROWDED * _N_NEAREST[lattice]:
+        fact = f"shell 1 has {n_nearest:.1f} neighbours, but {lattice} has {_N_NEAREST[lattice]}"
+        notes.append(Reason(Kind.WRONG_SYMMETRY, fact, "give the right lattice, or windows_A"))
     numbers = tuple(str(k + 1) for k in range(len(windows)))
     axes = Axis("shell", "", numbers), Axis("pair", "", labels)
     was_crystal = crystal
 
     def finish(series: Series) -> Series:
-        if reason := _judge_lattice(last, lattice):
+        if not is_open and (reason := _judge_lattice(last, lattice)):
             return replace(series, notes=(*series.notes, reason))
         if crystal == was_crystal:
             return series
@@ -147,10 +175,17 @@ def _is_crystal(frames: Frames, lattice: str) -> bool:
     return order >= _LEAST_ORDER
 
 
+def _measure_constants_A(frames: Frames, lattice: str) -> Array:
+    """Return the lattice parameter (F,) that the distance of nearest neighbours gives."""
+    singles = (frames.part(slice(k, k + 1)) for k in range(len(frames)))
+    distances_A = [np.median(measure_distances_A(x, _N_NEAREST[lattice])) for x in singles]
+    return np.asarray(np.array(distances_A) / np.sqrt(_SHELLS[lattice][1][0]))
+
+
 def _windows(
-    ideal: Frames, shells: int, lattice: str | None, windows_A: Sequence[Sequence[float]] | None
+    shells: int, lattice: str | None, windows_A: Sequence[Sequence[float]] | None
 ) -> Array:
-    """Smallest and largest distance of each shell in the ideal structure: (shells, 2) Å."""
+    """Smallest and largest distance of the shells (n, 2), as given or in lattice parameters."""
     if (lattice is None) == (windows_A is None) or lattice not in (None, *_SHELLS):
         raise QuorumError(
             f"short-range order: got lattice={lattice!r} and windows_A={windows_A!r}, expected one "
@@ -164,9 +199,7 @@ def _windows(
         expect(good, "windows_A", given.tolist(), "rising, separate pairs of distances")
         return given
     expect(shells in range(1, 7), "shells", shells, "1 to 6")
-    per_atom, squares = _SHELLS[str(lattice)]
-    constant = np.cbrt(float(ideal.volumes_A3[0]) / ideal.n_atoms / per_atom)
-    radii = constant * np.sqrt(squares)
+    radii = np.sqrt(_SHELLS[str(lattice)][1])
     cuts = (radii[1:] + radii[:-1]) / 2
     # anything closer than the first shell is one of its neighbours, displaced
     lows = np.concatenate([[radii[0] / 2], cuts])

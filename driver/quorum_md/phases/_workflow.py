@@ -259,8 +259,12 @@ def run(
             raise QuorumError(f'--only: there is no phase "{only}"; {nearest(only, names)}')
         only = names[int(only)]
     choices: Choices | None = world.bcast(read_choices(file.folder) if world.rank == 0 else None)
+    names_files = world.rank == 0
     while choices is not None:
         system, potential, facts = checked(file, choices, world)
+        for line in potential.describe_files() if names_files else ():
+            report(line)
+        names_files = False
         if system.choices.middles_K != choices.middles_K and world.rank == 0:
             report("beginning from {:g} to {:g} K".format(*system.temperatures_K))
         with contextlib.chdir(file.root):  # paths in scripts are relative to phases.toml
@@ -275,8 +279,8 @@ def describe_input(path: str, world: Any) -> list[str]:
     """Try the phases of a run file, and return lines on their boxes; raises `QuorumError`."""
     _check_all_keys(path, PhasesInput)
     file = read_phases(path)
-    system, _, facts = checked(file, read_choices(file.folder), world)
-    return describe(system, facts) if world.rank == 0 else []
+    system, potential, facts = checked(file, read_choices(file.folder), world)
+    return [*describe(system, facts), *potential.describe_files()] if world.rank == 0 else []
 
 
 def checked(

@@ -24,7 +24,7 @@ from ._unchanged import check_folder, check_unchanged, fixed_settings
 from .bulk import bulk
 from .crystal import with_composition
 from .engines import ENGINES
-from .input import read_pin
+from .input import _force_field, read_pin
 from .jobs import (
     COLUMNS,
     ROW,
@@ -388,5 +388,8 @@ def run(
         workflow = Workflow(make_ready(file), world, report, began)
         if world.rank == 0:
             check_folder(workflow.ready)
+            if file.settings.potential.engine == "lammps":
+                for line in _force_field(file).describe_files():
+                    report(line)
         world.Barrier()
         return workflow.run(prepare) if only is None else workflow.only(only)

@@ -168,7 +168,9 @@ def _checked(run: Run) -> Run:
         return run
     # this finds a temperature in the wrong unit, or of another run
     mean_K, error_K = column.values.mean(), np.sqrt(float(variance_of_mean(column.values)))
-    deviation = abs(mean_K / run.temperature_K - 1)
+    # held atoms lower the column, unless they have kept their initial velocities
+    expected_K = run.temperature_K * np.clip(mean_K / run.temperature_K, run._moving_part, 1)
+    deviation = abs(mean_K - expected_K) / run.temperature_K
     allowed = max(0.03, 5 * error_K / run.temperature_K)
     if deviation <= allowed or abs(ratio - 1) + 2 * uncertainty < deviation:
         return run  # fixed atoms lower the mean, but the fluctuations show the right T

@@ -29,6 +29,7 @@ class Trait(StrEnum):
     MASSLESS_SITES = auto()  # they carry charges, as in TIP4P
     TRUNCATED_COULOMB = auto()  # a plain cutoff or a reaction field, in place of Ewald sums
     SWAPS = auto()  # Monte Carlo moves change the elements of atoms
+    HELD_ATOMS = auto()  # some atoms may not move, at least along one axis
     SEVERAL_TYPES = auto()  # of atoms
     # of the trajectory that is used
     ONE_BEAD = auto()  # of several

@@ -1,4 +1,4 @@
-"""The swaps in the states of `quorum remd`, from its columns and from the logs beside them."""
+"""The swaps and held atoms in the states of `quorum remd`, from its columns and its logs."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -8,6 +8,7 @@ from ..arrays import Array
 from ..errors import QuorumError
 from ._conditions import Trait
 from ._swaps import make_history
+from .lammps._held import add_held_atoms
 from .lammps._swap_counts import count_swaps, find_swapping
 from .lammps._traits import traits_of
 from .lammps.log import _read_script_of_state
@@ -18,12 +19,13 @@ LOG = "logs/state-{:03d}.lammps"  # in the folder of the record
 SWAPS_PER_ATOM = "swaps_per_atom_"  # with an element: the column of its accepted swaps so far
 
 
-def add_swaps(states: Sequence[Run], folder: Path) -> list[Run]:
-    """All states of an exchange, with all their rows, and with what is known of their swaps."""
+def add_logged_facts(states: Sequence[Run], folder: Path) -> list[Run]:
+    """All states of an exchange, with all their rows, and with their swaps and held atoms."""
     try:
         script = _read_script_of_state(folder / LOG.format(0))
     except QuorumError:  # the logs were removed
         script = Script()
+    states = [add_held_atoms(run, script) for run in states]
     history = make_history(
         (run.steps, run._replicas, _own_counts(run) or count_swaps(run, script)) for run in states
     )

@@ -42,8 +42,7 @@ class _Run(Protocol):
     def table(self) -> Table: ...
     @property
     def steps(self) -> Any: ...
-    @property
-    def energies_eV(self) -> Array: ...
+    def _get_whole_energies_eV(self, purpose: str) -> Array: ...
     @property
     def kT_eV(self) -> float: ...
     @property
@@ -168,7 +167,7 @@ def _check_classical(run: _Run, name: str, column: str) -> None:
 def _heat_capacity(run: _Run, own: Fluctuation) -> Response:
     _check_classical(run, own.name, "potential")
     state = _volumes_A3(run, own.name), run.pressure_bar or 0.0
-    return _fluctuations.heat_response(run.energies_eV, *state, run.kT_eV)
+    return _fluctuations.heat_response(run._get_whole_energies_eV(own.name), *state, run.kT_eV)
 
 
 def _compressibility(run: _Run, own: Fluctuation) -> Response:
@@ -182,13 +181,9 @@ def _bulk_modulus(run: _Run, own: Fluctuation) -> Response:
 
 def _thermal_expansion(run: _Run, own: Fluctuation) -> Response:
     _check_classical(run, own.name, "volume")
-    if outside := [bias.name for bias in run.biases if not bias.in_energies]:
-        raise QuorumError(
-            f"{run.table.path}: {outside[0]} acted, but {own.name} needs its energy; take it off "
-            "with --bias, or run without it"
-        )
+    energies_eV = run._get_whole_energies_eV(own.name)
     state = _free_volumes_A3(run, own.name), run.pressure_bar or 0.0
-    return _fluctuations.thermal_expansion(run.energies_eV, *state, run.temperature_K)
+    return _fluctuations.thermal_expansion(energies_eV, *state, run.temperature_K)
 
 
 def _dielectric(run: _Run, own: Fluctuation) -> Dielectric:

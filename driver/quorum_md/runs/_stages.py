@@ -10,6 +10,7 @@ import json
 import re
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
+from fnmatch import fnmatch
 from itertools import pairwise
 from os.path import commonprefix
 from pathlib import Path
@@ -99,6 +100,8 @@ class Stages:
         ranks = {}
         for file in {file for stage in self.stages for file in stage.files}:
             parts = _split_path(file)
+            if "*" in file and fnmatch(given[-1], parts[-1]):  # a file for each frame
+                parts[-1] = given[-1]
             n_common = len(commonprefix([given[::-1], parts[::-1]]))
             if n_common:
                 ranks[file] = (n_common, n_common == len(parts))

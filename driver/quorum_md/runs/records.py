@@ -32,7 +32,7 @@ from ..structures._masses import Masses
 from ._assembly import assemble
 from ._conditions import Trait
 from ._departures import Departure
-from ._exchange_swaps import add_swaps
+from ._exchange_swaps import add_logged_facts
 from ._stages import Stages
 from ._swaps import SwapHistory
 from .lammps.script import ALIASES
@@ -88,7 +88,9 @@ def read_records(path: PathLike, *, discard: str | float = "auto") -> list[Run]:
         groups = sorted(file["runs"], key=int)
         runs = [_read(path, file["runs"][name], name) for name in groups]
         if "exchange" in file:
-            runs = add_swaps([replace(run, exchange=str(path)) for run in runs], Path(path).parent)
+            runs = add_logged_facts(
+                [replace(run, exchange=str(path)) for run in runs], Path(path).parent
+            )
     return [assemble(run, discard) for run in runs]
 
 
@@ -135,6 +137,8 @@ def _write(group: h5py.Group, run: Run) -> None:
         group.attrs["stages"] = run._stages.as_json()
     if run._n_held:
         group.attrs["n_held"] = run._n_held
+    if run._moving_part < 1:
+        group.attrs["moving_part"] = run._moving_part
     if run._swapping:
         group.attrs["swapping"] = list(run._swapping)
     if swaps := run._swaps:
@@ -241,6 +245,7 @@ def _read(path: PathLike, group: h5py.Group, name: str) -> Run:
         _traits=frozenset(traits),
         _swapping=texts("swapping"),
         _swaps=_read_swaps(group["swaps"]) if "swaps" in group else None,
+        _moving_part=float(attributes.get("moving_part", 1.0)),
         _n_held=float(attributes.get("n_held", 0.0)),
         doubts=tuple(restored(x, level, kind).but(advice=cure) for kind, x, cure, level in doubts),
         biases=tuple(Bias(**fields) for fields in json.loads(attributes.get("biases", "[]"))),

@@ -47,6 +47,7 @@ from ._swaps import SwapHistory
 if TYPE_CHECKING:
     from ..observables import Axis
     from ..structures._masses import Masses
+    from ..structures.beside import DumpFacts
 
 
 REPLICA = "replica"  # column with the replica that each frame of a replica exchange is from
@@ -173,6 +174,9 @@ class Run(PlainText):
     _stages: Stages = field(default_factory=Stages)  # of a log that repeats its steps
     _swapping: tuple[str, ...] = ()  # elements or types that may swap, if the input names them
     _swaps: SwapHistory | None = field(default=None, compare=False)  # None if not counted
+    _moving_part: float = 1.0  # of the degrees of freedom that its column of temperature counts
+    # finds the units, elements and group of a dump in its log, if that has set up the system
+    _dump_facts: Callable[[str], DumpFacts] | None = field(default=None, compare=False)
 
     def __post_init__(self, _sentences: Sentences = ()) -> None:
         super().__post_init__(_sentences)
@@ -193,6 +197,16 @@ class Run(PlainText):
         if not exchanges:
             return self.weights
         return replace(ensemble.known_weights(np.ones(len(self.steps))), exchanges=exchanges)
+
+    def _get_whole_energies_eV(self, purpose: str) -> Array:
+        """Return `energies_eV`; raises `QuorumError` if the Boltzmann factor has a further term."""
+        for bias in (x for x in self.biases if not x.in_energies):
+            take_off = f"take it off with --bias {bias.column}, or " if bias.column else ""
+            raise QuorumError(
+                f"{self.table.path}: {bias.name} acted, but {purpose} needs its energy; "
+                f"{take_off}run without it"
+            )
+        return self.energies_eV
 
     @property
     def _replicas(self) -> Integers:

@@ -245,7 +245,35 @@ def _placed(tags: Tags, rotations: Any, translations: Any) -> Atoms:
         shares = [1.0] * len(sites)  # the default; without it ASE drops all but one element there
     shares = shares and [1.0 if share in ("?", ".") else share for share in shares]
     atoms: Atoms = crystal(sites, spacegroup=group, occupancies=shares, onduplicates="keep")
+    if shares:
+        atoms.info["occupancy"] = _sum_shares(sites, shares, rotations, translations)
     return atoms
+
+
+def _sum_shares(
+    sites: Atoms, shares: list[float], rotations: Any, translations: Any
+) -> dict[str, dict[str, float]]:
+    """Return the occupancies of each row's site, summed by element over all rows of its orbit.
+
+    Shares that miss 1 only by their rounding are scaled to it.
+    """
+    places = sites.get_scaled_positions()
+    symbols = sites.get_chemical_symbols()
+    occupancies = {}
+    for k, place in enumerate(places):
+        gaps = ((rotations @ place + translations)[:, None] - places + 0.5) % 1 - 0.5
+        rows = np.flatnonzero((np.abs(gaps) < _ASE_MERGES).all(axis=2).any(axis=0))
+        own: dict[str, float] = {}
+        for row in rows:
+            own[symbols[row]] = own.get(symbols[row], 0.0) + shares[row]
+        n_digits = max(2, *(len(f"{shares[row]:g}".partition(".")[2]) for row in rows))
+        total = sum(own.values())
+        if abs(total - 1) < len(rows) * 0.5 * 10.0**-n_digits:
+            own = {element: share / total for element, share in own.items()}
+        elif total > 1:  # some files list the images of a site too
+            own = {symbols[row]: shares[row] for row in rows}
+        occupancies[str(k)] = own
+    return occupancies
 
 
 def _element(label: Any) -> str:

@@ -10,6 +10,7 @@ from ..arrays import Array, Integers
 
 REACH = 9.0  # of the wave vectors, in ρ^(1/3)
 FROZEN = 45.0  # largest S of a melt in one frame; sound ones reach 30
+_LEAST_FILLED = 0.02  # limits the number of wave vectors
 _CERTAIN = 0.8  # amplitude that shows a crystal in a box too small for that S
 
 
@@ -32,9 +33,12 @@ def amplitudes_of(numbers: Integers, scaled: Array, weights: Any = 1.0) -> Any:
     return sums[tuple((numbers + reach * [0, 1, 1]).T)] / len(scaled)
 
 
-def has_bragg_peaks(atoms: Atoms) -> bool:
-    """True if the density has a wave that is stronger than any of a melt, or of a slab's shape."""
-    numbers = wave_numbers(atoms, REACH).astype(int)
+def has_bragg_peaks(atoms: Atoms, filled: float = 1.0) -> bool:
+    """True if the density has a wave that is stronger than any of a melt, or of a slab's shape.
+
+    `filled` is the part of the box that is not vacuum.
+    """
+    numbers = wave_numbers(atoms, REACH / np.cbrt(max(filled, _LEAST_FILLED))).astype(int)
     numbers = numbers[np.linalg.norm(numbers @ atoms.cell.reciprocal(), axis=1) > 1 / 5.0]  # 1/Å
     if len(atoms) < 24 or not len(numbers):
         return False

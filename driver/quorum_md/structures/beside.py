@@ -42,30 +42,41 @@ def facts_beside(dump: str) -> DumpFacts:
     Only files with a command that writes the dump count. Facts that they do not have, or that
     differ between them, are left open.
     """
-    return _beside(dump, Path(dump).parent.stat().st_mtime_ns)[0]
+    return _search_folder(dump, may_guess=True)[0]
 
 
-def _masses_beside(dump: str) -> Masses:
-    """The masses on which the files of `facts_beside` agree."""
-    return _beside(dump, Path(dump).parent.stat().st_mtime_ns)[1]
+def _search_folder(dump: str, may_guess: bool) -> tuple[DumpFacts, Masses]:
+    """The facts and masses on which the files that write a dump agree.
+
+    A name with a variable may be that of any run. So it counts only with `may_guess`, and only if
+    no file has the name itself.
+    """
+    version = Path(dump).parent.stat().st_mtime_ns
+    certain = _beside(dump, False, version)
+    return certain if certain[0].source or not may_guess else _beside(dump, True, version)
+
+
+def _find_facts(commands: _Commands, file: Path, dump: str) -> DumpFacts:
+    """The facts of a dump by the commands of one log or script."""
+    dumps = (words for words in commands if _writes(words, Path(dump).name))
+    groups = {words[2 if words[0] == "dump" else 1] for words in dumps}
+    units = {words[0]: words[1] for words in commands if len(words) > 1}.get("units")
+    return DumpFacts(units, _elements(commands, file.parent), str(file), bool(groups - {"all"}))
 
 
 @lru_cache(maxsize=64)  # valid until the folder changes
-def _beside(dump: str, _: int) -> tuple[DumpFacts, Masses]:
+def _beside(dump: str, with_variables: bool, _: int) -> tuple[DumpFacts, Masses]:
     path, facts, masses = Path(dump), [], list[Masses]()
     files = sorted(file for file in path.parent.iterdir() if _NAMES.fullmatch(file.name))
     for file in files:
         if file.is_file() and file != path:
             status = file.stat()
             writers = _find_dump_commands(file.absolute(), (status.st_mtime_ns, status.st_size))
-            if not any(_writes(words, path.name) for words in writers):
+            if not any(_writes(words, path.name, with_variables) for words in writers):
                 continue
             commands = [words_of(command) for _, command in commands_of(_read_head(file))]
             if dumps := [words for words in commands if _writes(words, path.name)]:
-                groups = {words[2 if words[0] == "dump" else 1] for words in dumps}
-                units = dict(words[:2] for words in commands if len(words) > 1).get("units")
-                elements = _elements(commands, path.parent)
-                facts.append(DumpFacts(units, elements, str(file), groups != {"all"}))
+                facts.append(_find_facts(commands, file, dump))
                 start = commands.index(dumps[-1])
                 runs = (k for k, words in enumerate(commands) if k > start and words[0] == "run")
                 end = next(runs, len(commands)) if dumps[-1][0] == "dump" else start
@@ -99,11 +110,11 @@ def _find_dump_commands(file: Path, _: tuple[int, int]) -> list[list[str]]:
     return [*map(words_of, commands)]
 
 
-def _writes(words: list[str], name: str) -> bool:
+def _writes(words: Sequence[str], name: str, with_variables: bool = True) -> bool:
     """Return whether a command writes the dump of this name."""
     place = {"dump": 5, "write_dump": 3}.get(words[0], len(words))
     file = Path("".join(words[place : place + 1])).name
-    pattern = re.sub(r"\$\{.*?\}|\$\(.*?\)|\$\w", "*", file)
+    pattern = re.sub(r"\$\{.*?\}|\$\(.*?\)|\$\w", "*", file) if with_variables else file
     plain = re.sub(r"\.(gz|xz|bz2)$", "", name)
     return bool(file) and (fnmatch(name, pattern) or fnmatch(plain, pattern))
 

@@ -21,7 +21,7 @@ from ..errors import QuorumError, progress
 from ._dft_outputs import has_result
 from ._masses import Masses
 from ._stated import VACUUM, Stated
-from .beside import DumpFacts, _masses_beside, facts_beside
+from .beside import DumpFacts, _search_folder
 from .foreign import read_with_ase
 from .formats import FrameHeader, Unusable, lost_cell
 from .frames import Codes, Frames, frames_of, join
@@ -38,6 +38,17 @@ _OF_LAMMPS = ("lammps_id", "lammps_type")
 _WORDS = ("species", "Z", "lammps_type")
 _TYPES = {"R": float, "I": int}
 _TRUE = ("T", "t", "True", "true", "TRUE", "1")
+
+
+class _FrameOfPart(RawFrame):
+    """A frame that knows its file, for messages."""
+
+    path: str
+
+    def __new__(cls, frame: RawFrame, path: str) -> "_FrameOfPart":
+        own = super().__new__(cls, *frame)
+        own.path = path
+        return own
 
 
 class Trajectory:
@@ -81,6 +92,25 @@ class Trajectory:
         self._masses = Masses()  # of its run
         self._asks_for_cell = True  # False if the caller knows what a missing cell means
         self._places: Sequence[range] | None = None  # of the frames that are read; None for all
+        self._parts: Sequence[Trajectory] = ()  # its files in order, if it has several
+        self._has_run = False
+        self._facts_of_run: DumpFacts | None = None
+
+    def _with_run(self, facts: DumpFacts | None) -> "Trajectory":
+        """This trajectory with the facts of its run's log, which replace those of its folder.
+
+        A record or the log of a restart has none. Then only files that name this dump count.
+        """
+        other = copy(self)
+        other._has_run = True
+        other._facts_of_run = facts
+        other._first = None
+        return other
+
+    def _find_facts(self) -> tuple[DumpFacts, Masses]:
+        if self._facts_of_run:
+            return self._facts_of_run, Masses()
+        return _search_folder(self.path, may_guess=not self._has_run)
 
     def _with_places(self, places: Sequence[range]) -> "Trajectory":
         """This trajectory with only the frames at some places in its file, in rising order."""
@@ -118,7 +148,8 @@ class Trajectory:
             yield self._foreign()
             return
         reader = FrameReader(self, self._first.elements if self._first else ())
-        total = None if self.path.endswith((".gz", ".xz", ".bz2")) else os.path.getsize(self.path)
+        n_all = sum(os.path.getsize(x.path) for x in self._parts or [self])
+        total = None if self.path.endswith((".gz", ".xz", ".bz2")) else n_all
         raw, n_bytes = list[RawFrame](), 0
         try:
             with progress(total, self.path, "B") as bar:
@@ -140,7 +171,17 @@ class Trajectory:
     def scan(self, grows: bool = True) -> Iterator[RawFrame]:
         """Find the frames without parsing their atoms, see `scan.scan`."""
         units = self.units or (lambda: self.facts_beside().units)
-        frames = scan(self.path, self.note, units, grows)
+        if not self._parts:
+            return self._select(scan(self.path, self.note, units, grows))
+        return self._scan_parts(units, grows)
+
+    def _scan_parts(self, units: Any, grows: bool) -> Iterator[RawFrame]:
+        for part in self._parts:
+            part.notes = self.notes
+            for frame in part._select(scan(part.path, part.note, units, grows)):
+                yield _FrameOfPart(frame, part.path)
+
+    def _select(self, frames: Iterator[RawFrame]) -> Iterator[RawFrame]:
         places = self._places
         if places is None:
             return frames
@@ -154,7 +195,7 @@ class Trajectory:
 
     def facts_beside(self) -> DumpFacts:
         """Units and elements from the log beside a dump, with a note on their source."""
-        facts = facts_beside(self.path)
+        facts = self._find_facts()[0]
         known = [f"units {facts.units}"] if facts.units else []
         if facts.elements:
             known.append(f"elements {' '.join(facts.elements)}")
@@ -213,6 +254,9 @@ class FrameReader:
         self._first: FrameHeader | None = None
         self._identities: Integers | None = None
 
+    def _locate(self, frame: RawFrame) -> str:
+        return f"{frame.path if isinstance(frame, _FrameOfPart) else self.path}, line {frame.line}"
+
     def check(self, frame: RawFrame) -> None:
         """Raise `QuorumError` if a frame is not of the same system as the first."""
         header, first = frame.header, self._first or frame.header
@@ -221,8 +265,7 @@ class FrameReader:
             value, expected = getattr(header, name), getattr(first, name)
             if value != expected:
                 raise QuorumError(
-                    f"{self.path}, line {frame.line}: {name}: got {value}, expected {expected} as "
-                    "before"
+                    f"{self._locate(frame)}: {name}: got {value}, expected {expected} as before"
                 )
 
     def frames(self, raw: list[RawFrame], whole: bool = False) -> tuple[Frames, dict[str, Array]]:
@@ -280,7 +323,10 @@ class FrameReader:
         self.n_frames += len(headers)
         masses = self.trajectory._masses
         if headers[0]._is_of_lammps:
-            masses = masses.over(_masses_beside(self.path))
+            facts, beside = self.trajectory._find_facts()
+            named = {*facts.elements, *beside.of_elements}
+            if not facts.elements or named >= {*self.elements}:  # else it is of another material
+                masses = masses.over(beside)
         elif headers[0].bead is not None:  # written by i-PI
             isotopes_Da = _ipi_isotopes_Da(self.elements)
             masses = masses.over(Masses("i-PI's names of isotopes", of_elements=isotopes_Da))
@@ -325,7 +371,7 @@ class FrameReader:
                 for frame in raw:
                     self._table([frame], names)
             raise QuorumError(
-                f"{self.path}, line {raw[0].line}: the frame there cannot be read "
+                f"{self._locate(raw[0])}: the frame there cannot be read "
                 f"({str(error).partition(';')[0]}); {REPAIR}"
             ) from error
         table = {name: rows[name] for name, *_ in dtype}
@@ -397,7 +443,7 @@ class FrameReader:
         """Return whether the file lacks atoms: ids exceed their number, or it dumps a group."""
         numbers = self._identities
         more = numbers is not None and int(numbers[-1]) > len(numbers)
-        return more or facts_beside(self.path).group
+        return more or self.trajectory._find_facts()[0].group
 
     def _by_identity(self, table: dict[str, Any]) -> dict[str, Any]:
         """Sort the atoms of a dump by their id."""

@@ -13,7 +13,12 @@ from .._messages.reasons import Problem, full_reasons
 from ..analysis import averages_of
 from ..analysis._per import Per
 from ..analysis._sections import as_runs, files_by_run, trajectory_of_each
-from ..analysis._trajectories import TrajectoryFiles, along_trajectories, needs_positions, opened
+from ..analysis._trajectories import (
+    TrajectoryFiles,
+    along_trajectories,
+    needs_positions,
+    open_files,
+)
 from ..arrays import Array, Integers
 from ..averages import Result
 from ..averages._result import from_members
@@ -311,18 +316,11 @@ def _one_state(
         raise QuorumError(f"{runs[0].table.path}: has runs at several pressures; give those of one")
     if len({run.n_beads for run, _ in pairs}) > 1:
         raise QuorumError(f"{runs[0].table.path}: got runs with other numbers of beads; give one")
-    for run, own in pairs:
-        if run.n_beads == 1 < len(own):
-            advice = "join them (cat a b > all), or for beads give i-PI's --input"
-            raise QuorumError(f"--trajectory: got several files for one run; {advice}")
-        if len(own) not in (0, run.n_beads):
-            text = f"got {len(own)} files for a run of {run.n_beads} beads"
+    known = [open_files(run, own, reading) for run, own in pairs if all(x for _, x in pairs)]
+    for (run, _), beads in zip(pairs, known, strict=False):
+        if len(beads) != run.n_beads:
+            text = f"got {len(beads)} files for a run of {run.n_beads} beads"
             raise QuorumError(f"--trajectory: {text}; give that of each bead")
-    known = [
-        [run._stages.select_frames(opened(x, reading)) for x in own]
-        for run, own in pairs
-        if all(x for _, x in pairs)
-    ]
     return [run for run, _ in pairs], known
 
 

@@ -32,7 +32,7 @@ from ._model import Model, ModelResult
 from ._sample import Sample, driving_energies_eV
 
 Tell = Callable[[str], None]
-CELLS, CELLS_FORMAT = "cells.json", Format("quorum-md verify cells", 2)
+CELLS, CELLS_FORMAT = "cells.json", Format("quorum-md verify cells", 3)
 _STEPS, _SETTLING, _STRIDE = 2400, 1000, 20
 _N_RUNS, MOST_RUNS = 8, 24  # of each cell: those that are needed, and those that are tried
 PATIENT_RUNS = 64  # a melt of 32 copper atoms lasts in one run of four
@@ -42,6 +42,8 @@ NEAR = 0.02  # cells are kept while their transition is within this part of thei
 _BULK_WIDTH = 5.0  # least width of a supercell, over the cube root of the volume per atom
 _SUPERCELL_ATOMS = 256  # a larger one has fewer steps, down to half
 _SUPERCELL_TRIES = 3
+_WHOLE_ATOMS = 36  # a melt up to this size freezes as a whole, and a larger one also in part
+_NARROWS = "narrows_margin"  # cells before version 3 lack it, and keep the runs of their DFT
 
 
 class UselessCells(QuorumError):
@@ -66,6 +68,7 @@ class Cell(NamedTuple):
     sublattices: Integers | None = None  # of an ordered phase: the elements of its perfect crystal
     runs_supercell: bool = True  # False takes only a stored run of it
     n_copies: int = 1  # of the small cell, if this is its supercell
+    margin_eV: float = 0.0  # of a melt: the enthalpy of the bulk minus `limit_eV`
 
     @property
     def n_steps(self) -> int:
@@ -101,7 +104,7 @@ def kept_temperature(
     if not path.exists():
         with writing(folder, CONTINUE):
             folder.mkdir(parents=True, exist_ok=True)
-        content = {"input": digest, "temperature_K": float(f"{kelvin:.4g}"), **more}
+        content = {"input": digest, "temperature_K": float(f"{kelvin:.4g}"), _NARROWS: True, **more}
         write_json(path, CELLS_FORMAT.stamped(content))
     kept = read_cells(path)
     if kept["input"] == _fingerprint(former_facts, 16):
@@ -283,8 +286,17 @@ def _has_held(cell: Cell, run: Run, dump: Path) -> bool:
     enthalpies_eV = run.energies_eV[:, 0] + (run.pressure_bar or 0.0) / EV_A3_BAR * volumes_A3(run)
     sampled_eV = enthalpies_eV[-(cell.n_steps // _STRIDE) :] / len(cell.atoms)
     is_melt = bool(cell.melt_K)
-    if change_of_enthalpy(sampled_eV, cell.limit_eV, is_melt):
+    limit_eV = cell.limit_eV
+    if cell.margin_eV and read_cells(cell.stem.with_name(CELLS)).get(_NARROWS):
+        # the margin shrinks as the fluctuations do, down to half
+        limit_eV += cell.margin_eV * (1 - np.clip(np.sqrt(_WHOLE_ATOMS / len(cell.atoms)), 0.5, 1))
+    if change_of_enthalpy(sampled_eV, limit_eV, is_melt):
         return False
+    if not dump.exists():
+        raise QuorumError(
+            f"{dump}: is missing; put it back from a copy, or remove {dump.stem}.log beside it to "
+            "repeat that run, which may need new single points"
+        )
     if cell.sublattices is not None:
         frames, element = Trajectory(dump).read(), cell.sublattices[0]
         numbers = np.concatenate([frames.atoms(row).numbers for row in range(len(frames))])

@@ -181,6 +181,7 @@ class SmallCells:
             pressure_GPa,
             melt_K=(_WARM if start.is_molten else HOT) * kelvin if phase.is_melt else 0.0,
             limit_eV=self.enthalpy_eV(place) - gap_eV if phase.is_melt else np.inf,
+            margin_eV=gap_eV if phase.is_melt else 0.0,
             swapped=phase.axis if phase.is_solution else (),
             sublattices=start.atoms.numbers if phase.is_ordered else None,
             mixed=start.mixed,

@@ -49,6 +49,9 @@ def samples_of(
             pressure_GPa,
             melt_K=(file.settings.run.melt_K or HOT * kelvin) if is_melt else 0.0,
             limit_eV=float(np.mean([x.enthalpy_eV for x in bulks.values()])),
+            margin_eV=float(np.ptp([x.enthalpy_eV for x in bulks.values()]) / 2)
+            if is_melt
+            else 0.0,
             may_flip=True,
         )
         samples.append(sample_of(potential, cell, tell, most_runs))

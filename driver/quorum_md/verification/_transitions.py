@@ -1,11 +1,13 @@
 """The phase diagram of DFT: that of the model, moved by the free energies of small cells."""
 
+import os
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 from ase import Atoms
 
 from .._io.tables import PathLike
@@ -19,9 +21,10 @@ from ..phases._inner import (
     Landscape,
     describe_compositions,
     read_landscape,
+    read_phases,
 )
 from ._boundaries import Boundary, list_boundaries
-from ._cells import Tell, UselessCells, folder_of_cells
+from ._cells import CELLS, Tell, UselessCells, folder_of_cells, read_cells
 from ._comparison import compare_result, compare_tie_lines, compare_transition
 from ._correction import fit_correction
 from ._phase_cells import Place, SmallCells, Start, small_starts
@@ -85,9 +88,23 @@ def verify_transitions(
     """
     dft = Dft(dft, folder) if isinstance(dft, str) and is_code(dft) else dft
     check_request(dft, n, error, most)
+    if isinstance(dft, str | os.PathLike | list | tuple):
+        _check_pressure(phases, folder_of_cells(folder, n_atoms))
     study = _study(phases, folder_of_cells(folder, n_atoms), n_atoms, n, tie_lines, tell)
     samples = [*study.samples.values()]
     return verified(samples, study.judged, dft, n, error, most, tell, is_transition=True)
+
+
+def _check_pressure(path: PathLike, folder: Path) -> None:
+    """Refuse finished single points before any run, if all stored cells have other pressures."""
+    stored_GPa = {read_cells(x).get("pressure_GPa", 0.0) for x in folder.glob(f"*/*/{CELLS}")}
+    ends_GPa = read_phases(str(path)).settings.state.pressure_GPa
+    nearest_GPa = np.clip([*stored_GPa], min(ends_GPa), max(ends_GPa))
+    if stored_GPa and not np.isclose([*stored_GPa], nearest_GPa, rtol=0.01, atol=1e-3).any():
+        raise QuorumError(
+            f"--dft: the cells in {folder} are at {min(stored_GPa):g} GPa, unlike {path}; put its "
+            "pressure back, or write new frames with -o"
+        )
 
 
 def small_cells(

@@ -8,10 +8,11 @@ import warnings
 from typing import Any, NamedTuple
 
 import numpy as np
+from ase.formula import Formula
 
 from ..._io.text import read_text
 from ...arrays import Array
-from ...errors import QuorumError
+from ...errors import QuorumError, warn
 from .._domain import Domain
 from .._equilibria import Equilibria
 from .sublattices import list_sublattices
@@ -48,7 +49,20 @@ def read_database(path: str, domain: Domain) -> Any:
         raise QuorumError(
             f"{path}: lacks {' and '.join(lacking)}; give a database of {'-'.join(domain.elements)}"
         )
+    pair = {x.upper() for x in domain.elements}
+    others = {"VA", *(x.upper() for name in domain.components for x in Formula(name))}
+    if not any(pair <= own <= pair | others for own in _list_parameter_elements(database)):
+        warn(
+            f"{path}: has no parameter with both {' and '.join(domain.elements)}, so its diagram "
+            "is that of ideal solutions; give a database that has assessed this pair"
+        )
     return database
+
+
+def _list_parameter_elements(database: Any) -> list[set[str]]:
+    """Return the elements of each parameter of a database."""
+    arrays = (x["constituent_array"] for x in database.search(lambda _: True))
+    return [{x for site in own for species in site for x in species.constituents} for own in arrays]
 
 
 def compute_equilibria(

@@ -12,7 +12,7 @@ from ..._messages.text_table import aligned
 from ...averages._result import Result
 from .._equilibria import Equilibria
 from .._experiment import compare_with_experiment, list_lost_points
-from .._measurements import HANDBOOK, MELTING
+from .._measurements import HANDBOOK, IN_HANDBOOK, MELTING
 from .._results import Comparison
 from .selection import collect_numbers
 from .text import format_boundaries, format_result
@@ -49,6 +49,9 @@ def tabulate_comparisons(diagram: Equilibria) -> tuple[list[list[str]], list[str
     is_shown = ~np.isin(rows[1:], ["", "–"]).all(axis=0)
     notes = []
     if sources := {x.source for x in comparisons if not math.isnan(x.measured)}:
+        if entries := sorted(x for x in sources if x.endswith(IN_HANDBOOK)):
+            substances = ", ".join(f'"{x.removesuffix(IN_HANDBOOK)}"' for x in entries)
+            sources = sources - {*entries} | {substances + IN_HANDBOOK}
         names = " and ".join(f"the {x}" if x == HANDBOOK else x for x in sorted(sources)[::-1])
         notes.append(f"measured values are from {names}; no error covers the distance from them")
     if any(x.computed is None for x in comparisons):

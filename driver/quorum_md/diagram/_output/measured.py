@@ -26,6 +26,10 @@ _OF_MASS = {"w", "wt", "weight", "mass"}
 _OF_MOLES = {"x", "at", "atomic", "mol", "mole"}
 _PERCENT = {"%", "percent", "cent", "pct"}
 _LABELS = {"label", "source", "series", "reference"}
+_PUNCTUATION = r"[\s_.,:/()\[\]{}$\"'°-]"  # any other character of a heading must be understood
+_OVERSHOOT = 0.005  # by which a digitised point may lie beside the axis of the composition
+_LONGEST_LINE = 2000
+_LONGEST_LABEL = 60
 
 
 class _Columns(NamedTuple):
@@ -46,23 +50,40 @@ def read_points(path: str, domain: Domain) -> dict[str, Array]:
     start, delimiter, columns = _find_head(path, lines, name_components(domain))
     points = defaultdict(list)
     (head,) = csv.reader([lines[start].lstrip("# ")], delimiter=delimiter)
+    rows = {}
     for line_number, line in enumerate(lines[start + 1 :], start + 2):
         where = f"{path}: line {line_number}"
+        if len(line) > _LONGEST_LINE:
+            raise QuorumError(
+                f"{where}: has {len(line)} characters, expected one point; shorten it"
+            )
         (cells,) = csv.reader([line], delimiter=delimiter, skipinitialspace=True)
         cells = [unicodedata.normalize("NFKC", cell).strip() for cell in cells]
         if not any(cells) or re.match("#(?![A-Z][A-Z0/]+[!?]?$)", cells[0]):  # #N/A is no comment
             continue
         expect(not any(cells[len(head) :]), where, line, f"{len(head)} cells, as the heading has")
-        cells += [""] * len(head)
+        rows[where] = cells + [""] * len(head)
+    numbers = [x[k] for x in rows.values() for k in (columns.temperature, columns.fraction)]
+    compositions = [x[columns.fraction] for x in rows.values()]
+    # no composition reaches a thousand, and thousands have three digits
+    has_decimal_comma = not any("." in x for x in numbers) and (
+        any("," in x for x in compositions) or any(re.search(r",(?!\d{3}\b)", x) for x in numbers)
+    )
+    for where, cells in rows.items():
+        for k in (columns.temperature, columns.fraction) if has_decimal_comma else ():
+            if k == columns.fraction or not re.fullmatch(r"\d,\d{3}", cells[k]):  # as 1,050 K
+                cells[k] = cells[k].replace(",", ".")
         kelvin = _read_number(where, cells[columns.temperature]) + columns.zero_K
         fraction = _read_number(where, cells[columns.fraction]) / columns.whole
         expect(kelvin > 0, where, cells[columns.temperature], "a temperature above 0 K")
         expected = f"a composition of 0 to {columns.whole:g}, by the heading of its column"
-        expect(0 <= fraction <= 1, where, cells[columns.fraction], expected)
+        expect(-_OVERSHOOT <= fraction <= 1 + _OVERSHOOT, where, cells[columns.fraction], expected)
+        fraction = min(max(fraction, 0.0), 1.0)
         fraction = 1 - fraction if columns.is_of_first else fraction
         if columns.is_mass:
             fraction = float(convert_fractions(domain, fraction, to_mass=False))
         label = "" if columns.label is None else cells[columns.label]
+        label = label if len(label) <= _LONGEST_LABEL else f"{label[:_LONGEST_LABEL]}…"
         points[label or Path(path).stem].append((fraction, kelvin))
     if not points:
         raise QuorumError(f"{path}: has no row below its heading; expected a row for each point")
@@ -82,7 +103,7 @@ def _find_head(
     """Return the number of the line with the headings, its delimiter, and their meaning."""
     for start, line in enumerate(lines[:50]):
         for delimiter in "\t;,|":
-            (cells,) = csv.reader([line[:2000].lstrip("# ")], delimiter=delimiter)
+            (cells,) = csv.reader([line[:_LONGEST_LINE].lstrip("# ")], delimiter=delimiter)
             if columns := _read_head(f"{path}: line {start + 1}", cells, components):
                 return start, delimiter, columns
     second = components[1]
@@ -98,7 +119,8 @@ def _read_head(where: str, cells: list[str], components: tuple[str, ...]) -> _Co
     fractions = []
     labels = []
     for place, cell in enumerate(cells):
-        words = re.findall(r"[a-z][a-z0-9]*|%", unicodedata.normalize("NFKC", cell).lower())
+        text = re.sub(_PUNCTUATION, " ", unicodedata.normalize("NFKC", cell).lower())
+        words = re.findall(r"\w+|\S", text)
         if unit := _TEMPERATURE.fullmatch(" ".join(words)):
             temperatures.append((place, 0.0 if unit[1] else ZERO_CELSIUS_K))
         elif meaning := _read_composition(words, components):
@@ -126,6 +148,8 @@ def _read_composition(
         if name in words:
             place = words.index(name)
             rest = {*words[:place], *words[place + 1 :]} - {"of", "per", "fraction"}
+            if words[0] == "100" and not rest & _PERCENT:  # "100 x_Ag"
+                rest = rest - {"100", "*", "×", "·"} | {"%"}
             kinds = rest - _PERCENT
             if kinds and (kinds <= _OF_MASS or kinds <= _OF_MOLES):
                 return 100.0 if rest & _PERCENT else 1.0, kinds <= _OF_MASS, not number

@@ -31,12 +31,16 @@ def sites_in(text: str) -> list[Site]:
     """The kinds of sites of a formula; raises `QuorumError` if it is none.
 
     Elements share a site if they stand in parentheses, or if their decimals add up to a whole
-    number. Within parentheses only the ratios count: (TiZr)C is Ti0.5Zr0.5C.
+    number. Within parentheses only the ratios count: (TiZr)C is Ti0.5Zr0.5C. But if all numbers
+    add up to 100 or to 1, as in Ni50(Co30Cr20), they are shares of the whole.
     """
     parts = [*_PART.finditer(text)]
     if not parts or "".join(part[0] for part in parts) != text:
         expected = "one such as Al0.3CoCrFeNi or (TiZr)C, with its capitals"
         raise QuorumError(f"{text!r:.60} is not a chemical formula; expected {expected}")
+    counts = (re.findall(rf"[A-Z][a-z]?({_NUMBER})", x[0]) if not x[2] else [x[2]] for x in parts)
+    total = sum(float(count or 1) for own in counts for count in own)
+    has_shares = len(parts) > 1 and any(math.isclose(total, x, rel_tol=0.002) for x in (1, 100))
     sites: list[Site] = []
     seen: set[str] = set()
     for inner, number, single in (part.groups() for part in parts):
@@ -49,7 +53,7 @@ def sites_in(text: str) -> list[Site]:
                 raise QuorumError(f"{text!r:.60} has {found}; give each element one number above 0")
             site[element] = Fraction(count or 1)
             seen.add(element)
-        if inner:
+        if inner and (number or not has_shares):
             site = {x: n / total_of(site) * Fraction(number or 1) for x, n in site.items()}
         if sites and total_of(sites[-1]).denominator > 1:
             sites[-1] |= site

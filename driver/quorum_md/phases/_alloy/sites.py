@@ -13,6 +13,7 @@ import numpy as np
 from ase import Atoms
 
 from ..._material.cells import COMPOUNDS, named_cell
+from ..._material.composition import warn_of_interstitials
 from ..._material.symmetry import is_disordered
 from ..._parsing.elements import _format_formula
 from ...arrays import Array, Integers
@@ -71,6 +72,7 @@ def on_lattice(structure: str, formula: str, a_A: float, c_A: float) -> tuple[At
     sites = sites_in(formula)
     if structure not in COMPOUNDS:
         sites = [merged(sites)]
+        warn_of_interstitials(structure, sites[0])
     elif len(sites) != 2:
         raise QuorumError(
             f'formula: "{formula}" has {len(sites)} kinds of site, but {structure} has two; put '

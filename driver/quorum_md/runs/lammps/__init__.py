@@ -13,7 +13,7 @@ from ..._io.tables import Column, PathLike, Table, check_finite, match_steps
 from ...arrays import Array
 from ...averages.canonical import barostat_doubt
 from ...errors import QuorumError, few, warn
-from ...structures.beside import _masses_of
+from ...structures.beside import _find_facts, _masses_of
 from ...units import LAMMPS_UNITS, thermal_energy_eV
 from .._assembly import assemble
 from .._stages import Stages
@@ -21,9 +21,11 @@ from ..run import ALLOWED_KT, Run, positive_temperature
 from ._biases import find_biases
 from ._damping import damping_time_fs, damps
 from ._dumps import find_stages
-from ._swap_counts import with_swaps
+from ._held import add_held_atoms
+from ._swap_counts import with_swaps, with_swaps_in_turn
 from ._temper import at_one_temperature, exchanged_K
 from ._traits import roles_of, swap_trials, traits_of
+from ._turns import list_swaps, mark_cycles
 from .driving import with_driving_potential
 from .log import ThermoTable, read_log, read_logs, with_scripts
 from .members import (
@@ -131,7 +133,7 @@ def _run_in(
         temperature_K = positive_temperature(temperature_K)
     logs, notes, exchange = at_one_temperature(contents.logs, temperature_K)
     notes = contents.notes + notes
-    tables = with_scripts(logs)
+    tables = mark_cycles(with_scripts(logs))
     if not committee:
         tables = with_members(tables, members, runs)
     log = select(tables, notes, temperature_K=temperature_K, numbers=runs, named=named)
@@ -193,7 +195,17 @@ def _run_in(
         doubts += (script.one_seed,)
     starts = tuple(int(x.column("Step")[0]) for x in tables if "Step" in x.names and len(x.values))
     run = replace(run, reference_name=name, biases=biases, doubts=doubts, _starts=starts)
-    return assemble(with_swaps(run, script), discard, log.returns)
+    run = add_held_atoms(with_swaps(run, script), script)
+    parts = [x for x in tables if x.number in log._numbers]
+    if len({list_swaps(x.script) for x in parts}) > 1:
+        columns = (_table(_with_totals(x, script.units, []), (x.path,), ()) for x in parts)
+        pairs = zip(parts, columns, strict=True)
+        run = with_swaps_in_turn(
+            run, [(replace(run, table=own, steps=x.steps), x.script) for x, own in pairs]
+        )
+    if any(words[0] in ("create_box", "read_data") for words in commands):
+        run = replace(run, _dump_facts=partial(_find_facts, commands, Path(contents.paths[0])))
+    return assemble(run, discard, log.returns)
 
 
 def _barostat_doubts(tables: Sequence[ThermoTable], run: Run, script: Script) -> tuple[str, ...]:

@@ -16,6 +16,8 @@ from ...arrays import Array
 from ...units import LAMMPS_UNITS, thermal_energy_eV
 from ..run import ALLOWED_KT, REPLICA
 from ._damping import damping_time, damps
+from ._held import judge_thermostats
+from ._turns import is_canonical_swap, list_swaps
 from .log import ThermoTable
 from .members import _last_digit, fixes_in_energy, potential_energy
 from .script import (
@@ -135,7 +137,12 @@ def _changes_temperature(words: Words, script: Script) -> bool:
 
 def _by_fixes(earlier: Script, later: Script) -> Iterator[Change]:
     """Fixes that act in only one of two runs, or with other arguments."""
-    for effects, is_certain in ((_on_ensemble, True), (_on_motion, False)):
+    if len(judge_thermostats(earlier)) > len(judge_thermostats(later)):
+        yield Change("the thermostat stopped counting held atoms", True)
+    kinds = [(_on_ensemble, True), (_on_motion, False)]
+    if not earlier._cycle or earlier._cycle != later._cycle:
+        kinds.append((_on_arrangement, not (list_swaps(earlier) and list_swaps(later))))
+    for effects, is_certain in kinds:
         ours, theirs = (
             {
                 effect: fix
@@ -160,6 +167,8 @@ def _acts(fix: Fix) -> bool:
 
 def _on_ensemble(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
     """Effects of a fix on the ensemble, besides the temperature: no seeds, rates or damping."""
+    if is_canonical_swap(fix):
+        return
     args = [_value(word, script) for word in fix.args]
     if fix.style.startswith("rigid"):
         yield "rigid", fix.group, *args[:1]
@@ -172,6 +181,12 @@ def _on_ensemble(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
     for place, word in enumerate(fix.args) if fix.style in _BAROSTATS else ():
         if word in (*_PRESSURE_KEYWORDS, "xy", "xz", "yz", "couple"):
             yield word, *args[place + 1 : place + 2]
+
+
+def _on_arrangement(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:
+    """The atoms that a canonical swap exchanges."""
+    if is_canonical_swap(fix):
+        yield fix.style, fix.group, *(_value(x, script) for x in fix.args[_MOVES[fix.style] :])
 
 
 def _on_motion(fix: Fix, script: Script) -> Iterator[tuple[object, ...]]:

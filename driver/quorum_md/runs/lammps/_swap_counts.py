@@ -7,9 +7,10 @@ from itertools import combinations
 import numpy as np
 
 from ...arrays import Array
+from .._conditions import Trait
 from .._swaps import make_history
 from ..run import Run
-from ._traits import SWAP_STYLES
+from ._traits import SWAP_STYLES, swap_trials
 from .script import _COUNTERS, Fix, Script, _names_of_types, _swapped_types, _values_of, number_of
 
 
@@ -32,6 +33,21 @@ def with_swaps(run: Run, script: Script) -> Run:
     return replace(run, roles=roles, _swapping=find_swapping(script), _swaps=make_history(chains))
 
 
+def with_swaps_in_turn(run: Run, parts: Sequence[tuple[Run, Script]]) -> Run:
+    """A run with the swaps of all its parts, which have different fixes."""
+    parts = [(part, script) for part, script in parts if _swap_fixes(script)]
+    names = tuple(dict.fromkeys(name for _, script in parts for name in find_swapping(script)))
+    chains = [(x.steps, x._replicas, count_swaps(x, script, len(names))) for x, script in parts]
+    n_trials = sum(swap_trials(script) * max(np.ptp(x.steps), 1) for x, script in parts)
+    return replace(
+        run,
+        _traits=run._traits | {Trait.SWAPS},
+        _swapping=names,
+        _swaps=make_history(chains) if all(counts for *_, counts in chains) else None,
+        _swap_trials=float(n_trials / np.ptp(run.steps)),
+    )
+
+
 def _later_counters(run: Run, script: Script) -> tuple[str, ...]:
     """The columns of `fix quorum/swap` that follow its numbers of atoms."""
     names = []
@@ -41,15 +57,16 @@ def _later_counters(run: Run, script: Script) -> tuple[str, ...]:
     return tuple(filter(run.table.has, names))
 
 
-def count_swaps(run: Run, script: Script) -> dict[str, Array]:
+def count_swaps(run: Run, script: Script, n_types: int = 1) -> dict[str, Array]:
     """Running counts (n,) per atom, by element; empty unless the columns have all that swap.
 
     Where no column has the numbers of atoms, the types that swap share all atoms equally.
+    They are at least `n_types`, if other parts of the run swap other types.
     """
     fixes = _swap_fixes(script)
     kinds = dict.fromkeys(kind for fix in fixes for kind in _with_partner(fix, script))
     swaps: dict[str, Array] = {}
-    n_atoms = dict.fromkeys(kinds, (run.n_atoms or np.nan) / max(len(kinds), 1))
+    n_atoms = dict.fromkeys(kinds, (run.n_atoms or np.nan) / max(len(kinds), n_types, 1))
     for fix in fixes:
         own = _swapped_types(fix, script)
         if not (found := _counts_of_fix(run, fix, own)):

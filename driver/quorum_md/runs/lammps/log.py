@@ -24,6 +24,7 @@ from .. import _departures
 from .._departures import Departure
 from .._member_kind import STATEMENT
 from ..run import most_common_stride
+from ._groups import SIZE, SIZE_LINE
 from ._steps import counted_steps
 from .headings import Headings
 from .script import (
@@ -42,7 +43,7 @@ from .script import (
 _COMMANDS = frozenset(
     "units clear read_restart write_restart displace_atoms velocity group pair_style pair_coeff "
     "fix unfix fix_modify compute uncompute thermo thermo_style thermo_modify variable timestep "
-    "reset_timestep log boundary dump dump_modify undump shell".split()
+    "reset_timestep log boundary dump dump_modify undump shell compute_modify".split()
 ).union(_SYSTEM, _FORCE_FIELD)
 # commands that write a table
 _RUNS = set("run minimize rerun temper temper/npt temper/grem neb neb/spin prd tad hyper".split())
@@ -150,7 +151,13 @@ def _read_script_of_state(path: PathLike) -> Script:
         words = tuple(words_of(line)) or ("",)
         if words == ("run", "0", "post", "no") and script.continues:
             break
-        if words[0] in _COMMANDS and "$" not in "".join(words):
+        if words[0] == "read_restart":  # an earlier start may have failed
+            script = replace(script, fixes={})
+        if match := SIZE_LINE.match(line):
+            script = after(script, (SIZE, *match.groups()), seen_table=False)
+        elif script.continues and (match := _ATOMS.match(line)):
+            script = replace(script, _groups=script._groups.with_size("all", int(match[1])))
+        elif words[0] in _COMMANDS and "$" not in "".join(words):
             script = after(script, words, seen_table=False)
     return script
 
@@ -270,6 +277,8 @@ class _Reader:
             self._close(n_steps=int(match[1]))
         elif match := _ATOMS.match(line):
             self.n_atoms = int(match[1]) + (self.n_atoms or 0) * (line[0] == "C")
+        elif match := SIZE_LINE.match(line):
+            self.commands.append((SIZE, *match.groups()))
         elif words[0] in _COMMANDS or words[0] in _RUNS:
             command = tuple(words_of(line))
             # in a message the name of a command is followed by a colon
@@ -476,7 +485,8 @@ def with_scripts(logs: Sequence[list[ThermoTable]]) -> list[ThermoTable]:
                 for n, x in columns.items()
             }
             formulas = {name: str(state.variables.get(name, "")) for name in columns}
-            script = replace(state, variables=variables, formulas=formulas)
+            groups = state._groups.with_size("all", table.n_atoms)
+            script = replace(state, variables=variables, formulas=formulas, _groups=groups)
             if not _has_timestep(table, script.timestep):
                 script = replace(script, timestep=None)
             tables.append(replace(table, number=len(tables) + 1, script=script))

@@ -16,6 +16,7 @@ from ..._messages.reasons import Kind, Reason
 from ...units import LAMMPS_UNITS, LammpsUnits
 from .._member_kind import STATEMENT
 from ..run import REPLICA, ColumnRoles
+from ._groups import SIZE, Groups
 
 Words = tuple[str, ...]  # an echoed command, without its comment, with variables filled in
 MODEL = "SHA-256"  # first word of the line in which pair_style quorum names its model file
@@ -192,6 +193,12 @@ class Script:
     _is_open: bool = False  # a direction is not periodic
     _n_types: int = 0  # of atoms, as far as create_box and mass show it
     _member_kind: str = ""  # as the engine states it, see `_member_kind`
+    _groups: Groups = field(default_factory=Groups)
+    _compute_groups: dict[str, str] = field(default_factory=dict)  # by the ID of the compute
+    # the compute temp of each fix that was given another one, and under "" that of thermo output
+    _thermometers: dict[str, str] = field(default_factory=dict)
+    _extra_dof: dict[str, float] = field(default_factory=dict)  # by the ID of the compute
+    _cycle: int = 0  # the same for all runs whose swaps take turns; see `_turns`
 
     @property
     def factors(self) -> LammpsUnits:
@@ -338,7 +345,10 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         return replace(s, _member_kind=words[1])
     if words[0] == _SCALED:
         return replace(s, _member_scale=number_of(words[1], {}) or 1.0)
-    s = _with_box(replace(s, echoed=True), words)
+    if words[0] == SIZE:
+        return replace(s, _groups=s._groups.follow(words))
+    s = _with_box(replace(s, echoed=True, _groups=s._groups.follow(words)), words)
+    s = _with_thermometers(s, words)
     match words:
         case ["clear", *_]:
             s = replace(s, units=None, pair=(), others=(), fixes={}, computes={}, norm=None)
@@ -392,6 +402,28 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
         case ["fix_modify", name, *args] if name in s.fixes and "energy" in args[:-1]:
             fix = replace(s.fixes[name], in_energy=dict(pairwise(args))["energy"] in _ON)
             return replace(s, fixes={**s.fixes, name: fix})
+    return s
+
+
+def _with_thermometers(s: Script, words: Words) -> Script:
+    """Settings with what a command says on the atoms that a temperature counts."""
+    options = dict(pairwise(words))
+    match words:
+        case ["compute", name, group, *_]:
+            groups = s._compute_groups | {name: group}
+            return replace(s, _compute_groups=groups, _extra_dof=_without(s._extra_dof, name))
+        case ["compute_modify", name, *_] if extra := options.get(
+            "extra/dof", options.get("extra")
+        ):
+            return replace(s, _extra_dof=s._extra_dof | {name: number_of(extra, {}) or 0.0})
+        case ["fix_modify" | "thermo_modify" as command, name, *_] if "temp" in options:
+            owner = name if command == "fix_modify" else ""
+            return replace(s, _thermometers=s._thermometers | {owner: options["temp"]})
+        case ["fix", name, *_]:
+            s = replace(s, _extra_dof=_without(s._extra_dof, f"{name}_temp"))
+            return replace(s, _thermometers=_without(s._thermometers, name))
+        case ["thermo_style", *_]:
+            return replace(s, _thermometers=_without(s._thermometers, ""))
     return s
 
 

@@ -1,0 +1,109 @@
+"""The atoms that a LAMMPS run holds, and what that does to its temperatures.
+
+A global thermostat gives ½kT to each degree of freedom that its compute counts. If some of these
+cannot move, the others get their share.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from dataclasses import replace
+from typing import NamedTuple
+
+from ..._messages.reasons import Kind, Reason
+from .._conditions import Trait
+from ..run import Run
+from .script import Fix, Script, number_of
+
+_INTEGRATOR = re.compile(
+    r"(tg)?(nv[etk]|np[th])|rigid|gjf|gl[de]|ffl|brownian|ipi|move|python/move"
+)
+_GLOBAL_THERMOSTAT = re.compile(r"(nvt|npt)(/cauchy)?$|temp/csvr")
+_HOTTER_DOUBTFUL = 1.01
+_HOTTER_INVALID = 1.1
+
+
+class _Count(NamedTuple):
+    """The degrees of freedom of the atoms of a compute temp."""
+
+    total: float
+    subtracted: float
+    held: tuple[float, float]  # at least and at most
+    has_all_held: bool  # some atoms are held, and the compute has all of them
+
+
+def add_held_atoms(run: Run, script: Script) -> Run:
+    """Return a run with what follows from its held atoms, if it has any."""
+    every = _count(script, "", "all")
+    if every is None or not every.held[1]:
+        return run
+    printed = _count(script, script._thermometers.get("", "thermo_temp"), "all") or every
+    moving_part = 1 - printed.held[1] / printed.total if 0 < printed.total < math.inf else 0.0
+    doubts = (*run.doubts, *judge_thermostats(script))
+    traits = run._traits | {Trait.HELD_ATOMS}
+    return replace(run, doubts=doubts, _traits=traits, _moving_part=moving_part)
+
+
+def judge_thermostats(script: Script) -> list[Reason]:
+    """Return a reason for each thermostat that overheats the moving atoms."""
+    reasons = []
+    for fix in (x for x in script.fixes.values() if _GLOBAL_THERMOSTAT.match(x.style)):
+        compute = script._thermometers.get(fix.identity, f"{fix.identity}_temp")
+        count = _count(script, compute, "all" if fix.style.startswith("npt") else fix.group)
+        if count is None:
+            continue
+        ratio = (count.total - count.subtracted) / max(count.total - count.held[0], 1)
+        # a restart file does not show the sizes of its groups
+        is_unknown = count.has_all_held and count.held[1] >= count.total and not count.held[0]
+        if ratio > _HOTTER_DOUBTFUL or (is_unknown and compute not in script._extra_dof):
+            excess = "" if is_unknown else f"{100 * (ratio - 1):.0f} % "
+            fact = f"{fix.name} counts held atoms, so the others are {excess}too hot if those rest"
+            advice = (
+                "define `compute moving GROUP temp` for the others, and add "
+                f"`fix_modify {fix.identity} temp moving`"
+            )
+            reason = Reason(Kind.WRONG_ENSEMBLE, fact, advice)
+            reasons.append(reason.but(level="invalid") if ratio > _HOTTER_INVALID else reason)
+    return reasons
+
+
+def _find_held_axes(fix: Fix) -> list[int]:
+    """Return the axes along which a fix removes the force; of a plane or line, as many."""
+    if fix.style == "setforce":
+        return [axis for axis, word in enumerate(fix.args[:3]) if number_of(word, {}) == 0]
+    return {"planeforce": [2], "lineforce": [1, 2]}.get(fix.style, [])
+
+
+def _count(script: Script, compute: str, default_group: str) -> _Count | None:
+    """Count the degrees of freedom of a compute; None if the commands do not tell them."""
+    fixes = script.fixes.values()
+    moved = [x.group for x in fixes if _INTEGRATOR.match(x.style)] or ["all"]
+    holding = [x for x in fixes if _find_held_axes(x)]
+    style, *flags = script.computes.get(compute, ("temp",))
+    is_plane = any(x.style == "enforce2d" for x in fixes)
+    is_plain = style in ("temp", "temp/com", "temp/partial") and not is_plane
+    if not is_plain or ("all" in moved and not holding):
+        return None
+    group = script._compute_groups.get(compute, default_group)
+    # the atoms of a region are a selection of unknown size
+    regions = [f"region of {x.name}" if "region" in x.args else "all" for x in holding]
+    names = [group, *moved, *regions, *(x.group for x in holding)]
+    groups = script._groups.add_unknown(names)
+    sets = groups.sets
+    if not {*names} <= sets.keys():
+        return None
+    resting = sets["all"]
+    for name in moved:
+        resting &= ~sets[name]
+    held = {axis: resting for axis in range(3) if flags[axis : axis + 1] != ["0"]}
+    for fix, region in zip(holding, regions, strict=True):
+        for axis in held.keys() & _find_held_axes(fix):
+            held[axis] |= sets[fix.group] & sets[region]
+    counted = [x & sets[group] for x in held.values()]
+    return _Count(
+        len(held) * groups.bound([sets[group]])[1],
+        len(held) / 3 * script._extra_dof.get(compute, 3),
+        groups.bound(counted),
+        bool(holding) and any(counted) and counted == [*held.values()],
+    )
