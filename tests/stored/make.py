@@ -7,6 +7,7 @@ a released version. New kinds of data get their commands here, and a function th
 """
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -119,11 +120,13 @@ def learn(half, finished):
 
 def forget_places(folder):
     """Replace the folders of this machine in all files by /gone___, with as many letters."""
-    places = folder, native.cache_folder(), sys.prefix, HERE.parents[1]
+    places = folder, native.cache_folder(), sys.prefix, sys.base_prefix, HERE.parents[1]
+    temporary = re.compile(re.escape(tempfile.gettempdir().encode()) + rb"/tmp\w{8}")
     for path in filter(Path.is_file, folder.rglob("*")):
         content = before = path.read_bytes()
         for place in sorted((str(x).encode() for x in places), key=len, reverse=True):
             content = content.replace(place, b"/gone".ljust(len(place), b"_"))
+        content = temporary.sub(lambda found: b"/gone".ljust(len(found[0]), b"_"), content)
         if content != before:
             is_sealed = files.check_seal(path)
             path.write_bytes(content[: -len(files._SEAL) - 65] if is_sealed else content)
@@ -142,7 +145,7 @@ def pack(folder, target, kinds=KINDS):
             return None
         return entry.replace(uid=0, gid=0, uname="", gname="", mtime=0, deep=False)
 
-    with tarfile.open(target, "w:xz", format=tarfile.USTAR_FORMAT) as archive:
+    with tarfile.open(target, "w:xz", format=tarfile.USTAR_FORMAT, preset=9) as archive:
         for kind in kinds:
             archive.add(folder / kind, kind, filter=plain)
 
