@@ -63,8 +63,6 @@ def _likeliest_square(z: Array, freedoms: Iterable[float]) -> float:
     The likeliest of some degrees of freedom is taken. The mean of z² would be a poor estimate:
     below five degrees of freedom, it has no finite variance.
     """
-    from scipy.stats import t
-
     best, squares = (-np.inf, 0.0), z**2
     for freedom in freedoms:
         c = float(np.mean(squares)) + 1e-300
@@ -73,7 +71,10 @@ def _likeliest_square(z: Array, freedoms: Iterable[float]) -> float:
             c = (freedom + 1) * float(np.mean(squares / (freedom + squares / c))) + 1e-300
             if abs(c - before) < 1e-12 * c:
                 break
-        best = max(best, (float(t.logpdf(z / np.sqrt(c), freedom).mean() - np.log(c) / 2), c))
+        # written out, as scipy.stats takes seconds to import
+        norm = math.lgamma((freedom + 1) / 2) - math.lgamma(freedom / 2) - math.log(freedom * c) / 2
+        likelihood = norm - (freedom + 1) / 2 * float(np.log1p(squares / (freedom * c)).mean())
+        best = max(best, (likelihood, c))
     return best[1]
 
 

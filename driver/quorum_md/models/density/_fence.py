@@ -19,6 +19,7 @@ from ase import Atoms
 
 from ...arrays import Array
 from ...structures.labels import is_free_atom
+from ._gradient import Loss
 from ._made_up import Maker
 from ._rough import Edges, fit_rough, free_and_bound_eV
 from .batches import TrainingBatch, TrainingStructure
@@ -42,9 +43,9 @@ class _Post(NamedTuple):
     """A batch of made-up structures, with the errors that their labels may have."""
 
     batch: TrainingBatch
-    doubt_eV: torch.Tensor  # (B,) of the energies
-    doubt_eV_A: torch.Tensor  # (N,) of the forces
-    before_eV: torch.Tensor | None  # (B,) energies by the model that a fine-tuning began with
+    doubt_eV: Array  # (B,) of the energies
+    doubt_eV_A: Array  # (N,) of the forces
+    before_eV: Array | None  # (B,) energies by the model that a fine-tuning began with
 
 
 class Fence:
@@ -115,17 +116,24 @@ class Fence:
         """True after `guard`."""
         return self._before is not None
 
-    def loss(self, model: _Model, step: int) -> torch.Tensor:
-        """Mean error of a step's structures over their doubt: squared if small, else itself."""
+    def measure_loss(
+        self, step: int, energy_eV: Array, forces_eV_A: Array, virial_eV: Array
+    ) -> Loss:
+        """Return the mean error of predictions for `batch` over their doubt, squared if small."""
         batch, doubt_eV, doubt_eV_A, before_eV = self._post(step)
-        energy, forces, _ = model(batch)
+        label_eV = batch.energy.numpy()
         if before_eV is not None:
-            highest_eV = before_eV.maximum(batch.energy).where(batch.n_atoms == 1, torch.inf)
-            allowed = energy.clamp(before_eV.minimum(batch.energy), highest_eV)
-            return _robust((((energy - allowed) / doubt_eV).abs() - 1).relu().square())
-        off = (energy - batch.energy) / doubt_eV
-        of_forces = ((forces - batch.forces) / doubt_eV_A).square().mean(0)
-        return _robust(torch.where(off > 0, off / _ABOVE, off).square()) + _robust(of_forces)
+            is_free = batch.n_atoms.numpy() == 1
+            lowest_eV = np.minimum(before_eV, label_eV) - doubt_eV
+            highest_eV = np.where(is_free, np.maximum(before_eV, label_eV) + doubt_eV, np.inf)
+            value, slope = _soften(
+                (energy_eV - energy_eV.clip(lowest_eV, highest_eV))[None], doubt_eV
+            )
+            return Loss(value, (slope[0], 0 * forces_eV_A, 0 * virial_eV))
+        doubt_eV = np.where(energy_eV > label_eV, _ABOVE * doubt_eV, doubt_eV)
+        of_energy, energy_slope = _soften((energy_eV - label_eV)[None], doubt_eV)
+        of_forces, force_slope = _soften(forces_eV_A - batch.forces.numpy(), doubt_eV_A)
+        return Loss(of_energy + of_forces, (energy_slope[0], force_slope, 0 * virial_eV))
 
     def _post(self, step: int) -> _Post:
         number = step % self._n_batches
@@ -146,10 +154,15 @@ class Fence:
         doubt_eV += _ENERGY_DOUBT * (batch.energy - bound_eV).abs()
         doubt_eV[batch.n_atoms <= 2] *= _SIMPLEST
         doubt_eV_A = least + rough.error_eV_A + _FORCE_DOUBT * batch.forces.square().mean(0).sqrt()
-        before_eV = None if self._before is None else self._before(batch)[0].detach()
-        return _Post(batch, doubt_eV, doubt_eV_A, before_eV)
+        before_eV = None if self._before is None else self._before(batch)[0].detach().numpy()
+        return _Post(batch, doubt_eV.numpy(), doubt_eV_A.numpy(), before_eV)
 
 
-def _robust(squares: torch.Tensor) -> torch.Tensor:
-    """Mean of √(1 + x²) − 1, from the squares x²."""
-    return (1 + squares).sqrt().mean() - 1
+def _soften(errors: Array, doubts: Array) -> tuple[float, Array]:
+    """Return the mean of √(1 + x²) − 1, and its derivatives by `errors` (components, n).
+
+    x is the rms of the components, over `doubts` (n,).
+    """
+    scaled = errors / doubts
+    roots = np.sqrt(1 + (scaled * scaled).sum(axis=0) / len(errors))
+    return float(roots.sum()) / len(roots) - 1, scaled / (roots * doubts * errors.size)

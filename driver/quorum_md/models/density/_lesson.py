@@ -7,6 +7,7 @@ times as long. The code is ``lammps_plugin/src/density/lesson.inl``.
 from __future__ import annotations
 
 import ctypes
+from collections.abc import Sequence
 from functools import cache
 from typing import Any
 
@@ -39,36 +40,62 @@ def _addresses(tensors: _Tensors) -> tuple[int, ...]:
     return tuple(tensor.data_ptr() for tensor in tensors)
 
 
+class Lesson:
+    """The kernel's passes over a batch, with `kernel_sizes` and `kernel_weights` of a network."""
+
+    def __init__(
+        self, batch: TrainingBatch, sizes: tuple[int, ...], weights: Sequence[torch.Tensor]
+    ) -> None:
+        self._batch = batch
+        self._weights = tuple(weight.contiguous() for weight in weights)
+        self._vectors_A = batch._vectors.to(weights[0].dtype)
+        edges = batch._starts, batch.centers, batch.owner, batch._second, self._vectors_A
+        is_single = self._vectors_A.dtype == torch.float32
+        n_atoms = len(batch.centers)
+        self._struct = _Lesson(sizes, is_single, batch._cutoff_A, n_atoms, 0, *_addresses(edges))
+        self._struct.weights = _addresses(self._weights)
+        call("lesson", ctypes.byref(self._struct))
+        self._memory = torch.empty(self._struct.n_bytes, dtype=torch.uint8)  # aligned to 64 bytes
+        self._struct.memory = self._memory.data_ptr()
+
+    def _call(self, labels: _Tensors) -> None:
+        self._struct.energies, self._struct.forces, self._struct.virials = _addresses(labels)
+        call("lesson", ctypes.byref(self._struct))
+
+    def predict(self) -> _Tensors:
+        """Return energies (B,), forces (3, N) and virials (B, 6)."""
+        n_structures = len(self._batch.indices)
+        shapes = n_structures, (3, self._struct.n_atoms), (n_structures, 6)
+        results = tuple(map(self._vectors_A.new_zeros, shapes))
+        self._call(results)
+        return results
+
+    def differentiate(self, cotangents: Sequence[torch.Tensor]) -> _Tensors:
+        """Return a gradient by the weights, from that by the results of `predict`."""
+        slopes = tuple(map(torch.zeros_like, self._weights))
+        self._struct.slopes = _addresses(slopes)
+        self._call(tuple(cotangent.contiguous() for cotangent in cotangents))
+        return slopes
+
+
 class _Predicted(torch.autograd.Function):
     """Energies (B,), forces (3, N) and virials (B, 6), as functions of the nine weights."""
 
     @staticmethod
     def forward(ctx: Any, batch: TrainingBatch, sizes: tuple[int, ...], *given: Any) -> _Tensors:
-        weights = tuple(weight.contiguous() for weight in given)
-        n_atoms, n_structures = len(batch.centers), len(batch.n_atoms)
-        vectors_A = batch._vectors.to(weights[0].dtype)
-        edges = _addresses((batch._starts, batch.centers, batch.owner, batch._second, vectors_A))
-        is_single = vectors_A.dtype == torch.float32
-        lesson = _Lesson(sizes, is_single, batch._cutoff_A, n_atoms, 0, *edges)
-        lesson.weights = _addresses(weights)
-        call("lesson", ctypes.byref(lesson))
-        memory = torch.empty(lesson.n_bytes, dtype=torch.uint8)  # torch aligns it to 64 bytes
-        results = tuple(map(vectors_A.new_zeros, (n_structures, (3, n_atoms), (n_structures, 6))))
-        lesson.memory = memory.data_ptr()
-        lesson.energies, lesson.forces, lesson.virials = _addresses(results)
-        call("lesson", ctypes.byref(lesson))
-        ctx.save_for_backward(*weights)
-        ctx.lesson, ctx.alive = lesson, (batch, vectors_A, memory)
-        return results
+        lesson = Lesson(batch, sizes, given)
+        ctx.lesson = lesson
+        return lesson.predict()
 
     @staticmethod
     def backward(ctx: Any, *given: torch.Tensor) -> tuple[torch.Tensor | None, ...]:
-        cotangents = tuple(cotangent.contiguous() for cotangent in given)
-        lesson, slopes = ctx.lesson, tuple(map(torch.zeros_like, ctx.saved_tensors))
-        lesson.energies, lesson.forces, lesson.virials = _addresses(cotangents)
-        lesson.slopes = _addresses(slopes)
-        call("lesson", ctypes.byref(lesson))
-        return None, None, *slopes
+        return None, None, *ctx.lesson.differentiate(given)
+
+
+def kernel_sizes(net: DensityNet) -> tuple[int, ...]:
+    """The sizes of a network as the kernel has them, with a channel for each element."""
+    n_species = len(net.embedding)
+    return n_species, net.n_radial, n_species, net.n_mixed, net.n_partners, *net.weight_2.shape, 1
 
 
 @cache
@@ -104,6 +131,4 @@ def predicted(
 ) -> _Tensors:
     """Energies (B,) without the shifts of the elements, forces (3, N) and virials (B, 6) of a
     batch, in eV and Å, for a network with this first layer and this head."""
-    n_species = len(net.embedding)
-    sizes = n_species, net.n_radial, n_species, net.n_mixed, net.n_partners, *net.weight_2.shape, 1
-    return _Predicted.apply(batch, sizes, *kernel_weights(net, weight_1, bias_1, head))
+    return _Predicted.apply(batch, kernel_sizes(net), *kernel_weights(net, weight_1, bias_1, head))

@@ -23,6 +23,7 @@ from ._charge_fit import Charges, given_charges
 from ._charged import export_with_charges
 from ._judge import data_range
 from ._posterior import draw_members
+from ._prior import whiten_mixing
 from .batches import check_frames, structure
 from .fit import REPORT_KEY, SEEN_MAX, FitOptions, _one_thread, _steps
 from .properties import potential_of
@@ -93,6 +94,7 @@ def with_new_members(file: MetatomicPotential, frames: Sequence[Atoms]) -> Atomi
     model = Trainee(DensityNet(len(types), *sizes, (len(net.weight_2), len(net.bias_2))))
     model.start_from(fitted, range(len(types)), data[:_SAMPLE_BATCHES])
     model.shift.data.copy_(fitted.mean_shift)
+    whiten_mixing(model.net, data[:_SAMPLE_BATCHES], is_fitted=True)
     drawn = draw_members(model, data, groups, file.n_members, rng, shown=True)
 
     heads, n = torch.as_tensor(drawn.heads.T.copy()), len(model.head)
