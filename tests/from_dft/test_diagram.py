@@ -17,6 +17,7 @@ from ase.io import read, write
 from dft_tools import change
 
 from described_keys import undescribed
+from quorum_md._active_learning import programs
 from quorum_md._active_learning.melts import (
     mixed_melts,
     neighbour_distances_A,
@@ -27,20 +28,19 @@ from quorum_md._active_learning.reference import make_reference
 from quorum_md._dft.labeller import OutOfTime
 from quorum_md._dft.reference import Reference
 from quorum_md._from_dft.committee.fits import judges
-from quorum_md._from_dft.committee.fitter import Fitter, read_cutoff_A
+from quorum_md._from_dft.committee.fitter import Fitter
 from quorum_md._from_dft.crystals.statics import Static
 from quorum_md._from_dft.input import RanksTable, read_diagram
 from quorum_md._from_dft.output import report
 from quorum_md._from_dft.result.free_energies import FreeEnergies, NoDiagram
+from quorum_md._from_dft.result.steps import Step, choose_step
 from quorum_md._from_dft.sampling.cells import Cells
 from quorum_md._from_dft.state import ENDED, NEEDS_DATA, READY, DiagramRounds, Fit, Round
 from quorum_md._io.files import read_json, write_json
-from quorum_md._io.model_notes import FIT_KEY, read_fit_options
 from quorum_md._report import phases_from_dft, training
 from quorum_md._report.training import calculator_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.learning import _plan
 from quorum_md.phases import analyse
 from quorum_md.phases._search import search
 from quorum_md.phases._search.prototypes import PROTOTYPES, elements_in, prototypes_of
@@ -186,31 +186,6 @@ def test_the_moments_of_a_file_belong_to_its_folder(prepare):
     assert not loop_of().reference.magnetic_moments  # its results have none
 
 
-@pytest.mark.parametrize(
-    ("fitted", "usual", "strong", "kept"),
-    [(0.1, 0.23, 0.19, 0.19), (0.1, 0.23, 0.25, 0.23), (0.2, 0.23, 0, 0.23), (0.05, 0.1, 0, 0.1)],
-)
-def test_a_stronger_weight_decay_is_tried_if_a_committee_overfits(
-    prepare, monkeypatch, fitted, usual, strong, kept
-):
-    """A made-up model is its held-out force error."""
-    model = prepare(DFT + COPPER) / "model.pt"
-
-    def fit(path, weight_decay=None):
-        if not path.exists():
-            path.write_text(str(strong if weight_decay else usual))
-        return float(path.read_text())
-
-    def measure(error, frames, _):
-        return {"melt": Fit(fitted if frames == "training" else error, 1, 0.01)}
-
-    monkeypatch.setattr("quorum_md._from_dft.committee.fits.fits_of", measure)
-    for _ in range(2):  # the second one resumes
-        fitter = Fitter(read_diagram("phases.toml"), None, print, 20.0)
-        fitter._try_strong_decay(fit, model, "training", "held out")
-        assert (fit(model), fitter.is_regularised) == (kept, kept == strong)
-
-
 def test_other_commands_and_launchers_are_sent_on(prepare, capsys, monkeypatch):
     prepare(DFT + COPPER)
     with pytest.raises(QuorumError, match="has \\[dft\\]"):
@@ -223,7 +198,7 @@ def test_other_commands_and_launchers_are_sent_on(prepare, capsys, monkeypatch):
 def test_a_missing_mpi_library_is_found_before_any_calculation(prepare, capsys, monkeypatch):
     folder = prepare(DFT + COPPER)
     (folder / "mpi4py.py").write_text("raise RuntimeError('cannot load MPI library')")
-    monkeypatch.setattr(_plan, "_has_mpi", _plan._has_mpi.__wrapped__)
+    monkeypatch.setattr(programs, "_has_mpi", programs._has_mpi.__wrapped__)
     assert main(["phases", "phases.toml"]) == 2
     assert "MPI library is missing" in capsys.readouterr().err and not (folder / "phases").exists()
 
@@ -472,8 +447,8 @@ def test_earlier_runs_cover_a_guess_unless_they_were_halted(prepare, halted_part
 def test_single_points_that_cannot_be_fitted_wait_for_forces_that_allow_a_verification(prepare):
     prepare(DFT + COPPER, f'{TEACHER}KEY = "electronic_temperature_K"')
     loop = loop_of()
-    loop.state.rounds = [round_of(0.22)]
-    assert [loop._is_ready(round_of(x)) for x in (0.21, 0.19)] == [False, True]
+    loop.state.rounds = [round_of(0.37)]
+    assert [loop._is_ready(round_of(x)) for x in (0.36, 0.34)] == [False, True]
 
 
 def test_fits_follow_a_verification_only_while_they_help(prepare):
@@ -514,106 +489,66 @@ def test_a_failed_fit_does_not_replace_a_good_result(prepare, verdicts, number):
 
 
 @pytest.mark.parametrize(
-    ("former", "verified", "held_out", "is_useless"),
-    [
-        (0.26, 0.4, 0.26, True),
-        (0.26, 0.4, 0.21, False),
-        (0.26, 0.15, 0.26, False),
-        (0.18, 0.206, 0.18, True),
-        (0.18, 0.206, 0.17, False),
-    ],
+    ("before", "now", "stage"), [(0.42, 0.4, ENDED), (0.5, 0.4, NEEDS_DATA), (0.3, 0.3, NEEDS_DATA)]
 )
-def test_no_second_diagram_while_the_forces_stay_too_far_off(
-    prepare, former, verified, held_out, is_useless
-):
+def test_fits_end_if_they_stay_too_far_from_the_reference(prepare, before, now, stage):
     prepare(DFT + COPPER)
     loop = loop_of()
-    loop.state.rounds = [round_of(former, force_error=verified, n_points=20)]
-    assert bool(loop._lasting_fault(round_of(held_out))) == is_useless
+    asked = loop.state.asked
+    loop.state.rounds = [
+        round_of(x, force_error=x, n_points=20, asked=asked) for x in (before, now)
+    ]
+    loop._end_or_refit(loop.state.last, "too far", "too far")
+    assert loop.state.last.stage == stage
+    assert ("cutoff_A" in loop.state.last.problem) == (stage == ENDED)
 
 
 @pytest.mark.parametrize(
-    ("table", "volume_A3", "errors", "expected_A"),
+    ("errors_K", "impossible", "step"),
     [
-        ("", 38, (0.27, 0.12), [5, 7.1, 7.1]),
-        ("", 38, (0.27, 0.24), [5, 7.1, 5]),  # the gain is not worth the time
-        ("", 38, (0.15, 0.05), [5, 5]),  # a verification is in reach
-        ("", 12, (0.27, 0.12), [5, 5]),  # the cutoff holds many neighbours
-        ("[committee]\ncutoff_A = 5\n", 38, (0.27, 0.12), [5, 5]),
+        ((6, 5, 4, 3, 2), None, None),
+        ((8, 6, 4, 3, 0), None, Step.RUNS),
+        ((8, 6, 4, 3, 0), Step.RUNS, Step.POINTS),
+        ((11, 6, 4, 3, 0), Step.RUNS, None),
+        ((6, 8, 4, 3, 0), None, Step.POINTS),
+        ((6, 8, 4, 3, 0), Step.POINTS, Step.FIT),
+        ((6, 4, 8, 3, 0), None, Step.CELLS),
+        ((6, 4, 8, 3, 0), Step.CELLS, Step.FIT),
+        ((6, 4, 3, 8, 0), None, Step.FIT),
+        ((4, 6, 3, 2, 8), None, Step.POINTS),
+        ((4, 6, 3, 2, 11), None, None),
     ],
 )
-def test_a_longer_cutoff_is_tried_for_an_open_crystal(
-    prepare, monkeypatch, table, volume_A3, errors, expected_A
-):
-    """A made-up model is its cutoff, and `expected_A` has those of all fits and of the result."""
-    folder, tried_A = prepare(DFT + table + COPPER), []
-    fitter = Fitter(read_diagram("phases.toml"), None, print, volume_A3)
-    module = "quorum_md._from_dft.committee.fitter"
-    (model := folder / "phases" / "round-02" / "model.pt").parent.mkdir(parents=True)
-
-    def fit(path, cutoff_A=5.0):
-        tried_A.append(cutoff_A)
-        path.write_text(str(cutoff_A))
-        return cutoff_A
-
-    for name in ("load_potential", "fitted_cutoff_A"):
-        monkeypatch.setattr(f"{module}.{name}", lambda path: float(path.read_text()))
-    monkeypatch.setattr(f"{module}.measure_worst_force_error", lambda x, *_: errors[x > 5])
-    kept_A = fitter._with_best_cutoff(fit, model, 2, [])
-    assert [*tried_A, kept_A] == expected_A and read_cutoff_A(fitter.file, 2) == kept_A
+def test_the_next_step_lowers_the_largest_part_of_the_error(errors_K, impossible, step):
+    """The parts are those of runs, single points, cells, the fit and k-points; the goal is 10 K."""
+    result = SimpleNamespace(
+        of_model=SimpleNamespace(sampling_error=errors_K[0]),
+        single_point_error=errors_K[1],
+        _cell_error=errors_K[2],
+        k_point_error=errors_K[4] or np.nan,
+        sampling_error=np.linalg.norm(errors_K),
+    )
+    assert choose_step(result, 10, {*Step} - {impossible}) == step
 
 
 @pytest.mark.parametrize(
-    ("table", "before", "errors", "n_trials", "kept"),
-    [
-        ("", round_of(0.2), (0.184, 0.174), 1, (12, 6.2)),
-        ("", round_of(0.2), (0.184, 0.182), 2, (8, 5)),  # the gain is not worth the time
-        ("", round_of(0.3), (0.184, 0.1), 0, (8, 5)),  # more data still help
-        ("", round_of(0), (0.184, 0.1), 0, (8, 5)),  # they may
-        ("", round_of(0.16), (0.16, 0.1), 0, (8, 5)),  # a verification should pass
-        ("", round_of(0.16, force_error=0.21), (0.16, 0.1), 1, (12, 6.2)),  # but it has not
-        ("[committee]\ncutoff_A = 4\n", round_of(0.2), (0.184, 0.174), 1, (12, 4)),
-        ("", None, (0.184, 0.174), 1, (12, 6.2)),  # at once, after a cheap model has explored
-        ("", None, (0.16, 0.1), 0, (8, 5)),
-    ],
+    ("table", "volume_A3", "cutoff_A"), [("", 12, 5.2), ("", 38, 7.7), ("cutoff_A = 4", 38, 4)]
 )
-def test_a_larger_model_is_tried_if_the_forces_stay_too_poor(
-    prepare, monkeypatch, table, before, errors, n_trials, kept
-):
-    """A made-up model is its options; `errors` are those of the usual and the larger one."""
-    folder = prepare(DFT + table + COPPER) / "phases"
-    package = "quorum_md._from_dft"
+def test_the_cutoff_holds_fifty_neighbours_unless_it_is_given(prepare, table, volume_A3, cutoff_A):
+    prepare(f"{DFT}[committee]\n{table}\n{COPPER}")
+    assert Fitter(read_diagram("phases.toml"), None, print, volume_A3).cutoff_A == cutoff_A
 
-    def fit(training, held_out, path, *_, **options):
-        if not path.exists():
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(json.dumps({"options": {"n_radial": 8} | options}))
 
-    def measure(options, *_):
-        return round_of(errors[options["n_radial"] > 8]).fits
-
-    monkeypatch.setattr("quorum_md._io.model_notes.notes_in", lambda x: {FIT_KEY: x.read_text()})
-    monkeypatch.setattr(f"{package}.committee.fitter.load_potential", read_fit_options)
-    monkeypatch.setattr(f"{package}.committee.fitter._needs_kspace", lambda _: False)
-    for module in ("fits", "fitter"):
-        monkeypatch.setattr(f"{package}.{module}.fits_of", measure)
+@pytest.mark.parametrize(("version", "error", "is_done"), [(2, 0.25, 0), (2, 0.4, 1), (3, 0.25, 1)])
+def test_a_folder_that_has_ended_at_the_former_limit_resumes(prepare, version, error, is_done):
+    (prepare(DFT + COPPER) / "phases").mkdir()
+    state = loop_of().state
+    state.rounds = [round_of(0.2, stage=ENDED, asked=state.asked, force_error=error, problem="far")]
+    state.save()
+    write_json(state.path, read_json(state.path, "") | {"version": version})
     loop = loop_of()
-    loop.state.rounds = [before] if before else []
-    loop.statics = [SimpleNamespace(volumes_A3=[20.0], distances_A={(29, 29): 2.5})]
-    loop._fit_to = fit
-    for number in (4, 4, 5):  # a round, the same one resumed, and the next one
-        fitter = loop._make_fitter()
-        fitter.is_explored = before is None
-        options = fitter.fit_round(number, [])
-        assert (options["n_radial"], options["cutoff_A"]) == kept
-    assert len([*folder.glob("*/larger.pt")]) == n_trials
-
-
-def test_a_damaged_committee_is_named_when_its_cutoff_is_read(prepare):
-    (folder := prepare(DFT + COPPER) / "phases" / "round-01").mkdir(parents=True)
-    (folder / "model.pt").write_text("damaged")
-    with pytest.raises(QuorumError, match="model.pt: is missing or no fitted model"):
-        read_cutoff_A(read_diagram("phases.toml"), 1)
+    loop._take_over()
+    assert loop.is_done == is_done
 
 
 def test_frames_of_the_first_committee_judge_only_the_second():

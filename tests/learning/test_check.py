@@ -64,7 +64,7 @@ def test_the_plane_of_a_melting_point_is_checked(capsys):
 
 
 def test_only_a_transition_needs_mpi(monkeypatch):
-    monkeypatch.setattr("quorum_md.learning._plan._has_mpi", lambda: False)
+    monkeypatch.setattr("quorum_md._active_learning.programs._has_mpi", lambda: False)
     check_programs(read_learn("learn.toml"))
     change("learn.toml", "lattice_parameter:fcc", "melting_point")
     change("learn.toml", "300, 600", "1300")

@@ -24,7 +24,8 @@ from quorum_md.models.load import output_named
 from quorum_md.phases._fit import free_energy, measurements
 from quorum_md.phases._inner import Survey
 from quorum_md.units import thermal_energy_eV
-from quorum_md.verification import _finite_size
+from quorum_md.verification import _finite_size, _results, _shifts
+from quorum_md.verification._difference import Difference
 
 ARCHIVES = sorted(Path(__file__).parent.glob("*/workflows/*.tar.xz"))
 LEARN = "learn learn.toml --status", "learn learn.toml"
@@ -175,6 +176,14 @@ def continued(kind):
     return found
 
 
+def judge_by_forces(monkeypatch):
+    """Verify as releases up to 0.4.0 did, whose errors and limits followed the forces alone."""
+    monkeypatch.setattr(Difference, "distance", property(lambda self: self.force_error))
+    monkeypatch.setattr(_shifts, "_ORDER_AFTER", 0.0)
+    monkeypatch.setattr(_results, "MOST_DISTANCE", 0.2)
+    monkeypatch.setattr(_results, "_DISTANCE_INVALID", 0.35)
+
+
 def undo_corrections(monkeypatch):
     """Analyse as releases up to 0.3.0 did.
 
@@ -194,6 +203,7 @@ def undo_corrections(monkeypatch):
 )
 def stored(request, tmp_path, monkeypatch):
     """The kind of a folder, which becomes the working one, and its expected results."""
+    judge_by_forces(monkeypatch)
     if request.param.parents[1].name in BEFORE_CORRECTIONS:
         undo_corrections(monkeypatch)
     monkeypatch.chdir(unpacked(request.param, tmp_path))
@@ -226,6 +236,7 @@ def test_a_molecular_melt_has_the_bias_of_its_switches_in_its_error(tmp_path, mo
 def test_cells_without_a_supercell_get_a_wider_error_and_no_run(tmp_path, monkeypatch, capsys):
     archive = Path(__file__).parent / "0.3.0/workflows/phases_dft.tar.xz"
     monkeypatch.chdir(unpacked(archive, tmp_path))
+    judge_by_forces(monkeypatch)
     name = f"{PHASES[0]}: 0: /transitions/0/dft"
     before = json.loads(archive.with_name("phases_dft.json").read_text())["opened"][name]
     now = results_of(PHASES[0])[name]

@@ -9,12 +9,14 @@ from ase.build import bulk
 from ase.calculators.singlepoint import SinglePointCalculator
 
 from argon_tools import POTENTIAL, argon
+from quorum_md import load_runs
+from quorum_md._io.files import write_json
 from quorum_md._material.potential import ForceField, PotentialTable, force_field_of_model
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.lammps.plugin import build
 from quorum_md.models.potential import find_model
 from quorum_md.neighbours import NeighborList
-from quorum_md.verification import _cells
+from quorum_md.verification import _cells, verify_transitions
 from quorum_md.verification._difference import Forces, Point, difference_of
 from quorum_md.verification._finite_size import estimate_size_error_eV
 from quorum_md.verification._reference_terms import write_notes
@@ -128,6 +130,36 @@ def test_stored_cells_say_that_they_lack_a_supercell_and_can_get_it(tmp_path, mo
     dump = tmp_path / "supercell-run-01.dump"
     dump.write_bytes(dump.read_bytes()[:-100])
     assert run_cell(stored).supercell is None
+
+
+def test_a_larger_melt_may_lack_less_heat_and_a_missing_dump_is_named(tmp_path, monkeypatch):
+    """It lacks 0.8 of the margin of a small melt, as if it were partly frozen."""
+    monkeypatch.setattr(_cells, "_N_RUNS", 1)
+    cell = make_melt(tmp_path, 3, runs_supercell=False)
+    _cells.kept_temperature(tmp_path, "argon", 110)
+    assert run_cell(cell._replace(limit_eV=-1.0, margin_eV=1.0)).n_atoms == 108
+    frozen = cell._replace(limit_eV=-0.2, margin_eV=1.0)
+    (run,) = load_runs(tmp_path / "run-01.log", discard=0)
+    assert not _cells._has_held(frozen, run, tmp_path / "run-01.dump")
+    stored = _cells.read_cells(tmp_path / _cells.CELLS) | {"version": 2}
+    del stored["narrows_margin"]
+    write_json(tmp_path / _cells.CELLS, stored)
+    assert _cells._has_held(frozen, run, tmp_path / "run-01.dump")  # it may have single points
+    (tmp_path / "run-01.dump").unlink()
+    with pytest.raises(QuorumError, match="run-01.dump: is missing; .* remove run-01.log"):
+        run_cell(cell)
+
+
+def test_results_for_another_pressure_are_refused_before_any_run(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    _cells.kept_temperature(tmp_path / "verify/cells-32/state/bcc", "", 900, pressure_GPa=0.0)
+    (tmp_path / "phases.toml").write_text(
+        '[potential]\nmodel = "nbmotaw"\n[state]\ntemperatures_K = 900\npressure_GPa = 5\n'
+        '[phases]\nbcc = { structure = "bcc", formula = "Mo" }\n'
+    )
+    bulk("Mo").write("done.extxyz")
+    with pytest.raises(QuorumError, match="are at 0 GPa, unlike phases.toml"):
+        verify_transitions("phases.toml", "done.extxyz")
 
 
 def test_a_fit_does_not_extrapolate_to_a_rare_frame():

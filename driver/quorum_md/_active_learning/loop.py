@@ -143,7 +143,6 @@ class Loop(ABC):
         number: int,
         epochs: int,
         energy_weight: float | None,
-        weight_decay: float | None = None,
         **options: Any,
     ) -> dict[str, Any]:
         """Fit the committee of a round, unless it is there; returns the report of the fit."""
@@ -166,9 +165,7 @@ class Loop(ABC):
                 shown=True,
                 files=[str(Path(settings.output.folder, LABELS))] * len(training),
                 kept_state=path.with_suffix(".training"),
-                training=Training(
-                    epochs=epochs, final_energy_weight=energy_weight, weight_decay=weight_decay
-                ),
+                training=Training(epochs=epochs, final_energy_weight=energy_weight),
                 **{"cutoff_A": settings.committee.cutoff_A, **options},
             )
         result.save(path)

@@ -136,7 +136,7 @@ class RanksTable(RunTable):
 class ChoosingCommitteeTable(CommitteeTable):
     """The potential that is fitted."""
 
-    cutoff_A: float = 0.0  # radius of the atomic environments; by default 5, or more if that helps
+    cutoff_A: float = 0.0  # radius of the atomic environments; by default for 50 neighbours
 
     def __post_init__(self) -> None:
         CommitteeTable(self.members, self.cutoff_A or CommitteeTable.cutoff_A, self.epochs)

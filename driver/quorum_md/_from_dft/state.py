@@ -22,10 +22,12 @@ from .._messages.reasons import Problem
 from ..errors import QuorumError, few
 from ..models.potential import find_model
 from ..phases._inner import System
+from ..verification._inner import MOST_DISTANCE
 from .crystals.moments import FileMoments, read_file_moments
 from .input import DiagramFile
 
-FILE, FORMAT = "diagram.json", Format("quorum-md diagram rounds", 2)
+FILE, FORMAT = "diagram.json", Format("quorum-md diagram rounds", 3)
+_FORMER_LIMIT = 0.2  # of the force error, at which rounds have ended before version 3
 _FILE_MOMENTS = "file_moments"
 _ADVICE = "put it back from a copy, or give another folder in [output]"
 # The step that follows a round: its free energies; new structures and another fit; nothing.
@@ -69,7 +71,7 @@ class Round:
     lines: list[str] = field(default_factory=list)  # on its verified values
     n_spare: int = 0  # frames of each small cell beyond `n_points`
     tests_mesh: bool = False  # its verification has frames on a finer mesh, if it has k-points
-    is_regularised: bool = False  # its committee has the stronger weight decay
+    is_regularised: bool = False  # of 0.4.0: its committee has a stronger weight decay
 
     @property
     def has_diagram(self) -> bool:
@@ -92,6 +94,7 @@ class DiagramRounds:
             raise file.error("output", problem)
         self.rounds, self.n_atoms, self.is_quick = list[Round](), 0, False
         self._changed: list[str] = []  # the parts of the input that are not those of the folder
+        self._version = FORMAT.version
         self._read_if_there()
 
     def _read_if_there(self) -> None:
@@ -104,6 +107,7 @@ class DiagramRounds:
     def _read(self, stored: dict[str, Any]) -> None:
         keys = self._inputs | stored["inputs"]
         self._changed = [key for key in keys if stored["inputs"].get(key) != self._inputs.get(key)]
+        self._version = stored.get("version", 1)
         self.n_atoms, self.is_quick = stored["n_atoms"], stored["is_quick"]
         for entry in () if self._changed else stored["rounds"]:
             fits = {name: Fit(**x) for name, x in entry["fits"].items()}
@@ -113,6 +117,12 @@ class DiagramRounds:
         if self.rounds and self.last.stage == ENDED and self.last.n_points:
             if self.file.settings.dft.k_length_A and not self.last.tests_mesh:  # of version 1
                 self.last.stage = READY
+
+    def _lift_former_limit(self) -> None:
+        """Let the last round go on if only an earlier release has found it too far from DFT."""
+        is_far = any(_FORMER_LIMIT < x.force_error <= MOST_DISTANCE for x in self.rounds[-2:])
+        if self._version < 3 and is_far and self.last.problem and self.last.stage == ENDED:
+            self.last.stage = READY
 
     @property
     def asked(self) -> list[Any]:
@@ -164,6 +174,7 @@ class DiagramRounds:
         elif sentence:
             sentence += "; new ones use all DFT results"
         self._changed = []
+        self._lift_former_limit()
         self.save()
         return sentence
 

@@ -12,7 +12,6 @@ from ..errors import QuorumError, few
 from ..models._accuracy import compare
 from ..models._sanity import examine
 from ..models.compiled import compiled, open_file
-from ..verification._inner import MOST_FORCE_ERROR
 from ._heated import heated
 from ._layer import LastLayer
 from ._least_change import LeastChange, Step
@@ -23,6 +22,7 @@ from ._results import ForceChange
 # second order small, plus a part of the mean cost of a weight for each.
 _LAMBDA_PER_A2, _RIDGE = 10.0, 1e-3
 _USUAL_CHANGE = 0.1  # part of the forces that counts as much as one standard error of a target
+_LARGEST_CHANGE = 0.2  # part of the forces
 _LEAST_RESOLUTION = 4.0  # of the derivative of a target, in its standard errors
 _MOST_MISS = 3.0  # of an expected value, in standard errors
 _HEATED, _ALLOYS = "hot, molten and strained copies", "the same, with all elements of the model"
@@ -92,10 +92,10 @@ class Trials:
                 f"--target {own.name}: would become {own.before.mean + step.changes[k]:.6g}, not "
                 f"{own.value:.6g}, as the targets contradict each other; give them errors, or fewer"
             )
-        if not part <= MOST_FORCE_ERROR:  # also if it is NaN
+        if not part <= _LARGEST_CHANGE:  # also if it is NaN
             raise QuorumError(
                 f"--target: {self._moves()} would change the forces in {worst.name} by {part:.0%}, "
-                f"expected at most {MOST_FORCE_ERROR:.0%}; check values and units, or fit to DFT "
+                f"expected at most {_LARGEST_CHANGE:.0%}; check values and units, or fit to DFT "
                 "data that are closer to the targets"
             )
         # the second order is about the first one times the relative change of the forces

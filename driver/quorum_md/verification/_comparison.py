@@ -12,7 +12,7 @@ from ..averages._result import PlainResult
 from ..diagram import TieLine, Transition
 from ..diagram._combination import LinearCombination
 from ..diagram._equilibria import Equilibria
-from ..diagram._reference import K_POINTS, SINGLE_POINTS
+from ..diagram._reference import K_POINTS, SINGLE_POINTS, SMALL_CELLS
 from ._results import Verified
 from ._tie_cells import is_like
 
@@ -37,6 +37,7 @@ def compare_result(
         of_model=of_model,
         shift=corrected.mean - of_model.mean,
         k_point_error=math.sqrt(k_point_variance),
+        _cell_error=math.sqrt(*response.sum_variances(SMALL_CELLS)),
     )
 
 

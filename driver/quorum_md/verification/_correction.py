@@ -2,7 +2,7 @@
 
 Each cell measures ΔG = G_reference − G_model of one phase at one state. One Bayesian fit to all
 cells gives ΔG as a polynomial that all phases share, plus one for each phase. What the cells leave
-open keeps its prior width, which follows from the error of the model's forces.
+open keeps its prior width, which follows from the model's distance from the reference.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ _CURVATURES_KT = 0.1, 0.3, 1.0  # of x²; the data choose one
 _FALL = 0.3  # factor for each further degree
 _SHARED_ENTROPY_K = 0.5
 _SHARED_VOLUME_PART = 0.03
-# For forces that are off by the part ε, the entropy and the volume of a phase are off by ε times
+# At the distance ε from the reference, the entropy and the volume of a phase are off by ε times
 # these, or by so much that their change in a transition is off by the part ε/2.
 _OWN_ENTROPY_K = 0.6
 _OWN_VOLUME_PART = 0.03
@@ -127,7 +127,7 @@ class _CorrectionFit:
         self.names = np.array([place.phase for place in samples])
         self.states = np.array([cells.state_of(place) for place in samples])
         self.measured = [per_atom(sample, n_points) for sample in self.samples]
-        self.force_error = max(x.difference(n_points).force_error for x in self.samples)
+        self.distance = max(x.difference(n_points).distance for x in self.samples)
         self.deficits, self.size_effects_eV = measure_deficits(cells, samples, n_points)
         self.size_errors_eV = np.array([estimate_size_error_eV(x, n_points) for x in self.samples])
         self.point_errors_eV = np.array([x.shift.point_error[0] for x in self.measured])
@@ -241,12 +241,12 @@ class _CorrectionFit:
             changes = [(x.entropy_k, x.volume_A3) for x in stable if name in x.phases]
             shares = np.abs(changes) / np.sqrt(8)  # of one of two phases, in half of the change
             scales = np.nanmax([(_OWN_ENTROPY_K, _OWN_VOLUME_PART * volume_A3), *shares], axis=0)
-            block = compute_block(*(self.force_error * scales * slope_factor))
+            block = compute_block(*(self.distance * scales * slope_factor))
             if name not in self.names:  # it may differ from the others as they do
                 block[(in_T + in_P == 0) & (in_x <= 1)] = self.values_eV.std()
             if name in self.kinks:
                 column, pair_eV = self.kinks[name]
-                block[column] = _PAIR_KT * kT_eV + self.force_error * pair_eV
+                block[column] = _PAIR_KT * kT_eV + self.distance * pair_eV
             blocks.append(block)
         return np.r_[np.ravel(blocks), np.full(self.nodes.shape[1], _NODE_KT * kT_eV)]
 

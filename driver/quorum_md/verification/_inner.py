@@ -19,8 +19,7 @@ from ._melting import shift_of_melting_point
 from ._phase_cells import SmallCells, Start, filled, small_starts
 from ._pin_cells import samples_of
 from ._reference_terms import write_notes
-from ._results import _FORCE_ERROR_DOUBTFUL as MOST_FORCE_ERROR
-from ._results import USUAL_POINTS
+from ._results import MOST_DISTANCE, USUAL_POINTS
 from ._sample import Sample, read_free_energy_eV
 from ._single_points import check_request, is_code, write_inputs
 from ._small_run import Judged, SmallRun, added
@@ -31,7 +30,7 @@ from ._transitions import DiagramStudy, NoCells, other_points, small_cells
 __all__ = [
     "Features",
     "read_free_energy_eV",
-    "MOST_FORCE_ERROR",
+    "MOST_DISTANCE",
     "BatchPlan",
     "DiagramStudy",
     "Judged",

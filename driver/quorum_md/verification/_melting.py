@@ -43,6 +43,7 @@ from ._shifts import Shift
 from ._single_points import Dft, check_request, frames_wanted, is_code, verified
 from ._small_run import Judged, added, error_of_size, per_atom
 
+_WORTH_SCALING = 0.2  # distance from the reference, beyond which scaled temperatures are tried
 _ZERO_GPA = 0.001
 _SCALES = 0.5, 2.0
 _MOST_SECANTS = 6
@@ -120,11 +121,13 @@ def _phases(
 
 
 def _judge(phases: _Phases) -> Verification:
-    """Compare at one temperature; or at scaled ones, if that is too far and these do better."""
+    """Compare at one temperature; or at scaled ones, if the model is far and these do better."""
     plain = verification_of(phases.samples, partial(_results, phases))
     (before,) = plain.results.values()
     is_free = abs(phases.samples[0].pressure_GPa) < _ZERO_GPA
-    if not (is_free and Kind.FAR_FROM_DFT in before.reason_kinds):
+    if not (
+        is_free and (plain._distance > _WORTH_SCALING or Kind.FAR_FROM_DFT in before.reason_kinds)
+    ):
         return plain
     divided = _find_scale(phases)
     scaled = verification_of(divided.samples, partial(_results, divided))
@@ -192,8 +195,8 @@ def shift_of_melting_point(
     # the single points have electrons at the temperature of the cells, and not at its multiple
     value_K += gain * electronic_slope * cells_K * (1 - scale**-2) / 2
     # the entropy of fusion has its own error, and that of DFT differs as the forces do
-    force_error = max(sample.difference(n).force_error for sample in samples)
-    of_slope_K = value_K * np.hypot(melting.slope_error_eV_K / melting.slope_eV_K, force_error / 2)
+    distance = max(sample.difference(n).distance for sample in samples)
+    of_slope_K = value_K * np.hypot(melting.slope_error_eV_K / melting.slope_eV_K, distance / 2)
     size_error_K, of_size = error_of_size(terms, n, melting.mean)
     errors_K = np.sqrt(run_error_K**2 + of_slope_K**2 + size_error_K**2)
     errors_K = np.hypot(errors_K, estimate_mesh_remainder(terms))

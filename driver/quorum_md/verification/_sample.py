@@ -159,6 +159,7 @@ class Sample:
     def divide_results(self, scale: float) -> "Sample":
         """Return the same sample with the reference's energies, forces and stress over a factor."""
         other = copy.copy(self)  # with the features of its frames
+        other._fits = {}
         other.points = {}
         other.results = {}
         other.finer_results = {}
@@ -208,8 +209,16 @@ class Sample:
     def difference(self, n: int | None = None) -> Difference:
         """DFT less the model, from the first n single points or from all."""
         points = [self.points[row] for row in self.rows[:n]]
-        table = self.feature_table if all(point.forces for point in points) else None
-        return difference_of(points, len(self.energies_eV), table, self.kT_eV, self.n_atoms)
+        key = tuple(map(id, points))  # which stay unique, as the cache holds the points
+        if key not in self._fits:
+            table = self.feature_table if all(point.forces for point in points) else None
+            fit = difference_of(points, len(self.energies_eV), table, self.kT_eV, self.n_atoms)
+            self._fits[key] = fit, points
+        return self._fits[key][0]
+
+    @cached_property
+    def _fits(self) -> dict[tuple[int, ...], tuple[Difference, list[Point]]]:
+        return {}
 
     @cached_property
     def _features(self) -> Features:

@@ -11,16 +11,15 @@ from ase import Atoms
 
 from ..._active_learning.labels import is_held_out
 from ...units import thermal_energy_eV
+from ...verification._inner import MOST_DISTANCE
 from ..sampling.cells import COLLIDING, HALTED, MIXED
-from ..state import Fit, Round
+from ..state import Fit
 
 if TYPE_CHECKING:
     from ...models import Potential
 
-_FORCE_PART, _ENERGY_KT = 0.15, 0.04  # errors of forces, and of energies per atom, that are good
-_NEIGHBOURS, _LONGER = 40, 1.2  # within a longer cutoff; its least factor on the former one
+_ENERGY_KT = 0.04  # an error of energies per atom that is good
 GAIN = 0.85  # factor on the errors that makes a further round worth its while
-_OVERFITTED = 1.4  # held-out over fitted force error
 _WEIGHTS = {MIXED: 0.02, HALTED: 0.3, COLLIDING: 0.5}
 
 
@@ -65,52 +64,9 @@ def fits_of(
     return fits
 
 
-def measure_worst_force_error(
-    potential: Potential, frames: Sequence[Atoms], names: Sequence[str]
-) -> float:
-    """Return the largest relative force error among these phases, in frames of their runs."""
-    return max((x.force_part for x in fits_of(potential, frames, names).values()), default=0.0)
-
-
-def is_overfitted(
-    potential: Potential, training: Sequence[Atoms], held_out: Sequence[Atoms], names: Sequence[str]
-) -> bool:
-    """Return whether the held-out forces are not good enough, and far worse than fitted ones."""
-    error = measure_worst_force_error(potential, held_out, names)
-    return error > _FORCE_PART and error > _OVERFITTED * measure_worst_force_error(
-        potential, training, names
-    )
-
-
-def predict_lasting_force_error(
-    fits: Mapping[str, Fit], before: Round, least_ratio: float = 1.0
-) -> float:
-    """Return the force error that a verification should find; 0 if more data may still lower it.
-
-    Its frames may be harder than the held-out ones: by the ratio that the round `before` has
-    measured, and at least by `least_ratio`.
-    """
-    name = max(fits, key=lambda x: fits[x].force_part, default="")
-    if name not in before.fits:
-        return 0.0
-    former = max(x.force_part for x in before.fits.values())
-    if fits[name].force_part <= GAIN * former:
-        return 0.0
-    return fits[name].force_part * max(least_ratio, before.force_error / former)
-
-
-def find_radius_A(n_neighbours: int, volume_per_atom_A3: float) -> float:
-    """Return the radius of a sphere that contains so many atoms."""
-    return float(round((3 * n_neighbours * volume_per_atom_A3 / (4 * math.pi)) ** (1 / 3), 1))
-
-
-def longer_cutoff_A(cutoff_A: float, volume_per_atom_A3: float) -> float:
-    """A cutoff that holds some 40 neighbours, if `cutoff_A` holds far fewer; else 0."""
-    longer_A = find_radius_A(_NEIGHBOURS, volume_per_atom_A3)
-    return longer_A if longer_A > _LONGER * cutoff_A else 0.0
-
-
 def excess_of(fits: Mapping[str, Fit]) -> float:
     """The largest held-out error of a round over that which is good enough."""
-    ratios = (max(x.force_part / _FORCE_PART, x.energy_kT / _ENERGY_KT) for x in fits.values())
+    ratios = (
+        max(x.force_part / (GAIN * MOST_DISTANCE), x.energy_kT / _ENERGY_KT) for x in fits.values()
+    )
     return max(ratios, default=math.inf)

@@ -14,13 +14,14 @@ from ase.calculators.singlepoint import SinglePointCalculator
 
 from ..._dft.inputs import bare
 from ...arrays import Array
-from ...verification._inner import MOST_FORCE_ERROR, Features, read_free_energy_eV
+from ...verification._inner import Features, read_free_energy_eV
 
 _ENERGY_WEIGHT_PER_A = 3.0
 _VIRIAL_WEIGHT_PER_A = 0.1
 _RIDGE = 1e-4
 _SCALES = 0.5, 2.0  # limits of the factor, so that the cheap model's repulsion remains
 _WEIGHT = 0.2  # of an estimate in a fit
+_POOR_FORCE_PART = 0.2  # error of estimates that are no better than a fit without them
 _KEPT_KEYS = "config_type", "displaced_A", "temperature_K"
 
 
@@ -70,10 +71,10 @@ class Transfer:
     def estimate_all(self, cheap: Sequence[Atoms], is_first_fit: bool) -> list[Atoms]:
         """Return the estimates that help a fit.
 
-        Poor estimates of frames from runs would keep a committee from passing its verification, so
+        Poor estimates of frames from runs would keep a committee far from the reference, so
         only the first fit gets them. The other structures still teach later fits the repulsion.
         """
-        if is_first_fit or self.force_error <= MOST_FORCE_ERROR:
+        if is_first_fit or self.force_error <= _POOR_FORCE_PART:
             return [*map(self.estimate, cheap)]
         return [self.estimate(x, with_stress=False) for x in cheap if "temperature_K" not in x.info]
 

@@ -114,9 +114,9 @@ class FreeEnergies:
         if n_carried := carry_free_energies(earlier, rough, compute_gaps_eV):
             self.tell(f"  reference free energies carried over from the last diagram: {n_carried}")
 
-    def refined(self, rough: Landscape) -> Landscape:
-        """Go on until the sampling errors leave room for those of the verification."""
-        goals = {unit: _OF_RUNS * x for unit, x in goals_of(self.file, rough).items()}
+    def refined(self, rough: Landscape, length: int = 1) -> Landscape:
+        """Go on until the errors leave room for the verification, or `length` times as long."""
+        goals = {unit: _OF_RUNS * x / length**0.5 for unit, x in goals_of(self.file, rough).items()}
         system, goal = rough.system, self.file.settings.goal
         spent = sum(survey.steps for survey in rough.surveys)
         most = math.inf if goal.error_K or goal.error_GPa else spent + max(spent, _STEPS_OF_DEFAULT)

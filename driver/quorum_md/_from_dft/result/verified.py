@@ -124,32 +124,21 @@ class VerifiedDiagram:
         """The largest error over its goal, which `goals` has by unit."""
         return float(max((x.sampling_error / goals[x.unit] for x in self._aimed), default=0.0))
 
-    def n_needed(self, goals: dict[str, float]) -> float:
-        """Single points of each cell that would meet all goals; infinite if none would."""
-        needs = [
-            self.n_points * x.single_point_error**2 / room if room > 0 else math.inf
-            for x in self._aimed
-            for room in [goals[x.unit] ** 2 - x.run_error**2]
-        ]
-        return float(max(needs, default=0.0))
+    def find_worst(self, goals: dict[str, float]) -> Verified:
+        """Return the result that has the `excess`."""
+        return max(self._aimed, key=lambda x: x.sampling_error / goals[x.unit])
 
     def fault_of_fit(self, goals: dict[str, float]) -> str:
-        """The reason why a fit to these single points should do better; "" if there is none."""
+        """The doubt that a fit to these single points should remove; "" if there is none."""
         reasons = [reason for x in self.results for reason in x.reason_details]
         if faults := [x.fact for x in reasons if x.kind in _OF_FIT]:
             return faults[0]
         if self.other_topology:
             return "DFT has other invariant points than the committee"
         for x in self._aimed:
-            goal, of_runs = goals[x.unit], float(x.of_model.sampling_error)
             is_doubted = any(reason.kind not in OF_REFERENCE for reason in x.reason_details)
-            is_beyond = is_doubted and x.of_model.verdict == "ok" and abs(x.shift) > goal
-            is_noisy = x.sampling_error > max(goal, 1.3 * of_runs) and not _needs_k_points(x, goal)
-            if is_beyond:
+            if is_doubted and x.of_model.verdict == "ok" and abs(x.shift) > goals[x.unit]:
                 return f"DFT moves {x.origin.name} by {x.shift:+.3g} {x.unit}"
-            if is_noisy:
-                error = f"{x.sampling_error:.3g} {x.unit}"
-                return f"{x.origin.name} has the error {error}, and the goal is {goal:.3g} {x.unit}"
         return ""
 
     def shortfalls(
@@ -165,7 +154,7 @@ class VerifiedDiagram:
             part = f"{len(doubted)} of {n_all} values are not ok, first " if n_all > 1 else ""
             sentences.append(f"{part}{first.origin.name}: {first.reasons[0]}")
         if is_asked and self.excess(goals) > 1:
-            x = max(self._aimed, key=lambda x: x.sampling_error / goals[x.unit])
+            x = self.find_worst(goals)
             advice = "give more atoms or a smaller timestep_factor in [run], or raise most_steps"
             if x.sampling_error > 1.3 * x.of_model.sampling_error:
                 advice = "raise single_points or check_atoms in [dft], or change [committee]"

@@ -26,7 +26,7 @@ from ..._dft.store import NAME
 from ...phases._inner import SEARCH_FOLDER, Phase, Relaxed, Search, measure_above_hull_eV
 from ...structures.read import read_frames
 from ...units import EV_A3_GPA
-from ...verification._inner import MOST_FORCE_ERROR, read_free_energy_eV
+from ...verification._inner import MOST_DISTANCE, read_free_energy_eV
 from ..committee.fitter import Fitter
 from ..committee.transfer import Transfer
 from ..crystals.statics import Static, build_two_shapes, build_volume_scan, check_shapes
@@ -213,5 +213,5 @@ class ExploredLoop(DiagramLoop):
     def _is_ready(self, entry: Round) -> bool:
         if self.state.rounds:
             return super()._is_ready(entry)
-        is_close = all(x.force_part <= MOST_FORCE_ERROR for x in entry.fits.values())
+        is_close = all(x.force_part <= MOST_DISTANCE for x in entry.fits.values())
         return is_close and self._has_sound_runs(entry)

@@ -2,8 +2,8 @@
 
 A round fits a committee to all results. While its errors on held-out structures are large, short
 runs of small cells give the next round more. Then come its free energies, and single points that
-correct them. These have not been fitted to; if they show that the committee is too far from DFT,
-the next round gets more data, and is verified by new ones.
+correct them. These have not been fitted to. The loop ends when the error meets the goal, and until
+then takes the step that lowers the largest part of that error (`steps`).
 
     phases/diagram.json           what each round found
     phases/labels.extxyz          all DFT results; dft/ has the calculations
@@ -47,9 +47,9 @@ from ...phases._inner import (
 )
 from ...structures._write import write_frames
 from ...structures.read import read_frames
-from ...verification._inner import MOST_FORCE_ERROR, BatchPlan, UselessCells
-from ..committee.fits import GAIN, excess_of, fits_of, judges, predict_lasting_force_error
-from ..committee.fitter import Fitter, read_cutoff_A
+from ...verification._inner import MOST_DISTANCE, BatchPlan, UselessCells
+from ..committee.fits import GAIN, excess_of, fits_of, judges
+from ..committee.fitter import Fitter
 from ..crystals.moments import read_file_moments
 from ..crystals.statics import (
     USUAL_ATOMS,
@@ -68,6 +68,7 @@ from ..result.free_energies import (
     read_widened_fractions,
     stable_transitions,
 )
+from ..result.steps import Step, choose_step, count_points
 from ..result.verified import VerifiedDiagram
 from ..sampling.cells import (
     COLLIDING,
@@ -107,8 +108,8 @@ _SPARE_PART = (
     0.12  # of the structures of a round, that may be lost without a second wait in a queue
 )
 _CELLS_OF_SOLUTION = 10  # small cells of the verification, as a rule
-_MORE_POINTS = 3  # factor on the single points beyond which another fit is the better way
-_MORE_ATOMS = 1.6  # factor on the atoms of small cells that leave their phase
+_MORE_POINTS = 3, 8  # largest factor on the single points of a costly and of a cheap reference
+_MORE_ATOMS = 1.6  # factor on the atoms of small cells, for the larger ones
 _AFTER_FAILURES = "try another seed in [run], or a longer cutoff_A in [committee]"
 
 
@@ -377,20 +378,16 @@ class DiagramLoop(Loop):
         wanted = self._wanted_in(number)
         n_spare = int(_SPARE_PART * len(wanted)) if self.reference.is_queued else 0
         self._label_round(number, wanted, n_spare)
-        fitter = self._make_fitter()
-        potential = fitter.fit_round(number, self._frames())
+        potential = self._make_fitter().fit_round(number, self._frames())
         guesses_K, range_K = self._temperatures(number, potential)
         n_halted = sum(x.info["config_type"].endswith(HALTED) for x in wanted)
         halted_part = 2 * n_halted / max(len(wanted) + n_halted, 1)
         held_out = [x for x in self._frames() if judges(x, number)]
         fits = fits_of(potential, held_out, [*self.settings.phases])
         entry = Round(self.labels.n_done, range_K, guesses_K, fits, halted_part)
-        entry.is_regularised = fitter.is_regularised
         entry.found_K = state.last.found_K if state.rounds else []
         entry.check_atoms = state.last.check_atoms if state.rounds else 0
         entry.stage = READY if self._is_ready(entry) else NEEDS_DATA
-        if problem := self._lasting_fault(entry):
-            entry.stage, entry.problem = ENDED, problem
         return entry
 
     def _label_round(self, number: int, wanted: list[Atoms], n_spare: int) -> None:
@@ -399,32 +396,15 @@ class DiagramLoop(Loop):
             self.tell(f"  DFT of {len(wanted)} structures")
         self.labels._compute_all(wanted, n_spare)
 
-    def _lasting_fault(self, entry: Round) -> str:
-        """Why a new round would fail its verification as the last one has; "" if it may pass."""
-        before = self.state.rounds[-1] if self.state.rounds else entry
-        expected = predict_lasting_force_error(entry.fits, before)
-        if min(before.force_error, expected) <= MOST_FORCE_ERROR:
-            return ""
-        name = max(entry.fits, key=lambda x: entry.fits[x].force_part)
-        cutoff_A = read_cutoff_A(self.file, len(self.state.rounds) + 1)
-        return (
-            f"another fit leaves the forces of {name} off by {expected:.1%}, and a verification "
-            f"needs {MOST_FORCE_ERROR:.0%}; try cutoff_A = {1.25 * cutoff_A:.1f} in [committee] "
-            f"in place of {cutoff_A:g}, and converge the k-points of a DFT code"
-        )
-
     def _make_fitter(self) -> Fitter:
         """Return the fitter of the next round."""
-        rounds = self.state.rounds
         return Fitter(
             self.file,
             self._fit_to,
             self.tell,
             volume_A3=min(x.volumes_A3[0] for x in self.statics),
             may_have_charges=self._may_have_charges,
-            has_diagram=any(x.has_diagram for x in rounds),
-            is_regularised=bool(rounds) and rounds[-1].is_regularised,
-            last_round=rounds[-1] if rounds else None,
+            has_diagram=any(x.has_diagram for x in self.state.rounds),
         )
 
     @property
@@ -466,7 +446,7 @@ class DiagramLoop(Loop):
         is_last = self.labels.n_left < n_round + 2 * self.settings.dft.single_points
         if is_last or len(poor) >= _MOST_POOR:
             return True
-        is_too_far = any(x.force_part > MOST_FORCE_ERROR for x in entry.fits.values())
+        is_too_far = any(x.force_part > MOST_DISTANCE for x in entry.fits.values())
         if is_too_far and not self._fits_single_points:  # a verification would be wasted
             return False
         if rounds[-1].n_points:
@@ -509,13 +489,13 @@ class DiagramLoop(Loop):
             diagram = runs.refined(rough)
             known = [x for x in stable_transitions(diagram) if x.unit == "K"]
             entry.found_K = [float(x.mean) for x in known if x.model_error < KNOWN * x.mean]
-            verified = self._verify(diagram, entry)
+            verified, fault_of_fit = self._verify(runs, diagram, entry)
         except NoDiagram as error:
             entry.asked, entry.excess, entry.lines = state.asked, None, []
             advice = f"; {_AFTER_FAILURES}" * error.needs_data
             self._conclude(entry, str(error) * error.needs_data, f"{error}{advice}")
             return
-        goals = goals_of(self.file, diagram)
+        goals = goals_of(self.file, verified.diagram)
         self._verified[number] = verified
         entry.n_points, entry.asked = verified.n_points, state.asked
         entry.force_error = verified.verification.force_error
@@ -528,7 +508,7 @@ class DiagramLoop(Loop):
         entry.verdict = verified.verdict
         write_tables(verified.corrected, self.file.folder)
         shortfalls = self.shortfalls_of(verified)
-        self._conclude(entry, verified.fault_of_fit(goals), "; ".join(shortfalls[:1]))
+        self._conclude(entry, fault_of_fit, "; ".join(shortfalls[:1]))
 
     def _conclude(self, entry: Round, fault_of_fit: str, shortfall: str) -> None:
         """Note in the last round what is next. If it has failed, an earlier result may remain."""
@@ -555,37 +535,67 @@ class DiagramLoop(Loop):
         before = [x for x in self.state.rounds[:-1] if x.asked == entry.asked]
         best = min((x.standing for x in before), default=math.inf)
         is_flat = entry.n_points and math.isfinite(best) and entry.standing > GAIN * best
+        if before and entry.force_error > max(MOST_DISTANCE, GAIN * before[-1].force_error):
+            is_flat = before[-1].force_error > MOST_DISTANCE
+            shortfall += f"; {_AFTER_FAILURES}" * is_flat * bool(shortfall)
         goes_on = fault_of_fit and not is_flat and len(before) + 1 < _MOST_DIAGRAMS
         entry.stage, entry.problem = (NEEDS_DATA, fault_of_fit) if goes_on else (ENDED, shortfall)
 
-    def _verify(self, diagram: Landscape, entry: Round) -> VerifiedDiagram:
-        """Single points until the goals are met, or another fit is the cheaper way to them."""
-        dft, goals = self.settings.dft, goals_of(self.file, diagram)
-        verified, n = self._small_runs(diagram, entry), dft.single_points
+    def _verify(
+        self, runs: FreeEnergies, diagram: Landscape, entry: Round
+    ) -> tuple[VerifiedDiagram, str]:
+        """Take the steps that keep the committee; return the result, and any reason to refit."""
+        dft = self.settings.dft
         plan = BatchPlan.choose(self.reference, tests_mesh=True)
         entry.n_spare, entry.tests_mesh = plan
         finer = f", {plan.n_finer} of them also on a finer mesh" if dft.k_length_A else ""
+        verified = self._small_runs(diagram, entry)
+        n = dft.single_points
         while True:
-            n_frames = n + plan.n_spare
-            self.tell(
-                f"  DFT of {n_frames} frames from each of {verified.n_cells} small cells{finer}"
-            )
+            cells = f"each of {verified.n_cells} small cells{finer}"
+            self.tell(f"  DFT of {n + plan.n_spare} frames from {cells}")
             verified.measure(n, self.labels, plan)
             self.tell("  thermodynamic perturbation from the committee to DFT")
-            n_needed = 1.1 * verified.n_needed(goals)
+            goals = goals_of(self.file, verified.diagram)
+            if (fault := verified.fault_of_fit(goals)) or not verified.excess(goals) > 1:
+                return verified, fault
             n_most = (dft._budget - entry.n_calculations) // verified.n_cells
             n_most -= plan.count_extra(bool(dft.k_length_A))
-            n_most = min(n_most, _MORE_POINTS * dft.single_points)
-            is_ok = all(x.verdict == "ok" for x in verified.verification.results.values())
-            if verified.excess(goals) <= 1 or not (is_ok and n < n_needed <= n_most):
-                return verified
-            n = min(n_most, max(n + 5, math.ceil(n_needed)))
+            has_larger = entry.check_atoms < self._cell_sizes[-1]
+            is_possible = {
+                Step.RUNS: verified.diagram is diagram,  # once for each committee
+                Step.POINTS: n < min(n_most, _MORE_POINTS[self.state.is_quick] * dft.single_points),
+                Step.CELLS: has_larger and n + 2 * dft.single_points <= n_most,
+            }
+            worst = verified.find_worst(goals)
+            goal = goals[worst.unit]
+            step = choose_step(worst, goal, [x for x in is_possible if is_possible[x]])
+            error = f"{worst.sampling_error:.3g} {worst.unit}, and the goal is {goal:.3g}"
+            fact = f"{worst.origin.name} has the error {error} {worst.unit}"
+            if step is None or step is Step.FIT:
+                return verified, fact if step else ""
+            self.tell(f"  {step.value} follow, as {fact}")
+            if step is Step.POINTS:
+                n = min(n_most, count_points(worst, goal, n))
+            elif step is Step.RUNS:
+                verified = self._small_runs(runs.refined(diagram, length=2), entry)
+            else:
+                entry.check_atoms = self._cell_sizes[-1]
+                entry.n_calculations = self.labels.n_done
+                self.state.save()
+                verified = self._small_runs(verified.diagram, entry)
+                n = dft.single_points
+
+    @property
+    def _cell_sizes(self) -> list[int]:
+        """The numbers of atoms that the cells of a verification may have."""
+        dft = self.settings.dft
+        usual = dft.atoms or self.state.n_atoms
+        return [dft.check_atoms] if dft.check_atoms else [usual, round(_MORE_ATOMS * usual)]
 
     def _small_runs(self, diagram: Landscape, entry: Round) -> VerifiedDiagram:
         """The runs of the verification; in larger cells if these leave their phase."""
-        dft = self.settings.dft
-        usual = dft.atoms or self.state.n_atoms
-        sizes = [dft.check_atoms] if dft.check_atoms else [usual, round(_MORE_ATOMS * usual)]
+        sizes = self._cell_sizes
         for n_atoms in (x for x in sizes if x >= min(entry.check_atoms, sizes[-1])):
             entry.check_atoms = n_atoms
             self.tell(f"  verification: runs of cells of {n_atoms} atoms or a few more")
