@@ -241,3 +241,21 @@ def test_prototypes_have_the_bonds_of_their_crystals(name, elements, formula, le
     assert atoms.get_chemical_formula() == formula
     assert atoms.cell.lengths() == pytest.approx(lengths_A, abs=0.02)
     assert nearest_distance(atoms) == pytest.approx(bond_A, abs=0.06)
+
+
+def test_a_search_is_repeated_for_an_edited_calculator(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(prototypes, "PROTOTYPES", [BY_NAME["fcc"]])
+    Path("scale.txt").write_text("1.0")
+    Path("dft.py").write_text(
+        "from ase.calculators.emt import EMT\n"
+        "from ase.calculators.mixing import LinearCombinationCalculator as Mixed\n"
+        f"SCALE = float(open({str(tmp_path / 'scale.txt')!r}).read())\n"
+        "calculator = lambda atoms: Mixed([EMT()], [SCALE])\n"
+    )
+    Path("phases.toml").write_text(
+        '[dft]\ncalculator = "dft.py:calculator"\n[search]\nformula = "Cu"'
+    )
+    (before,) = run_search().relaxed
+    Path("scale.txt").write_text("1.25")
+    assert run_search().relaxed[0].enthalpy_eV == pytest.approx(1.25 * before.enthalpy_eV, rel=0.02)

@@ -52,7 +52,7 @@ def add_run(parser: Parser, add: Add) -> None:
         "my.py:function, …; repeatable [all columns that depend on positions and fluctuate]"
     )
     add("--observable", type=OBSERVABLE, action="append", metavar="NAME", help=names)
-    add("--trajectory", **several, help="positions, one file per bead; again for each --pool")
+    add("--trajectory", **several, help="files of positions; again for each --pool")
     add_renamed(add, "--pool", "--also", **several, help="another run to pool; repeatable")
     add("--at-temperature", type=KELVIN, nargs="+", metavar="K", help="other temperatures")
     add_shared(add, "--discard")
