@@ -75,6 +75,9 @@ unfix move
 fix move all nph iso {bar} {bar} $(200*dt) ptemp {kelvin} pchain 1
 fix bath all langevin {kelvin} {kelvin} $(60*dt) {seed} zero yes
 run 1000
+compute motion all msd com yes
+thermo_style custom step temp pe vol press c_motion[4]
+thermo_modify format float %.12g
 dump frames all custom {stride} run.dump id element x y z
 dump_modify frames element {elements} sort id units yes format float %.9g
 run {steps}

@@ -1,4 +1,4 @@
-"""The z-scores of `quorum verify` against the error of the forces, for docs/theory/perturbation.md.
+"""The z-scores of `quorum verify` against the distance from DFT, for docs/theory/perturbation.md.
 
 Foiles's copper drives 32 atoms, a crystal at 900 K and a melt at 2200 K. DFT is played by mixtures
 of that potential with another one. The truth is a run of each mixture.
@@ -33,7 +33,7 @@ OTHERS = {  # pair style and arguments of pair_coeff, and the weights in the mix
     ("eam", "Pd_u3.eam"): (0.1, 0.2, 0.3),
 }
 PHASES = {"crystal": 900, "melt": 2200}
-LIMITS = 0.1, 0.2, 0.35, np.inf
+LIMITS = 0.2, 0.35, np.inf
 SCRIPT = """\
 units metal
 lattice fcc 3.7
@@ -86,7 +86,7 @@ def calculator(commands):
 
 
 def measure(phase, n_seeds):
-    """Yield the error of the forces, and for volume and energy the result and its z-score."""
+    """Yield the distance, and for volume and energy the result and its z-score."""
     studies = []
     for seed in range(1, n_seeds + 1):
         run(potential(), phase, seed)
@@ -104,7 +104,7 @@ def measure(phase, n_seeds):
                 verification = _single_points.verified([study.sample], *arguments)
                 for result, truth in zip(verification.results.values(), truths, strict=True):
                     error = np.hypot(result.sampling_error, truth.sampling_error)
-                    yield verification.force_error, result, (result.mean - truth.mean) / error
+                    yield verification._distance, result, (result.mean - truth.mean) / error
 
 
 def main():
@@ -121,7 +121,7 @@ def main():
                 if args.all:
                     numbers = error, result.shift, result.sampling_error, z
                     print(phase, name, *(f"{x:.3f}" for x in numbers), result.verdict, flush=True)
-    for title, groups in (("forces off by less than", by_limit), ("verdict", by_verdict)):
+    for title, groups in (("distance below", by_limit), ("verdict", by_verdict)):
         print(f"{title:24} observable  results  rms z  largest")
         for (key, name), z in sorted(groups.items()):
             rms = np.sqrt(np.mean(np.square(z)))

@@ -141,7 +141,7 @@ def test_the_handbook_stands_beside_the_computed_melting():
     assert (latent.measured, latent.anchored) == (pytest.approx(11.3), None)
     exact = 1.1 * K * 1000 / KJ_MOL_EV
     assert abs(latent.computed.mean - exact) < 3 * latent.computed.sampling_error < 1
-    assert _measurements.look_up({"Ga": 1, "As": 1}).latent_eV == pytest.approx(43.82 * KJ_MOL_EV)
+    assert _measurements.look_up({"Na": 1, "Cl": 1}).latent_eV == pytest.approx(14.08 * KJ_MOL_EV)
     assert _measurements.look_up({"P": 1}) is None
 
 

@@ -564,6 +564,7 @@ def test_a_changed_input_keeps_what_still_belongs_to_it(prepare):
     state = loop_of().state
     state.n_atoms, state.rounds = 64, [round_of(0.1, stage=ENDED, asked=state.asked)]
     state.save()
+    change("phases.toml", "[dft]", "[dft]\nmagnetic_moments = { Cu = 0 }")
     assert loop_of().is_done
     change("phases.toml", "[phases]", "[goal]\nerror_K = 3\n[run]\nranks = 2\n[phases]")
     assert loop_of().state.last.stage == READY

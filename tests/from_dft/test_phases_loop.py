@@ -130,8 +130,8 @@ def test_the_k_points_are_corrected_in_four_waits_for_a_queue(prepare):
     assert result["k_point_error"] < result["run_error"] < 15
     text = Path("phases.toml").read_text()
     Path("phases.toml").write_text(text.replace("error_K = 20", "error_K = 8"))
-    code, numbers = run_phases()  # no fit can meet this goal
-    assert (code, dft.n_batches) == (1, 4) and "raise k_length_A" in numbers["shortfalls"][0]
+    code, numbers = run_phases()  # no fit can meet this goal; a start only checks the calculator
+    assert (code, dft.n_batches) == (1, 5) and "raise k_length_A" in numbers["shortfalls"][0]
 
 
 def test_single_points_of_an_earlier_release_have_an_unknown_smearing(prepare):

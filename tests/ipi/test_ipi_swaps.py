@@ -461,7 +461,7 @@ def test_held_atoms_in_dynamics_and_swaps_have_a_temperature(folder):
         force_field=direct(),
         systems=system(*motions, kelvin=600),
         steps=4,
-        outputs="<properties filename='out' stride='1'> [ temperature{kelvin} ] </properties>",
+        properties="temperature{kelvin}",
     )
     run_input(folder, text, OURS)
     assert np.loadtxt(next(folder.glob("*.out"))).min() >= 600 * 3 / len(crystal()) - 0.01

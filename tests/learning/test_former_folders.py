@@ -35,7 +35,8 @@ def content(folder="learn"):
 
 
 def n_calculations():
-    return len(list(Path("learn/dft").glob("*/output.extxyz")))
+    """Count them, without the check of the calculator at each start."""
+    return len(list(Path("learn/dft").glob("c*/output.extxyz")))
 
 
 def test_it_opens_without_new_work():

@@ -68,7 +68,7 @@ def test_cold_electrons_end_the_loop_with_code_4(run_learn, capsys):
     exact_K = np.pi**2 / 6 * 0.4 * ((K * 1250) ** 2 - 0.01**2) / ENTROPY_OF_FUSION_EV_K
     stated_K = float(capsys.readouterr().out.rpartition("by about ")[2].split()[0])
     assert stated_K == pytest.approx(exact_K, rel=0.05)
-    n_calculations = len(dft.inputs)
+    n_calculations = len(dft.inputs) + 1  # a start checks the calculator
     assert learn("learn.toml") == 4 and len(dft.inputs) == n_calculations
 
 
@@ -79,6 +79,6 @@ def test_a_magnet_ends_with_code_4_until_its_order_is_stated(run_learn):
     dft = MadeUpDft()
     code, value = run_learn(dft)
     assert (code, {*value["dft"]["reason_kinds"]}) == (4, {"magnetic_disorder"})
-    n_calculations = len(dft.inputs)
+    n_calculations = len(dft.inputs) + 1  # a start checks the calculator
     code, value = run_learn(dft, "ordered_below_K = 1400")
     assert (code, value["dft"]["verdict"], len(dft.inputs)) == (0, "ok", n_calculations)

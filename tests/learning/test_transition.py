@@ -9,6 +9,7 @@ from ase.build import bulk
 from dft_tools import change, prepare, run_loop
 
 from quorum_md import QuorumError
+from quorum_md._active_learning import programs
 from quorum_md.cli import main
 from quorum_md.learning._runs import by_phases as _by_phases
 from quorum_md.learning.input import read_learn
@@ -77,8 +78,8 @@ def test_obstacles_to_free_energies_are_known_before_any_run(folder, monkeypatch
 
 
 def test_the_fixes_of_lammps_are_read_from_its_help(tmp_path, monkeypatch):
-    assert _by_phases._has_fix_gjf.__wrapped__()
+    assert programs._has_fix_gjf.__wrapped__()
     (older := tmp_path / "lmp").write_text("#!/bin/sh\necho '* Fix styles' heat langevin nph\n")
     older.chmod(0o755)
-    monkeypatch.setattr(_by_phases, "search_path", lambda: str(tmp_path))
-    assert not _by_phases._has_fix_gjf.__wrapped__()
+    monkeypatch.setattr(programs, "search_path", lambda: str(tmp_path))
+    assert not programs._has_fix_gjf.__wrapped__()

@@ -133,7 +133,7 @@ def test_the_atomic_volume_does_not_count_vacuum():
 
 def test_a_heat_capacity_needs_the_chemical_potentials(run):
     swaps = "fix mc all atom/swap 10 1 5 150 semi-grand yes types 1 2 3 mu 0 0.01 0\n"
-    with pytest.raises(QuorumError, match="needs its energy; run without it"):
+    with pytest.raises(QuorumError, match="needs its energy; run without it, and swap at a fixed"):
         run(ALLOY + swaps + "run 200\n").reweight("heat_capacity")
 
 

@@ -183,7 +183,8 @@ class Labeller:
             folder = self.store.calculations / name
             if self.reference.submits_only:
                 self.store.forget(name)
-            raise NeedsPerson(f"{folder}: DFT failed because: {error}; fix it") from error
+            advice = f"fix it in {self.code.calculator}" if self.code.calculator else "fix it"
+            raise NeedsPerson(f"{folder}: DFT failed because: {error}; {advice}") from error
 
     def calculate_aside(self, structures: Sequence[Atoms], n_attempts: int) -> list[Atoms | str]:
         """The result of each structure, or why it has none. They stay in the folders of their
@@ -308,7 +309,9 @@ class Labeller:
             if (not logs or logs != changes) and (changes or not kept):
                 record.digests.clear()
         elif is_new or is_due:
-            self._compare_kept(few(x for x in changes if x not in logs) if is_new else "")
+            key = "calculator" if self.code.calculator else "command"
+            names = (key if x == "command" else x for x in changes if x not in logs)
+            self._compare_kept(few(names) if is_new else "")
             logs += self.read_settings().changes(now)  # the calculation has written them
         record.settings = replace(now, data={k: x for k, x in now.data.items() if k not in logs})
         record.digests = [*dict.fromkeys([*record.digests, now.digest, record.settings.digest])]

@@ -148,7 +148,11 @@ def describe_spin(reference: Reference, elements: Iterable[str], cell: Atoms | N
     if not magnets:
         return fact
     example = ", ".join(f"{x} = {FERROMAGNETS[x]}" for x in magnets)
-    advice = f"give magnetic_moments = {{ {example} }} in [dft], or 0 for none"
+    zeros = ", ".join(f"{x} = 0" for x in magnets)
+    advice = (
+        f"give magnetic_moments = {{ {example} }} in [dft] with a new folder, or confirm this "
+        f"by {{ {zeros} }}"
+    )
     if reference.code.is_of_options:
         advice = "call atoms.set_initial_magnetic_moments in its script"
     elif cell is not None:

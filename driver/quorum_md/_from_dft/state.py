@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from .._active_learning.folder import ROUNDS, set_aside
-from .._io.files import _fingerprint, sha256_of, write_atomically, write_json
+from .._io.files import _fingerprint, read_json, sha256_of, write_atomically, write_json
 from .._io.formats import Format
 from .._messages.reasons import Problem
 from ..errors import QuorumError, few
@@ -107,7 +107,7 @@ class DiagramRounds:
     def _read(self, stored: dict[str, Any]) -> None:
         keys = self._inputs | stored["inputs"]
         self._changed = [key for key in keys if stored["inputs"].get(key) != self._inputs.get(key)]
-        self._version = stored.get("version", 1)
+        self._version = read_json(self.path, _ADVICE).get("version", 0)
         self.n_atoms, self.is_quick = stored["n_atoms"], stored["is_quick"]
         for entry in () if self._changed else stored["rounds"]:
             fits = {name: Fit(**x) for name, x in entry["fits"].items()}
@@ -225,9 +225,13 @@ def _of_dft(file: DiagramFile) -> dict[str, Any]:
 def find_changed_dft(file: DiagramFile) -> str:
     """Return the name of the k-points or moments that are not those of a folder, or ""."""
     stored = _read_stored(file).get("dft", {})
-    for key in ("k_length_A", "magnetic_moments"):
-        if key in stored and stored[key] != getattr(file.settings.dft, key):
-            return key
+    dft = file.settings.dft
+    if stored.get("k_length_A", dft.k_length_A) != dft.k_length_A:
+        return "k_length_A"
+    both = stored.get("magnetic_moments", dft.magnetic_moments), dft.magnetic_moments
+    before, now = ({name: x for name, x in moments.items() if x} for moments in both)
+    if before != now:
+        return "magnetic_moments"
     if _FILE_MOMENTS in stored:
         if read_file_moments(file).contradicts(FileMoments(**stored[_FILE_MOMENTS])):
             return "initial_magmoms of a crystal's file"

@@ -290,7 +290,7 @@ def _open_all(
             files.append(path)
         else:
             names = [] if os.path.exists(path) else sorted(glob.glob(os.fspath(path)))
-            files += [Trajectory(name, **(reading or {})) for name in names or [path]]
+            files += [Trajectory(name, **(reading or {})) for name in names or [os.fspath(path)]]
     return files
 
 

@@ -202,9 +202,12 @@ class Run(PlainText):
         """Return `energies_eV`; raises `QuorumError` if the Boltzmann factor has a further term."""
         for bias in (x for x in self.biases if not x.in_energies):
             take_off = f"take it off with --bias {bias.column}, or " if bias.column else ""
+            has_swaps = Trait.SWAPS in self._traits and not bias.column
             raise QuorumError(
                 f"{self.table.path}: {bias.name} acted, but {purpose} needs its energy; "
                 f"{take_off}run without it"
+                + ", and swap at a fixed composition if it is semi-grand"
+                * has_swaps
             )
         return self.energies_eV
 

@@ -72,8 +72,9 @@ class Fitter:
             cutoff_A = settings.committee.cutoff_A or CommitteeTable.cutoff_A
             return fit(model, None, fine_tune=str(find_start(self.file)), cutoff_A=cutoff_A)
         n_elements = len({number for atoms in frames for number in atoms.numbers})
-        sizes = {"n_radial": _N_RADIAL, "n_mixed": 4 * min(n_elements + 1, 6)} | MELT_SIZES
-        of_melt = partial(fit, weight=MELT_ENERGY_WEIGHT, cutoff_A=self.cutoff_A, **sizes)
+        sizes: dict[str, Any] = {"n_radial": _N_RADIAL, "n_mixed": 4 * min(n_elements + 1, 6)}
+        sizes |= {"cutoff_A": self.cutoff_A, **MELT_SIZES}
+        of_melt: Callable[..., Potential] = partial(fit, weight=MELT_ENERGY_WEIGHT, **sizes)
         if number == 1 and self.may_have_charges:
             self._try_charges(of_melt, model, training)
             return load_potential(model)

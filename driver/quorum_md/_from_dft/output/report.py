@@ -132,7 +132,9 @@ def _outdated(loop: DiagramLoop) -> list[str]:
         sentences.append(f"{loop.state.changes}; the next start sets them aside")
     if loop.labels.frames and (changes := loop.labels._labeller.changes()):
         fact = f"{few(changes)}: has changed since the DFT results"
-        sentences.append(f"{fact}; the next start compares one, and may refuse it")
+        sentences.append(
+            f"{fact}; the next start compares one, and may refuse it; --analyse does not"
+        )
     return sentences
 
 

@@ -7,7 +7,7 @@ by the predictions are therefore written out, and autograd runs once for all bat
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
@@ -17,8 +17,7 @@ from . import batches
 from ._lesson import Lesson, kernel_sizes, kernel_weights
 from .batches import TrainingBatch
 
-if TYPE_CHECKING:
-    from .training import Trainee
+_Trainee = Any  # `training.Trainee`, whose module imports this one
 
 
 class Loss(NamedTuple):
@@ -71,7 +70,7 @@ def attach_loss(measure: Measure, predictions: Sequence[torch.Tensor]) -> torch.
 class Step:
     """The gradients of several batches at the present weights of a model."""
 
-    def __init__(self, model: Trainee, parameters: Sequence[torch.Tensor]) -> None:
+    def __init__(self, model: _Trainee, parameters: Sequence[torch.Tensor]) -> None:
         self._model = model
         self._parameters = parameters
         self._weights = parameters  # by which a batch is differentiated

@@ -60,7 +60,7 @@ def judge_thermostats(script: Script) -> list[Reason]:
             excess = "" if is_unknown else f"{100 * (ratio - 1):.0f} % "
             fact = f"{fix.name} counts held atoms, so the others are {excess}too hot if those rest"
             advice = (
-                "define `compute moving GROUP temp` for the others, and add "
+                "apply it to the group of the others, or add `compute moving GROUP temp` and "
                 f"`fix_modify {fix.identity} temp moving`"
             )
             reason = Reason(Kind.WRONG_ENSEMBLE, fact, advice)

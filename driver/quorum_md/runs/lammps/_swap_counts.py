@@ -38,7 +38,7 @@ def with_swaps_in_turn(run: Run, parts: Sequence[tuple[Run, Script]]) -> Run:
     parts = [(part, script) for part, script in parts if _swap_fixes(script)]
     names = tuple(dict.fromkeys(name for _, script in parts for name in find_swapping(script)))
     chains = [(x.steps, x._replicas, count_swaps(x, script, len(names))) for x, script in parts]
-    n_trials = sum(swap_trials(script) * max(np.ptp(x.steps), 1) for x, script in parts)
+    n_trials = sum(swap_trials(script) * max(int(np.ptp(x.steps)), 1) for x, script in parts)
     return replace(
         run,
         _traits=run._traits | {Trait.SWAPS},
