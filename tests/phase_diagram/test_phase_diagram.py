@@ -57,10 +57,11 @@ def test_a_calculator_stops_at_its_budget_resumes_and_agrees_with_the_command(mo
     assert main(["phases", "cu/phases.toml", "--json", "cu.json"]) == 0
     assert str(Diagram.load("cu.json")) == str(diagram)
     assert combine("cu", {"cu": "cu.json"}).mean == pytest.approx(point.mean)
-    assert dft.attempts.total() == n_calculations
+    assert dft.attempts.total() == n_calculations + 3  # each start checks the calculator
     dft.offsets_eV = {"melt": 0.05, "fcc": 0.04}
     with pytest.raises(QuorumError, match="does not reproduce the results in cu"):
         phase_diagram(calculator=EMT(asap_cutoff=True), **COPPER)
+    dft.offsets_eV = {"melt": 0.005}
     assert main(["phases", "cu/phases.toml"]) == 0
     with pytest.raises(QuorumError, match="its mean"):
         diagram.gibbs("melt", point)

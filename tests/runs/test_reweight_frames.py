@@ -325,6 +325,6 @@ def test_what_files_of_positions_do_not_say(two_runs, tmp_path, capsys):
     assert "give --timestep in fs" in capsys.readouterr().err
     twice = ["--trajectory", "a.xyz", "a.xyz", "--every", 1]
     assert quorum("--input", "t/input.xml", *twice, "--observable", "volume:") == 2
-    assert "got 2 files for a run of 1 bead(s)" in capsys.readouterr().err
+    assert "got 2 files, but a.xyz states no step" in capsys.readouterr().err
     assert quorum("--input", "t/input.xml", "--trajectory", "a.dump", "--observable", "msd") == 2
     assert "elements" in capsys.readouterr().err

@@ -181,7 +181,7 @@ def learn_on():
         return json.loads(Path("learn/rounds.json").read_text())["rounds"]
 
     def results():
-        return {path: path.stat().st_mtime_ns for path in Path().glob("learn/dft/*/output.extxyz")}
+        return {path: path.stat().st_mtime_ns for path in Path().glob("learn/dft/c*/output.extxyz")}
 
     before, known = rounds(), results()
     quorum("learn", "learn.toml")

@@ -230,7 +230,8 @@ def _system(element: Element, force_fields: dict[str, Element]) -> IpiSystem:
     beads = [_last(element, tag).get("nbeads", "") for tag in ("initialize", "beads")]
     n_beads = next((int(part) for part in beads if part.isdecimal() and int(part)), None)
     traits = {trait for part in dynamics for trait in _traits_of(part, n_beads or 1)}
-    if any(_list(_last(x, key)) for x in motions for key in ("fixatoms", "fixatoms_dof")):
+    held = (_last(x, key) for x in motions for key in ("fixatoms", "fixatoms_dof"))
+    if any(x.get("mode") == "file" or _list(x) for x in held):
         traits.add(Trait.HELD_ATOMS)
     doubts = broken_conditions("", frozenset(traits), (), has_members=True)
     if {"atomswap", "alchemy"} & set(modes):

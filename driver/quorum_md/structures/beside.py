@@ -48,12 +48,9 @@ def facts_beside(dump: str) -> DumpFacts:
 def _search_folder(dump: str, may_guess: bool) -> tuple[DumpFacts, Masses]:
     """The facts and masses on which the files that write a dump agree.
 
-    A name with a variable may be that of any run. So it counts only with `may_guess`, and only if
-    no file has the name itself.
+    A name with a variable may be that of any run. So it counts only with `may_guess`.
     """
-    version = Path(dump).parent.stat().st_mtime_ns
-    certain = _beside(dump, False, version)
-    return certain if certain[0].source or not may_guess else _beside(dump, True, version)
+    return _beside(dump, may_guess, Path(dump).parent.stat().st_mtime_ns)
 
 
 def _find_facts(commands: _Commands, file: Path, dump: str) -> DumpFacts:
