@@ -87,6 +87,18 @@ def test_a_new_guess_costs_a_round_only_if_it_has_no_data(
     assert abs(result["mean"] - find_melting_point_K(dft)) < 3 * result["sampling_error"]
 
 
+def test_a_tight_goal_is_met_by_steps_that_keep_the_committee(prepare, capsys):
+    dft = MadeUpDft()
+    prepare(dft, more="[goal]\nerror_K = 2.5")
+    code, numbers = run_phases()
+    result = numbers["transitions"][0]["dft"]
+    assert (code, numbers["n_rounds"]) == (0, 2)
+    assert "more single points follow" in capsys.readouterr().out
+    assert abs(result["mean"] - find_melting_point_K(dft)) < 3 * result["sampling_error"] <= 7.5
+    stored = run_phases("--analyse")[1]["transitions"][0]["dft"]
+    assert stored["sampling_error"] == pytest.approx(result["sampling_error"])
+
+
 def test_a_fit_after_a_verification_has_one_electronic_temperature(prepare):
     dft = MadeUpDft(offsets_eV={"melt": 0.03}, states_per_eV=METAL)  # too far for a correction
     prepare(dft, "k_length_A = 12\ncalculations = 112")

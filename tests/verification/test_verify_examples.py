@@ -47,8 +47,10 @@ def test_sevennet_corrected_to_dft_meets_a_committee_of_that_dft(tmp_path, monke
     options = {"add_to": "large.xml", "add_to_trajectories": "large.pos_0.xyz"}
     options |= {"trajectories": "small.pos_0.xyz", "model": Kept("sevennet.extxyz")}
     result = verify("small.xml", name, "single_points.extxyz", **options).results[name]
-    error_A = math.hypot(result.sampling_error, LEARNT_ERROR_A)
-    assert abs(result.mean - LEARNT_A) < error_A < abs(result.of_model.mean - LEARNT_A) / 2
+    miss_A = abs(result.mean - LEARNT_A)
+    assert miss_A < math.hypot(result.sampling_error, LEARNT_ERROR_A)
+    assert miss_A < abs(result.of_model.mean - LEARNT_A) / 4
+    assert result.reason_kinds == ["far_from_dft"]  # no frame has the volume of DFT
 
     _, *printed, verdict = row_of((example / "README.md").read_text(), name)
     numbers = result.of_model.mean, result.mean, result.single_point_error, result.run_error
