@@ -9,7 +9,7 @@ export OMP_NUM_THREADS ?= 1
 # set in many containers; every process would compile our modules anew
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: env demo docs test test-quick test-plugin plumed test-plumed test-slow test-slow-part test-slow-new slurm test-gpu validate lint bench clean
+.PHONY: env demo docs check test test-times test-quick test-plugin plumed test-plumed test-slow test-slow-part test-slow-new slurm test-gpu validate lint bench clean
 
 PIP = $(BIN)/pip install --quiet --disable-pip-version-check
 
@@ -53,6 +53,16 @@ SIDE_BY_SIDE = -n $(TEST_PROCESSES) --dist loadfile --no-loadscope-reorder --dur
 test:
 	$(MAKE) --jobs $(TEST_PROCESSES) plumed test-plugin lint docs
 	$(MAKE) --jobs 2 test-plumed test-quick
+
+# the linter, the layers and a test of every package, in an environment that exists
+check:
+	$(BIN)/ruff check .
+	$(BIN)/ruff format --check .
+	$(BIN)/pytest -q -m "not slow and not gpu" -n 2 --dist loadfile $$(grep -v '^#' tests/check.tsv | cut -f 2)
+
+# writes tests/quick_tests.tsv; TESTS=tests/ipi takes one folder
+test-times: env
+	$(BIN)/pytest -m "not slow and not gpu" --times $(SIDE_BY_SIDE) $(TESTS)
 
 test-quick: env
 	$(BIN)/pytest -m "not slow and not gpu" $(SIDE_BY_SIDE)

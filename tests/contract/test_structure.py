@@ -194,3 +194,11 @@ def test_conversion_factors_live_in_units():
             text = path.read_text()
             for digits in ("27.2113", "0.52917", "8.61733", "1.602176", "0.0241888", "14.3996"):
                 assert digits not in text, (path, digits)
+
+
+def test_the_quick_check_has_a_test_of_every_package():
+    root = PACKAGE.parents[1]
+    rows = dict(x.split("\t") for x in (root / "tests/check.tsv").read_text().splitlines()[1:])
+    assert {name for name in ORDER if (PACKAGE / name).is_dir()} <= rows.keys()
+    for file, _, name in (test.partition("::") for test in rows.values()):
+        assert f"def {name}(" in (root / file).read_text() if name else (root / file).exists()

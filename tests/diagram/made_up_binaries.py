@@ -13,6 +13,7 @@ from ase.build import bulk
 from quorum_md import Diagram
 from quorum_md._material.stability import FREEZES, MELTS
 from quorum_md.phases import analyse, run
+from shared_runs import share_file
 
 sys.path.append(str(Path(__file__).parents[1] / "phases"))
 import test_phases_pseudo_binary as salts
@@ -188,8 +189,11 @@ def write_system(monkeypatch, folder, name):
 @cache
 def make_diagram(name):
     """Return the diagram of one of the `NAMES`, as a file gives it."""
-    with pytest.MonkeyPatch.context() as monkeypatch, tempfile.TemporaryDirectory() as folder:
-        path = write_system(monkeypatch, Path(folder), name)
-        assert run(path, Alone()) == 0
-        analyse(path).save(Path(folder, "diagram.json"))
-        return Diagram.load(Path(folder, "diagram.json"))
+
+    def save(target):
+        with pytest.MonkeyPatch.context() as monkeypatch, tempfile.TemporaryDirectory() as folder:
+            path = write_system(monkeypatch, Path(folder), name)
+            assert run(path, Alone()) == 0
+            analyse(path).save(target)
+
+    return Diagram.load(share_file(f"binary-{name}.json", save))

@@ -149,8 +149,9 @@ def use(monkeypatch, models):
 
 
 def use_in_memory(monkeypatch, models):
-    """As `use`, but the blocks are not written: their files take a third of the time."""
+    """As `use`, but blocks and tables are not written, which would take most of the time."""
     use(monkeypatch, models)
+    monkeypatch.setattr(_workflow, "write_tables", lambda *_: None)
     kept = defaultdict(dict)
 
     def write(store, kind, state, number, block):
