@@ -266,7 +266,7 @@ def test_verdicts(here):
 
     done = ase.io.read("done.extxyz", ":")
     assert [judged(done[:n])[0] for n in (9, 10, 19)] == ["invalid", "doubtful", "doubtful"]
-    for energy, verdict in ((1.25, "doubtful"), (1.4, "invalid")):  # forces are off by as much
+    for energy, verdict in ((1.4, "doubtful"), (1.7, "invalid")):  # forces are off by as much
         found, text = judged(argon(energy=energy))
         assert found == verdict and f"off by {energy - 1:.1%}" in text and "fine-tune" in text
     done[7].calc.results["energy"] = done[7].calc.results["free_energy"] = -1.7  # by 0.15 eV
