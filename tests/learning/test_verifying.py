@@ -46,7 +46,8 @@ class Stretched(Executor):
 
     def submit(self, run):
         folder, future = run.__self__.folder, Future()
-        if not (folder / "output.extxyz").exists():
+        is_check = folder.name.startswith("again-")  # the folder's own calculator answers it
+        if not (is_check or (folder / "output.extxyz").exists()):
             if len(self.inputs) == self.n_until_kill:
                 raise KeyboardInterrupt
             self.inputs.append(atoms := read(folder / "input.extxyz"))

@@ -123,14 +123,14 @@ def test_submitted_jobs_are_collected(expected, monkeypatch):
     monkeypatch.setattr(_cells, "_STRIDE", SPARSE_STRIDE)
     monkeypatch.setattr(_frames, "_FEWEST_FRAMES", 1)
     monkeypatch.chdir("submitted")
-    for number in Path("phases/queued.txt").read_text().split():
+    for number in sorted(Path("phases/queued.txt").read_text().split()):
         (printed,) = (
             x for x in Path().rglob("dft/*/output.txt") if f"job {number}\n" in x.read_text()
         )
         with open(slurm.folder / "jobs", "a") as file:
             file.write(f"{number}|PENDING|{printed.parent.resolve()}\n")
     n_jobs = len(slurm.jobs)
-    slurm.end_jobs(runpy.run_path("label.py")["calculate"])
+    slurm.end_jobs(runpy.run_path("label.py")["calculate"], 1)  # one is lost, as it was then
     assert main([*PHASES[1].split(), "--submit"]) == 1  # the melt is small
     assert len(slurm.jobs) == n_jobs > 0
     check_results(results_of(PHASES[0]), expected)

@@ -46,7 +46,7 @@ def pinned(tmp_path_factory):
     (folder / "pin" / "solid").mkdir(parents=True)
     (folder / "pin" / "solid" / JOB).touch()
     melting = melting_point([MELTING_K - 3, MELTING_K + 3], [-3.4e-4, 3.4e-4], [1e-6] * 2, None)
-    bulks = {"crystal": _pin_cells._Bulk(40.5, -0.025), "melt": _pin_cells._Bulk(46.0, -0.014)}
+    bulks = {"crystal": _pin_cells._Bulk(42.1, -0.0276), "melt": _pin_cells._Bulk(46.8, -0.0172)}
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(folder)
         patch.setattr(_melting, "analyse", lambda _: SimpleNamespace(melting=melting))

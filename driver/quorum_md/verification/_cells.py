@@ -196,6 +196,8 @@ def _sample_supercell(potential: ForceField, cell: Cell, tell: Tell) -> Sample |
 
 def _read_sample(cell: Cell, kept: Mapping[Path, Run]) -> Sample:
     """Return the frames of runs, which are given by their dumps."""
+    for dump in kept:
+        _check_dump(dump)
     kT_eV = [*kept.values()][-1].kT_eV
     frames = read_run_frames([*kept.values()], [Trajectory(dump) for dump in kept])
     energies_eV = driving_energies_eV(frames, [*kept.values()])
@@ -281,6 +283,14 @@ def _run_of(potential: ForceField, cell: Cell, stem: Path, seed: int) -> PlainRu
     )
 
 
+def _check_dump(dump: Path) -> None:
+    if not dump.exists():
+        raise QuorumError(
+            f"{dump}: is missing; put it back from a copy, or remove {dump.stem}.log beside it to "
+            "repeat that run, which may need new single points"
+        )
+
+
 def _has_held(cell: Cell, run: Run, dump: Path) -> bool:
     """True if a run has the enthalpy of its phase throughout, and a crystal its Bragg peaks."""
     enthalpies_eV = run.energies_eV[:, 0] + (run.pressure_bar or 0.0) / EV_A3_BAR * volumes_A3(run)
@@ -292,11 +302,8 @@ def _has_held(cell: Cell, run: Run, dump: Path) -> bool:
         limit_eV += cell.margin_eV * (1 - np.clip(np.sqrt(_WHOLE_ATOMS / len(cell.atoms)), 0.5, 1))
     if change_of_enthalpy(sampled_eV, limit_eV, is_melt):
         return False
-    if not dump.exists():
-        raise QuorumError(
-            f"{dump}: is missing; put it back from a copy, or remove {dump.stem}.log beside it to "
-            "repeat that run, which may need new single points"
-        )
+    if not is_melt:
+        _check_dump(dump)
     if cell.sublattices is not None:
         frames, element = Trajectory(dump).read(), cell.sublattices[0]
         numbers = np.concatenate([frames.atoms(row).numbers for row in range(len(frames))])

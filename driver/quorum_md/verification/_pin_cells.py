@@ -38,6 +38,7 @@ def samples_of(
     facts = potential.fingerprint(), ready.fixed["crystal"], file.settings.run.melt_K, *state
     kelvin = kept_temperature(folder, facts, melting_K, (ready.files(), *state))
     bulks = {phase: _bulk(file, phase, kelvin) for phase in ("crystal", "melt")}
+    margin_eV = abs(bulks["melt"].enthalpy_eV - bulks["crystal"].enthalpy_eV) / 2
     for phase, bulk in bulks.items():
         is_melt = phase == "melt"
         cell = Cell(
@@ -49,9 +50,7 @@ def samples_of(
             pressure_GPa,
             melt_K=(file.settings.run.melt_K or HOT * kelvin) if is_melt else 0.0,
             limit_eV=float(np.mean([x.enthalpy_eV for x in bulks.values()])),
-            margin_eV=float(np.ptp([x.enthalpy_eV for x in bulks.values()]) / 2)
-            if is_melt
-            else 0.0,
+            margin_eV=margin_eV if is_melt else 0.0,
             may_flip=True,
         )
         samples.append(sample_of(potential, cell, tell, most_runs))
