@@ -1,4 +1,4 @@
-"""Whether a method still gives the results that were stored for it."""
+"""The comparison of a method's new results with those that were stored for it."""
 
 from __future__ import annotations
 
