@@ -237,3 +237,9 @@ def test_the_report_has_curves_and_enthalpies_and_each_reason_once(monkeypatch):
         r"<li[^>]*>([^<]*)</li>", page.partition("Evidence of convergence</h2>")[0]
     )
     assert len(reasons) == len({*reasons})
+
+
+def test_a_point_between_thousands_is_no_decimal_point(tmp_path):
+    (path := tmp_path / "points.csv").write_text("T_K;x\n1.200;0,25\n")
+    with pytest.raises(QuorumError, match="no point between thousands"):
+        read_points(str(path), make_diagram("soft")._equilibria.domain)

@@ -51,8 +51,8 @@ def pinned(tmp_path_factory):
         patch.chdir(folder)
         patch.setattr(_melting, "analyse", lambda _: SimpleNamespace(melting=melting))
         patch.setattr(_pin_cells, "_bulk", lambda _, phase, __: bulks[phase])
-        patch.setattr(_cells, "_N_RUNS", 2)
-        patch.setattr(_melting, "MOST_RUNS", 3)
+        patch.setattr(_cells, "_N_RUNS", 4)
+        patch.setattr(_melting, "MOST_RUNS", 5)
         yield folder
 
 

@@ -69,7 +69,10 @@ def read_points(path: str, domain: Domain) -> dict[str, Array]:
     has_decimal_comma = not any("." in x for x in numbers) and (
         any("," in x for x in compositions) or any(re.search(r",(?!\d{3}\b)", x) for x in numbers)
     )
+    has_comma = any("," in x for x in numbers)
     for where, cells in rows.items():
+        is_ambiguous = has_comma and re.fullmatch(r"\d\.\d{3}", cells[columns.temperature])
+        expect(not is_ambiguous, where, cells[columns.temperature], "no point between thousands")
         for k in (columns.temperature, columns.fraction) if has_decimal_comma else ():
             if k == columns.fraction or not re.fullmatch(r"\d,\d{3}", cells[k]):  # as 1,050 K
                 cells[k] = cells[k].replace(",", ".")

@@ -75,7 +75,8 @@ class Step:
         self._parameters = parameters
         self._weights = parameters  # by which a batch is differentiated
         if batches.has_kernel():
-            of_kernel = kernel_weights(model.net, *model.first_layer(), model.head)
+            weight_1, bias_1 = model.first_layer()
+            of_kernel = kernel_weights(model.net, weight_1, bias_1, model.head)
             self._weights = *of_kernel, model.shift
 
     def differentiate(self, batch: TrainingBatch, measure: Measure) -> tuple[float, torch.Tensor]:
