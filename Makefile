@@ -35,6 +35,9 @@ $(VENV)/.demo: pyproject.toml without-torch.txt
 demo: $(VENV)/.demo
 	bash examples/01-uncertain-alloy/run.sh
 
+# the cache of ruff misses that a new folder changes the order of imports in other files
+export RUFF_NO_CACHE := true
+
 lint: env
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .

@@ -20,6 +20,7 @@ from typing import Any
 
 import first_tries
 import free_energies
+import from_dft
 import measure
 import model_errors
 import numpy as np
@@ -29,7 +30,6 @@ from measure import HERE, QUORUM, Result, call
 from numpy.typing import ArrayLike
 from quorum_md.files import write_atomically
 
-import from_dft
 from quorum_md import figures
 from quorum_md.figures.draw import draw_across
 
