@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import json
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -20,6 +19,7 @@ from .._parsing.toml_input import InputFile
 from .._parsing.values import Element, FilePath, either
 from ..errors import QuorumError
 from ..lammps import scripts
+from ..lammps._hybrid import has_tail
 from ..lammps.scripts import Line
 from ..models.compiled import _needs_kspace
 from ..models.potential import find_model
@@ -121,7 +121,7 @@ class ForceField:
     @property
     def has_tail(self) -> bool:
         """True if the energy has a tail correction."""
-        return any(re.search(r"^pair_modify\b.*\btail\s+yes", x.text) for x in self.lines)
+        return has_tail([line.words for line in self.lines])
 
     @property
     def models(self) -> dict[str, str]:

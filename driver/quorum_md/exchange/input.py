@@ -105,7 +105,8 @@ class Lammps:
     ranks_per_replica: int = 1  # MPI ranks for each state
     variables: dict[str, float | str] = field(default_factory=dict)  # variables of both scripts
     arguments: tuple[str, ...] = ()  # options of LAMMPS's command line, ["-sf", "gpu"]
-    # energies of the members as in thermo_style, "c_ID"; not needed with pair_style quorum
+    # energies of the members as in thermo_style, "c_ID"; not needed with pair_style quorum, nor
+    # for K parts of hybrid/scaled with the factor 1/K
     members: str = ""
 
     def __post_init__(self) -> None:

@@ -152,12 +152,18 @@ class LammpsStates:
                 _masses_Da=self.settings.potential.masses_Da,
                 _swap_fixes=tuple({x[1]: x for x in commands if x[3:4] == ["quorum/swap"]}),
                 _swap_pairs=_find_swap_pairs(commands),
+                _pair_commands=commands,
             )
 
     def begin(self, folder: Path) -> None:
         """Run the script `structure` in all states, and write the first checkpoint."""
         for s, replica in self.replicas.items():
             replica.begin(self.settings.lammps.structure, folder / RESTART.format(s))
+
+    def _keep_members(self, n_members: int) -> None:
+        """Take parts of hybrid/scaled as members only if there are so many of them."""
+        for replica in self.replicas.values():
+            replica._n_stored_members = n_members
 
     def build(self, checkpoint: Path, attempt: int) -> SystemFacts:
         """Start all instances from the checkpoint of an attempt.
@@ -170,6 +176,9 @@ class LammpsStates:
             restart = checkpoint / RESTART.format(s)
             seed = seed_of(self.settings.exchange.seed, s, attempt)
             replica.build(restart, lammps.script, seed, read_forces(restart) if attempt else None)
+        if len({*self._everywhere(lambda replica: replica._n_separate)}) > 1:
+            self._keep_members(0)  # the states are a path between potentials, and no committee
+            return self.build(checkpoint, attempt)
         facts: list[SystemFacts] = self._everywhere(Replica.facts)
         for s, of_state in enumerate(facts):
             for key, first in vars(facts[0]).items():

@@ -28,6 +28,7 @@ from .._parsing.elements import mass_Da
 from ..arrays import Array
 from ..errors import QuorumError
 from ..units import LAMMPS_UNITS
+from ._hybrid import Commands, choose_members, has_tail, list_parts
 from .plugin import PLUGIN, _announce, _usable_folder
 from .scripts import _read_for_lammps, path_word, read_text, variable_text
 
@@ -105,6 +106,7 @@ def check_masses(where: str, elements: Sequence[str], masses: Sequence[float]) -
 # optional properties of atoms that move with a configuration: name → (LAMMPS's flag, width)
 _OPTIONAL = {"q": ("q_flag", 1), "rmass": ("rmass_flag", 1), "mu": ("mu_flag", 4)}
 _MEMBERS = "quorum_members"
+_FACTOR = "quorum_factor"
 
 
 class _LammpsError(QuorumError):
@@ -122,7 +124,7 @@ class Replica:
     arguments: tuple[str, ...] = ()  # for LAMMPS's command line
     pressure_GPa: float | None = None  # the script gets it as ${pressure}, in LAMMPS's unit
     # "c_ID" of the vector of member energies, or one word of thermo_style for each; "" finds
-    # pair_style quorum
+    # those of hybrid/scaled or of pair_style quorum
     members: str = ""
     columns: tuple[str, ...] = ()  # further quantities, as in thermo_style
     before: tuple[str, ...] = ()  # commands that come before the box of a restart file
@@ -130,6 +132,10 @@ class Replica:
     _masses_Da: tuple[float, ...] = ()  # of each type, if they replace those of the structure
     _swap_fixes: tuple[str, ...] = ()  # IDs of the fixes quorum/swap
     _swap_pairs: Mapping[str, tuple[int, ...]] = field(default_factory=dict)  # types of atom/swap
+    _pair_commands: Commands = ()  # in which the parts of a hybrid style are sought
+    _n_stored_members: int | None = None  # of a run that continues, which keeps its members
+    _n_separate: int = field(default=0, init=False)  # members that are parts of hybrid/scaled
+    _is_model_scaled: bool = field(default=False, init=False)  # by the variable `_FACTOR`
     _vector: str = field(default="", init=False)  # compute with the member energies
     _lmp: Any = field(default=None, init=False)
     _failed: bool = field(default=False, init=False)
@@ -285,15 +291,22 @@ class Replica:
         lmp, values = self._lmp, []
         if (n := len(self.members.split())) > 1:
             values = self._get(lambda: [lmp.extract_variable(f"{_MEMBERS}_{k}") for k in range(n)])
+        elif self._n_separate:
+            names = [f"{_MEMBERS}_{k}" for k in range(self._n_separate)]
+            values = self._get(lambda: [lmp.extract_compute(name, 0, 0) for name in names])
         elif self._vector:
             values = self._get(lambda: lmp.numpy.extract_compute(self._vector, 0, 1))
         energies_eV = np.array(values) * self.units.energy_eV
-        if self._vector == _MEMBERS and lmp.has_id("fix", "quorum_charges"):
-            energies_eV += self.energy_eV() - energies_eV.mean()  # the scalar lacks kspace_style
-        elif self._vector == _MEMBERS:  # other styles and fixes add the same to all
-            pair_energy = self._get(lambda: lmp.extract_compute(_MEMBERS, 0, 0))
-            energies_eV += self.energy_eV() - pair_energy * self.units.energy_eV
-        return energies_eV
+        if self.members or not len(values):
+            return energies_eV
+        # other styles and fixes add the same to all members
+        if self._n_separate or lmp.has_id("fix", "quorum_charges"):  # the scalar lacks kspace_style
+            driving_eV = energies_eV.mean()
+        else:
+            driving_eV = self._get(lambda: lmp.extract_compute(_MEMBERS, 0, 0))
+            driving_eV *= self.units.energy_eV
+        factor = self._get(lambda: lmp.extract_variable(_FACTOR)) if self._is_model_scaled else 1
+        return np.asarray(factor * energies_eV + (self.energy_eV() - factor * driving_eV))
 
     @property
     def step(self) -> int:
@@ -458,7 +471,7 @@ class Replica:
         self._vector = self.members.removeprefix("c_")
         for number, name in enumerate(self.members.split()):
             self._do(f"variable {_MEMBERS}_{number} equal {name}")
-        if self.members:
+        if self.members or self._find_separate_members():
             return
         try:
             self._do(f"compute {_MEMBERS} all pair quorum")
@@ -467,3 +480,31 @@ class Replica:
             if "compute pair" not in str(error):  # there is no such pair style
                 raise
             self._failed = False  # no committee
+
+    def _find_separate_members(self) -> bool:
+        """Take parts of hybrid/scaled as the members, and return whether there are such."""
+        n_types = int(self._lmp.extract_setting("ntypes"))
+        parts = [x for x in list_parts(self._pair_commands, n_types) if x.factor != "1"]
+        members = choose_members({x: self._evaluate_factor(x.factor) for x in parts}, n_types)
+        # `compute pair` leaves out the tail correction of a part
+        if has_tail(self._pair_commands) or self._n_stored_members not in (None, len(members)):
+            members = []
+        for number, part in enumerate(members):
+            self._do(f"compute {_MEMBERS}_{number} all pair {part.name}")
+        if members:  # LAMMPS fails to order several equal neighbour lists beside a trimmed one
+            self._do("pair_modify neigh/trim no")
+        self._n_separate = len(members)
+        of_model = [x.factor for x in parts if x.name == "quorum" and not members]
+        self._is_model_scaled = bool(of_model)
+        if of_model:
+            self._evaluate_factor(of_model[0])
+        return bool(members)
+
+    def _evaluate_factor(self, formula: str) -> float:
+        """Set the variable `_FACTOR` to a formula; return its value, or NaN if that needs a run."""
+        try:
+            self._do(f"variable {_FACTOR} equal {formula}")
+            return float(self._get(lambda: self._lmp.extract_variable(_FACTOR)))
+        except _LammpsError:
+            self._failed = False
+            return math.nan

@@ -18,7 +18,7 @@ from ase import Atoms
 from ase.io import read, write
 
 from .. import units
-from .._io.files import CONTINUE, reading, write_atomically
+from .._io.files import CONTINUE, read_json, reading, write_atomically
 from ..arrays import Array
 from ..errors import QuorumError
 from ..lammps import scripts
@@ -27,11 +27,20 @@ from ..lammps.replica import F, Replica, X, check_masses
 from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, Restraint
 from ..runs._departures import Departure, of_looks
 from .input import PinFile, _force_field
-from .jobs import _LOG, Stage
+from .jobs import _LOG, JOB, Stage
 
 # --- LAMMPS ---------------------------------------------------------------------------------------
 
 _BIAS = "quorum_pin"
+
+
+def _read_member_count(folder: Path) -> int | None:
+    """Return the number of members that the jobs of a run have; None before the first job."""
+    for path in sorted(folder.glob(f"*/{JOB}")):
+        content = read_json(path, f"remove {path.parent} to run the job again")
+        if isinstance(n_members := content.get("n_members"), int):
+            return n_members
+    return None
 
 
 class LammpsEngine:
@@ -54,6 +63,9 @@ class LammpsEngine:
         )  # fmt: skip
         self._force_field = _force_field(file)
         self._replica.before = tuple(self._force_field.early)
+        self._replica._pair_commands = [line.words for line in self._force_field.lines]
+        n_members = _read_member_count(folder.parent) if comm.rank == 0 else None
+        self._replica._n_stored_members = comm.bcast(n_members)
         self._script_path = self._write("in.potential", self._force_field.text)
 
     def begin(self, atoms: Atoms, temperature_K: float, seed: int, path: Path) -> None:

@@ -89,6 +89,7 @@ class Box(FilledBox):
         self.masses_Da = self._lmp.numpy.extract_atom("mass")[1 : n_types + 1].copy()
         self.mass_Da = common_mass_Da(self.bench.store.phase)
         self.do(f"mass * {self.mass_Da!r}", f"fix {_FORCES} all store/force")
+        self._pair_commands = self.potential_words
         self._find_members()
         self.do("thermo_style custom step pe vol pxx pyy pzz", "thermo_modify norm no", "thermo 0")
 

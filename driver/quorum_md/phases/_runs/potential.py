@@ -24,6 +24,9 @@ def read_potential(file: PhasesFile) -> ForceField:
         is_fixed = len(potential.table.elements) == 1 or ("checkqeq", "no") in pairwise(line.words)
         if (style := next(styles, "")) and not is_fixed:
             raise line_error(file, line, f"{style} {VARIABLE_CHARGES.format('phases')}")
+        if line.words[:2] == ["pair_style", "hybrid/scaled"] and potential.has_tail:
+            text = "hybrid/scaled does not scale tail corrections; write `shift yes` for `tail yes`"
+            raise line_error(file, line, text)
     return potential
 
 
@@ -46,7 +49,13 @@ def scaled_commands(potential: ForceField, reference: str = "") -> list[str]:
     styles = {words[3] for words in lines if words[0] == "pair_coeff" and words[3:]}
     commands, style = ["suffix off"] if _is_suffix(potential.table.arguments) else [], ""
     for command, *words in lines:
-        if command == "pair_style":
+        if command == "pair_style" and words[0] == "hybrid/scaled":
+            style = ""
+            for place in [k - 1 for k, word in enumerate(words) if word in styles]:
+                commands.append(f"variable {COUPLING}_{place} equal v_{COUPLING}*({words[place]})")
+                words[place] = f"v_{COUPLING}_{place}"
+            words += [f"v_{REST} {reference}"] if reference else []
+        elif command == "pair_style":
             is_hybrid = words[0] in ("hybrid", "hybrid/overlay")
             style = "" if is_hybrid else words[0]
             if style == "quorum":  # on the way it meets what it has never seen, and need not

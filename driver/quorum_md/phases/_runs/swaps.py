@@ -7,7 +7,6 @@ al., Phys. Rev. B 85, 184203 (2012), doi:10.1103/PhysRevB.85.184203.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from itertools import combinations, combinations_with_replacement
 
@@ -15,9 +14,9 @@ import numpy as np
 
 from ..._material.potential import ForceField
 from ..._messages.reasons import Kind, Reason
-from ..._parsing.lammps_words import _covers
 from ...arrays import Array, Integers
 from ...errors import QuorumError
+from ...lammps._hybrid import list_parts
 from ...units import thermal_energy_eV
 from .box import Box, seed_of
 from .local_swaps import Constraint, find_swap_tables, sweep
@@ -59,20 +58,9 @@ def renew_lists_at_swaps(box: Box, types: Sequence[int]) -> None:
 
 def _has_partial_style(potential: ForceField, types: list[int]) -> bool:
     """True if a part of a hybrid style acts on some pairs of these types, but not on all."""
-    lines = [line.words for line in potential.lines]
-    style = [words for words in lines if words[0] == "pair_style"][-1]
-    if not style[1].startswith("hybrid"):
-        return False
-    pairs_of: dict[tuple[str, ...], set[tuple[int, int]]] = defaultdict(set)
-    for _, first, second, name, *rest in (x for x in lines if x[0] == "pair_coeff" and x[3:]):
-        part = name, *rest[: style.count(name) > 1]  # with its number, if the name is repeated
-        names = rest[-len(potential.table.elements) :]
-        used = [k for k in types if names[k - 1 : k] != ["NULL"]]
-        for i, j in combinations_with_replacement(used, 2):
-            if any(_covers(first, a) and _covers(second, b) for a, b in ((i, j), (j, i))):
-                pairs_of[part].add((i, j))
-    n_pairs = len(types) * (len(types) + 1) // 2
-    return any(len(pairs) < n_pairs for pairs in pairs_of.values())
+    parts = list_parts([line.words for line in potential.lines], len(potential.table.elements))
+    pairs = {*combinations_with_replacement(types, 2)}
+    return any(part.pairs & pairs and not part.covers(types) for part in parts)
 
 
 def changes_eV(box: Box, old: int, new: int, n_atoms: int, among: Integers | None = None) -> Array:

@@ -1,0 +1,74 @@
+"""The parts of a hybrid pair style, and which of them are the members of a committee."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import combinations_with_replacement, pairwise
+from typing import NamedTuple
+
+from .._parsing.lammps_words import _covers
+
+Commands = Sequence[Sequence[str]]  # the words of each command
+_FACTOR_TOLERANCE = 2e-3  # relative; 0.333 counts as a third
+
+
+class Part(NamedTuple):
+    """A sub-style of a hybrid pair style."""
+
+    name: str  # as for `compute pair`: the style, and its number if it is repeated
+    factor: str  # a formula of LAMMPS; "1" unless the style is hybrid/scaled
+    pairs: frozenset[tuple[int, int]]  # of the atom types on which it acts, the lower one first
+
+    def covers(self, types: Iterable[int]) -> bool:
+        """Return whether the part acts on all pairs of these atom types."""
+        return self.pairs.issuperset(combinations_with_replacement(sorted(types), 2))
+
+
+def list_parts(commands: Commands, n_types: int) -> list[Part]:
+    """Return the parts of the last pair style; none if it is no hybrid, or depends on a branch."""
+    starts = [k for k, words in enumerate(commands) if words[0] == "pair_style" and words[1:]]
+    has_branches = any(words[0] in ("if", "jump") for words in commands)
+    if not starts or (has_branches and len(starts) > 1):
+        return []
+    style = commands[starts[-1]][1:]
+    if not style[0].startswith("hybrid"):
+        return []
+    coefficients = [x for x in commands[starts[-1] :] if x[0] == "pair_coeff" and x[3:]]
+    parts = []
+    for place, word in enumerate(style):
+        name = [word, str(style[: place + 1].count(word))] if style.count(word) > 1 else [word]
+        if own := [x for x in coefficients if [*x[3 : 3 + len(name)]] == name]:
+            factor = style[place - 1] if style[0].startswith("hybrid/scaled") else "1"
+            pairs = frozenset(pair for words in own for pair in _list_pairs(words, n_types))
+            parts.append(Part(" ".join(name), factor, pairs))
+    return parts
+
+
+def _list_pairs(words: Sequence[str], n_types: int) -> list[tuple[int, int]]:
+    """Return the pairs of atom types that a pair_coeff sets."""
+    elements = words[4:][-n_types:]
+    types = [k for k in range(1, n_types + 1) if "NULL" not in elements[k - 1 : k]]
+    return [
+        (i, j)
+        for i, j in combinations_with_replacement(types, 2)
+        if any(_covers(words[1], a) and _covers(words[2], b) for a, b in ((i, j), (j, i)))
+    ]
+
+
+def has_tail(commands: Commands) -> bool:
+    """Return whether the commands switch on a tail correction."""
+    return any(x[0] == "pair_modify" and ("tail", "yes") in pairwise(x) for x in commands)
+
+
+def choose_members(factors: dict[Part, float], n_types: int) -> list[Part]:
+    """Return the K parts that act on all atom types and have the factor 1/K, if there are such.
+
+    All other parts are terms that the members share.
+    """
+    whole = [part for part in factors if part.covers(range(1, n_types + 1))]
+    committees = []
+    for size in range(2, len(whole) + 1):
+        members = [part for part in whole if abs(factors[part] * size - 1) <= _FACTOR_TOLERANCE]
+        if len(members) == size:
+            committees.append(members)
+    return committees[0] if len(committees) == 1 else []
