@@ -9,7 +9,7 @@ export OMP_NUM_THREADS ?= 1
 # set in many containers; every process would compile our modules anew
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: env demo docs check test test-times test-quick test-plugin plumed test-plumed test-slow test-slow-part test-slow-new slurm test-gpu validate lint bench clean
+.PHONY: env install melting-point demo docs check test test-times test-quick test-plugin plumed test-plumed test-slow test-slow-part test-slow-new slurm test-gpu validate lint bench clean
 
 PIP = $(BIN)/pip install --quiet --disable-pip-version-check
 
@@ -19,10 +19,12 @@ env: $(VENV)/.installed
 UNUSED := /(tests|testing|sympy|pandas|networkx|torchmetrics|huggingface_hub|IPython|mypyc?|pygments|_inductor|_dynamo|distributed|onnx)/
 
 # pip would compile everything, on one core; a few files are no valid Python
+COMPILE = $(BIN)/python -W ignore -m compileall -qq -j 4 -x '$(UNUSED)' $(VENV)/lib || true
+
 $(VENV)/.installed: pyproject.toml constraints.txt
 	$(PYTHON) -m venv $(VENV)
 	$(PIP) --no-compile -c constraints.txt -e '.[$(EXTRAS)]'
-	$(BIN)/python -W ignore -m compileall -qq -j 4 -x '$(UNUSED)' $(VENV)/lib || true
+	$(COMPILE)
 	touch $@
 
 # the demo needs no torch; an environment with everything serves as well
@@ -34,6 +36,28 @@ $(VENV)/.demo: pyproject.toml without-torch.txt
 
 demo: $(VENV)/.demo
 	bash examples/01-uncertain-alloy/run.sh
+
+# What phase diagrams need. Torch is that for CPUs; `make install CUDA=1` takes PyPI's, for GPUs.
+TORCH_INDEX ?= https://download.pytorch.org/whl/cpu
+
+$(VENV)/.diagrams: pyproject.toml constraints.txt
+	$(PYTHON) -m venv $(VENV)
+	@echo "installing 1.7 GB of packages into $(VENV); this takes a few minutes"
+ifneq ($(CUDA),1)
+	$(PIP) --no-compile --no-deps --index-url $(TORCH_INDEX) -c constraints.txt torch || { \
+		echo "error: torch for CPUs was not found; give a mirror as TORCH_INDEX=URL, or CUDA=1"; exit 1; }
+endif
+	$(PIP) --no-compile -c constraints.txt -e '.[ipi,lammps,mpi,plot,measured]'
+	$(COMPILE)
+	touch $@
+
+install: $(VENV)/.diagrams
+	$(BIN)/quorum lammps build
+	@echo "In every new terminal, run: . $(abspath $(BIN))/activate"
+
+melting-point: install
+	test -f build/copper/phases.toml || $(BIN)/quorum new phases build/copper
+	$(BIN)/quorum phases build/copper/phases.toml --plot build/copper/phases.png
 
 # the cache of ruff misses that a new folder changes the order of imports in other files
 export RUFF_NO_CACHE := true

@@ -1,8 +1,8 @@
 """Metadata is in pyproject.toml; here only what it cannot say.
 
 The sources of the LAMMPS plugin live beside the package (lammps_plugin/src, for users of CMake) and
-go into wheels, because the plugin is compiled on the machine where it runs. Order parameters and
-the kernel for pair potentials are compiled into the wheel, if there is a compiler: they depend on
+go into wheels, because the plugin is compiled on the machine where it runs. The libraries that
+Python itself loads are compiled into the wheel, if there is a compiler: they depend on
 nothing, and serve machines without.
 """
 
@@ -19,7 +19,7 @@ SOURCES = Path(__file__).resolve().parent / "lammps_plugin" / "src"
 
 
 class BuildWithPluginSources(build_py):
-    """The package, with the plugin's sources, inputs/, and two compiled libraries."""
+    """The package, with the plugin's sources, inputs/, and the compiled libraries."""
 
     def run(self) -> None:
         """Build; an editable install finds the sources where they are, and compiles when asked."""
@@ -33,11 +33,11 @@ class BuildWithPluginSources(build_py):
         from quorum_md._processes import native
 
         compiler = native.find_compiler()
-        for name, sources in (("order", native.ORDER_SOURCES), ("tables", native._TABLES_SOURCES)):
+        for name, (sources, options) in native._IN_WHEELS.items():
             target = package / f"libquorum_{name}.so"
             target.unlink(missing_ok=True)  # of an earlier build
             if compiler is not None:
-                given = compiler, sources, native.ORDER_OPTIONS, target
+                given = compiler, sources, options, target
                 subprocess.run(native.compile_command(*given), cwd=SOURCES, check=False)
 
 

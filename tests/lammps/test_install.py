@@ -202,7 +202,7 @@ def test_every_shipped_model_loads_from_a_wheel_and_every_potential_without_torc
 
 @pytest.mark.slow
 def test_the_first_run_from_a_wheel_without_torch(wheel, tmp_path):
-    """In an environment that has what without-torch.txt names, and nothing of the source tree."""
+    """With what without-torch.txt names, but without a compiler and without the source tree."""
     listed = [x for x in (ROOT / "without-torch.txt").read_text().splitlines() if x[0] != "#"]
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"]
@@ -218,6 +218,7 @@ def test_the_first_run_from_a_wheel_without_torch(wheel, tmp_path):
 
     (tmp_path / "run").mkdir()
     given = {k: v for k, v in os.environ.items() if k != "PYTHONPATH"}
+    given |= {"CXX": "no-such-compiler", "XDG_CACHE_HOME": str(tmp_path / "cache")}
 
     def quorum(*words):
         command = [programs / "quorum", *words]

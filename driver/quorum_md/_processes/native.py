@@ -33,10 +33,12 @@ from .._io.files import check_seal, seal, writing
 from ..errors import QuorumError
 from .programs import n_cores
 
-# The library of order parameters. Wheels include it, for machines without a compiler.
+# the library of order parameters
 ORDER_SOURCES, ORDER_OPTIONS = ("order.cpp",), ("-O3",)
 _ORDER_MADE_OF = ("order.cpp", "order/*", "learned/*", "common/*")
 # the compiled kernel of the built-in potential
+_KERNEL_SOURCES = ("density.cpp",)
+_KERNEL_OPTIONS = ("-O2", "-pthread")
 _KERNEL_MADE_OF = (
     "density.cpp",
     "density/*",
@@ -44,9 +46,15 @@ _KERNEL_MADE_OF = (
     "common/processors.inl",
     "model/evaluator.h",
 )
-# the kernels for pair potentials, as tables and on a lattice, which wheels include too
+# the kernels for pair potentials, as tables and on a lattice
 _TABLES_SOURCES = ("tables.cpp", "lattice.cpp", "transmutations.cpp")
 _TABLES_MADE_OF = (*_TABLES_SOURCES, "tables/*", "common/*", "learned/random.h")
+# sources and options of the libraries that wheels include, for machines without a compiler
+_IN_WHEELS = {
+    "order": (ORDER_SOURCES, ORDER_OPTIONS),
+    "kernel": (_KERNEL_SOURCES, _KERNEL_OPTIONS),
+    "tables": (_TABLES_SOURCES, ORDER_OPTIONS),
+}
 _PACKAGE = Path(__file__).resolve().parents[1]
 _SHARED = _PACKAGE.parent / "quorum_md.libs"
 _NOBODY = 65534  # the user ID that Linux shows for users who are unknown in a container
@@ -236,9 +244,9 @@ def open_order_library(compiled: Path | None = None) -> ctypes.CDLL:
 
 def _open_kernel_library(compiled: Path | None = None) -> ctypes.CDLL:
     """Open the kernel of the built-in potential. `compiled` is an object file to link it from."""
-    sources = [str(compiled or "density.cpp")]
+    sources = _KERNEL_SOURCES if compiled is None else (str(compiled),)
     return open_library(
-        "kernel of the built-in potential", "kernel", sources, _KERNEL_MADE_OF, ["-O2", "-pthread"]
+        "kernel of the built-in potential", "kernel", sources, _KERNEL_MADE_OF, _KERNEL_OPTIONS
     )
 
 
