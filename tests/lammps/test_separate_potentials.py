@@ -93,11 +93,11 @@ def test_a_melting_point_is_proportional_to_the_depth(tmp_path):
 @pytest.mark.slow
 def test_members_that_differ_in_unlike_pairs_are_regular_solutions(tmp_path):
     script = write_committee("1 2", cutoff_A=5.9)
-    fcc = FCC | {"formula": "ArKr", "fractions": [0.3, 0.5]}
+    fcc = FCC | {"formula": "ArKr", "fractions": [0, 0.3]}
     goal = {"error_meV": 1}
     diagram = compute_diagram(tmp_path, script, [40, 41], {"fcc": fcc}, goal, ("Ar", "Kr"))
     energy_eV = compute_static_energy_eV() + 1.5 * 8.617e-5 * 40
-    for x in (0.3, 0.5):
+    for x in (0.15, 0.3):
         found = diagram.free_energy("fcc", 40, fraction=x)
         assert found.model_error == pytest.approx(-2 * x * (1 - x) * SPREAD * energy_eV, rel=0.05)
 

@@ -6,12 +6,19 @@ from functools import partial
 import numpy as np
 import pytest
 import torch
+from ase import Atoms
+from ase.calculators.singlepoint import SinglePointCalculator
 
 from fit_tools import CUTOFF_A, alloys, fitted_trainee
 from quorum_md.models.density import batches, radial_basis
 from quorum_md.models.density._fence import _soften
 from quorum_md.models.density._gradient import Step, measure_data_loss
-from quorum_md.models.density._prior import Prior, _compute_radial_root, whiten_mixing
+from quorum_md.models.density._prior import (
+    Prior,
+    _compute_radial_root,
+    _measure_contrast,
+    whiten_mixing,
+)
 from quorum_md.models.density.batches import TrainingBatch, structure
 
 
@@ -55,6 +62,16 @@ def test_radial_functions_of_the_prior_are_smooth_and_fade(make_batch):
     expected = (0.6 / 0.8) ** 2 * ((1 - 0.8**6) / (1 - 0.6**6)) ** 2
     assert float(sizes[2] / sizes[0]) == pytest.approx(expected, rel=0.1)
     assert values[0] @ values[1] > 0.97 * sizes[0] * sizes[1]
+
+
+def test_the_prior_of_molecules_has_unlike_elements_and_reaches_their_neighbours(make_batch):
+    water = Atoms("OH2", [(0, 0, 0), (0.96, 0, 0), (-0.24, 0.93, 0)], cell=[3] * 3, pbc=True)
+    water.calc = SinglePointCalculator(water, energy=0.0, forces=np.zeros((3, 3)))
+    sample = [TrainingBatch([structure(water, [1, 8], np.zeros(2), 6.0)], [0], np.ones(1), 6.0)]
+    assert _measure_contrast(sample) == 1 and _measure_contrast([make_batch()]) < 0.5
+    basis = radial_basis(torch.tensor([[1.5, 2.8]]), 6.0, 16)[0]
+    near, far = (basis.T @ _compute_radial_root(16, sample)).norm(dim=1)
+    assert float(far / near) == pytest.approx(1, abs=0.1)
 
 
 def test_a_fitted_network_keeps_its_mixing_and_is_the_centre_of_its_prior(make_batch):

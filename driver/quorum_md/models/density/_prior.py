@@ -41,6 +41,17 @@ class _SmoothMixing(torch.nn.Module):
         return torch.baddbmm(self.offset, self.root, white)
 
 
+def _find_approaches_A(sample: Sequence[TrainingBatch]) -> torch.Tensor:
+    """Return, for each pair of neighbours, the least distance between atoms of their elements."""
+    n_species = 1 + max(int(x.centers.max()) for x in sample)
+    pairs = torch.cat([x.centers[x._first] * n_species + x._neighbor for x in sample]).long()
+    if not len(pairs):
+        return torch.ones(1)
+    lengths_A = torch.cat([x._vectors.norm(dim=1) for x in sample])
+    closest_A = lengths_A.new_full([n_species**2], torch.inf)
+    return closest_A.scatter_reduce(0, pairs, lengths_A, "amin")[pairs]
+
+
 def _compute_radial_root(n_radial: int, sample: Sequence[TrainingBatch]) -> torch.Tensor:
     """Return a root (n, n) of the prior covariance of the coefficients of a radial function."""
     cutoff_A = sample[0]._cutoff_A
@@ -48,7 +59,9 @@ def _compute_radial_root(n_radial: int, sample: Sequence[TrainingBatch]) -> torc
     bonds_A = lengths_A[: 2 * sum(len(batch.owner) for batch in sample) + 1]  # two for each atom
     bond_A = float(bonds_A[-1]) if len(bonds_A) else cutoff_A / 2
     r_A = torch.linspace(0.6 * bond_A, cutoff_A, 200, dtype=torch.float64)
-    amplitude = (r_A / bond_A).clamp(min=0.9) ** -2 * (1 - (r_A / cutoff_A) ** 6) ** 2
+    # it fades only where all but rare pairs of elements meet, as the oxygen atoms of water
+    plateau = max(0.9, float(_find_approaches_A(sample).quantile(0.95)) / bond_A)
+    amplitude = (r_A / bond_A).clamp(min=plateau) ** -2 * (1 - (r_A / cutoff_A) ** 6) ** 2
     x = 5**0.5 * (r_A.log()[:, None] - r_A.log()).abs() / _CORRELATION_LENGTH
     covariance = amplitude[:, None] * amplitude * (1 + x + x * x / 3) * (-x).exp()
     basis = radial_basis(r_A[None], cutoff_A, n_radial)[0]
@@ -59,12 +72,22 @@ def _compute_radial_root(n_radial: int, sample: Sequence[TrainingBatch]) -> torc
     return (vectors * values.clamp(min=0).sqrt()).float().contiguous()
 
 
-def _compute_element_root(embedding: torch.Tensor) -> torch.Tensor:
-    """Return a root (A, A) of the prior covariance of the channels, in which elements are alike."""
+def _measure_contrast(sample: Sequence[TrainingBatch]) -> float:
+    """Return the rms difference in closest approach between pairs of elements, from 0 to 1.
+
+    It is in correlation lengths, since radial functions that are shifted by one have little in
+    common. Alloys have about 0, and molecules 1.
+    """
+    spread = float(_find_approaches_A(sample).log().std(correction=0))
+    return min(1.0, 2**0.5 * spread / _CORRELATION_LENGTH)
+
+
+def _compute_element_root(embedding: torch.Tensor, sample: Sequence[TrainingBatch]) -> torch.Tensor:
+    """Return a root (A, A) of the prior covariance of the channels of the elements."""
     n_channels = embedding.shape[1]
     common = torch.linalg.pinv(embedding).sum(dim=1)  # gives every element the weight 1
     common = common / common.norm()
-    contrast = max(1 / n_channels, _LEAST_CONTRAST)
+    contrast = max(1 / n_channels, _LEAST_CONTRAST, _measure_contrast(sample))
     return contrast * torch.eye(n_channels) + (1 - contrast) * torch.outer(common, common)
 
 
@@ -76,7 +99,7 @@ def whiten_mixing(net: DensityNet, sample: Sequence[TrainingBatch], is_fitted: b
     channels of about unit variance in the structures of `sample`.
     """
     root = torch.kron(
-        _compute_element_root(net.embedding), _compute_radial_root(net.n_radial, sample)
+        _compute_element_root(net.embedding, sample), _compute_radial_root(net.n_radial, sample)
     )
     density = torch.cat([batch.density(net) for batch in sample], dim=1)
     by_degree = [x.flatten(0, 1) for x in density.split([*range(1, 2 * L_MAX + 2, 2)])]
