@@ -1,5 +1,6 @@
 """The manual: `make docs` builds it into build/docs."""
 
+import re
 import sys
 from pathlib import Path
 from typing import Any
@@ -41,9 +42,25 @@ def write_math(writer: Any, node: nodes.Element) -> None:
     raise nodes.SkipNode
 
 
+def add_navigation(_: Sphinx, name: str, source: list[str]) -> None:
+    """Make the sidebar from the lists of the index, which a repository browser shows as well."""
+    toctree = "```{{toctree}}\n:hidden:\n{}\n\n{}\n```\n\n".format
+    trees = []
+    if name == root_doc:
+        source[0] += "".join(f"- [{Path(x).stem.capitalize()}](generated/{x})\n" for x in PAGES)
+        for section in source[0].split("\n## ")[1:]:
+            links = re.findall(r"(?m)^- \[(.+?)\]\((.+?)\.md\)", section)
+            entries = "\n".join(f"{title} <{path}>" for title, path in links)
+            trees.append(toctree(f":caption: {section.splitlines()[0]}", entries))
+    elif name == "examples/README":
+        trees.append(toctree(":glob:", "**/README"))
+    source[0] = source[0].replace("\n\n", "\n\n" + "".join(trees), 1)
+
+
 def setup(app: Sphinx) -> None:
     """Called by Sphinx."""
     app.add_html_math_renderer("mathml", (write_math, None), (write_math, None))
+    app.connect("source-read", add_navigation)
 
 
 generated = Path(__file__).parent / "generated"

@@ -149,7 +149,7 @@ def test_python(folder, code):
 
 def test_what_is_named_exists():
     makefile = (ROOT / "Makefile").read_text()
-    for target in re.findall(r"^make (\w+)", README, flags=re.M):
+    for target in re.findall(r"^make ([\w-]+)", README, flags=re.M):
         assert re.search(rf"^{target}:", makefile, flags=re.M), target
     links = [x for x in re.findall(r"\]\(([^)]+)\)", README) if "://" not in x]
     links += re.findall(r"`((?:driver|inputs|examples|tests)/[^`]*)`", README)

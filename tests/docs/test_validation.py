@@ -43,6 +43,14 @@ def test_the_page_has_every_row_as_it_was_measured(script, tmp_path):
             assert new.size == shown.size
 
 
+def test_the_readme_has_the_figures_of_the_table(script):
+    rows = script["melting_from_dft"](MEASURED)
+    misses = [abs(x.ours[0] / x.truth[0] - 1) for x in rows if x.ours and x.ours[2] == "ok"]
+    readme = (ROOT / "README.md").read_text()
+    assert f"[{len(misses)} of {len(rows)} melting points]" in readme
+    assert f"within {100 * max(misses):.1f} % of" in readme
+
+
 def test_the_page_states_the_measured_time(script):
     page = script["PAGE"].read_text()
     (hours,) = re.findall(r"<!-- time -->about (\S+) hours", page)
