@@ -175,6 +175,19 @@ def test_compound_melts_congruently_between_two_eutectics(with_compound):
     assert found.members - found.mean == pytest.approx([0, -0.12 / 64 / (3 * K)], abs=1)
 
 
+@pytest.mark.parametrize("fractions", [[0, 0.5], [0.5, 1]])
+def test_a_compound_at_an_end_of_the_diagram_melts(tmp_path, monkeypatch, fractions):
+    melt = molten(-0.3, 1000, 1050)
+    compound = Model(lambda T, P, x: melt.excess(T, P, x) - K * T * np.log(2) + 3 * K * (T - 1400))
+    use_in_memory(monkeypatch, {"B2": compound, "melt": melt})
+    phases = 'B2 = { structure = "cesiumchloride", formula = "CuAg" }\n'
+    phases += f'melt = {{ melt = "CuAg", fractions = {fractions} }}'
+    diagram = diagram_of(tmp_path, phases, "temperatures_K = [1200, 1500]", "[goal]\nerror_K = 10")
+    (found,) = diagram.transitions
+    assert (found.kind, found.verdict) == ("congruent", "ok")
+    assert abs(found.mean - 1400) < 3 * found.sampling_error < 30
+
+
 def test_small_solubility_with_a_large_error_is_doubtful(with_compound):
     end = replace(with_compound.tie_lines(1200)[0].fractions[0], mean=0.999, verdict="ok")
     for error, length, verdict in ((1e-3, 0.5, "doubtful"), (2e-4, 0.5, "ok"), (1e-3, 0.002, "ok")):

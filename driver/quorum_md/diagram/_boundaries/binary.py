@@ -21,7 +21,7 @@ from .._surface import FRACTION, TEMPERATURE, make_states
 from .compositions import SMALLER_ERROR, judge_solubility, make_end_response
 from .extrapolation import Extrapolation, Threat, measure_height
 from .hull import Field, Hulls
-from .reactions import find_reactions
+from .reactions import Reaction, find_reactions
 from .transitions import make_transition
 
 _MOST_IMBALANCE = 0.01  # of the range: a change farther from its root is the end of a phase's range
@@ -139,13 +139,25 @@ class Binary:
             for other in others
         )
 
+    def _is_open(self, hulls: Hulls, reaction: Reaction) -> bool:
+        """Return whether a reaction only marks where the known states of a solution end."""
+        _, kelvin, numbers, fractions, *_ = reaction
+        phases = [hulls.phases[k] for k in numbers]
+        is_at_end = reaction.name == "congruent" and np.isclose(fractions[0], self.span).any()
+        if is_at_end and not all(phase.is_solution for phase in phases):
+            # a compound at an end of the diagram needs no state beyond that end
+            state = make_states(kelvin, hulls.pressure_GPa, fractions)[0]
+            if all(phase.is_known(state) for phase in phases):
+                return False
+        return any(map(hulls.is_open, itertools.repeat(kelvin), numbers, fractions))
+
     def _find_points(self, hulls: Hulls, member_hulls: Sequence[Hulls]) -> list[Transition]:
         member_reactions = [*map(find_reactions, member_hulls)]
         points = []
         for reaction in find_reactions(hulls):
             _, kelvin, numbers, fractions, gap, reactants, products = reaction
             step_K = -gap.value[0] / gap.slope(TEMPERATURE)[0]
-            is_open = any(map(hulls.is_open, itertools.repeat(kelvin), numbers, fractions))
+            is_open = self._is_open(hulls, reaction)
             if is_open or not abs(step_K) < _MOST_IMBALANCE * np.ptp(hulls.kelvins):
                 continue
             shifts_K = []
