@@ -1,6 +1,8 @@
-"""The script behind the table of eight binaries."""
+"""The scripts behind the table of eight binaries, and behind the survey of melting points."""
 
+import csv
 import json
+import subprocess
 import sys
 from pathlib import Path
 
@@ -92,3 +94,51 @@ def test_a_run_gives_its_rows_and_is_not_repeated(binaries, tmp_path, monkeypatc
     assert table in capsys.readouterr().out
     assert "| eutectic: liquid → alpha + beta |" in table and "missed" not in table
     assert "coexistence: 0.030 ± 0.002, 0.200 ± 0.010" in table
+
+
+SILICON = "1\nSi Si 15.284848 0.60222456 4 0 2.0951 45.5322 2.51412 -0.33333333 3.77118 # eV, A\n"
+
+
+@pytest.fixture
+def survey(binaries, tmp_path, monkeypatch):
+    """The script, with eight copies of one potential, embedded as OpenKIM does."""
+    import survey
+
+    files = {"Si_params": SILICON, "kimspec_edn": '{"species" ["Si"]}'}
+    source = "".join(
+        f'extern "C" const char {name}[] = {{{",".join(map(str, text.encode()))}}};'
+        for name, text in files.items()
+    )
+    library = tmp_path / "libkim-api-portable-model.so"
+    words = ["g++", "-shared", "-xc++", "-", "-o", library]
+    subprocess.run(words, input=source, text=True, check=True)
+    for name in "ABCDEFGH":
+        folder = tmp_path / "lib/kim-api/portable-models" / f"SW_{name}__MO_1"
+        folder.mkdir(parents=True)
+        (folder / library.name).symlink_to(library)
+    (tmp_path / "survey.csv").write_text(",".join(survey.COLUMNS) + "\n")
+    monkeypatch.setattr(survey, "HERE", tmp_path)
+    monkeypatch.setattr(survey, "STORED", tmp_path / "survey.csv")
+    return survey
+
+
+def test_the_survey_gives_lammps_the_parameters_of_stillinger_and_weber(survey, tmp_path):
+    survey.write_input(survey.list_jobs(tmp_path)[0], tmp_path)
+    epsilon_eV = 2.1682
+    exact = 1, 2.0951, 1.8, 21 * epsilon_eV, 1.2, -1 / 3, 7.049556 * epsilon_eV, 0.6022246, 4, 0, 0
+    assert [*map(float, (tmp_path / "table").read_text().split()[3:])] == pytest.approx(exact)
+    phases = read_system(str(tmp_path / "phases.toml")).phases
+    assert [phase.name for phase in phases] == ["diamond", "melt"]
+
+
+def test_the_survey_resumes_keeps_failures_and_spares_the_reserve(survey, tmp_path, monkeypatch):
+    codes = iter([1, 3, *[2] * 7])
+    monkeypatch.setattr(survey, "run_phases", lambda *_: (next(codes), 5))
+    monkeypatch.setattr(sys, "argv", ["survey.py", "0", "8", "--root", str(tmp_path)])
+    with pytest.raises(SystemExit, match="was stopped"):
+        survey.main()
+    survey.main()
+    rows = [*csv.DictReader(survey.STORED.read_text().splitlines())]
+    reserved = [job.name for job in survey.list_jobs(tmp_path, is_reserved=True)]
+    assert reserved and [row["code"] for row in rows[:2]] == ["1", "2"]
+    assert sorted([row["job"] for row in rows] + reserved) == [f"sw-{x}-Si" for x in "ABCDEFGH"]

@@ -1,0 +1,129 @@
+"""Melting points of published potentials, drawn in the order of a hash, with default settings.
+
+Each job names the observed lattices and has its own seed. A job that was stopped resumes, and one
+that has a row in survey.csv is not repeated. A quarter of the potentials is reserved.
+"""
+
+from __future__ import annotations
+
+import argparse
+import csv
+import hashlib
+import json
+from collections import defaultdict
+from itertools import zip_longest
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from ase.data import atomic_numbers, reference_states
+from ase.formula import Formula
+from binaries import run_phases
+from kim_potentials import Potential, list_potentials
+from measure import HERE
+
+STORED = HERE / "survey.csv"
+COLUMNS = "job attempt code seconds transition T_K error_K verdict".split()
+HOT_LATTICES = {"Fe": "fcc", "Co": "fcc", "Ti": "bcc", "Zr": "bcc", "Hf": "bcc"}
+COMPOUNDS = {
+    "zincblende": "SiC GaAs CdTe ZnTe ZnSe HgTe HgSe",
+    "wurtzite": "GaN AlN InN ZnO ZnS CdS CdSe",
+    "rocksalt": "TiC TiN NbC",
+    "cesiumchloride": "NiAl CoAl PdAl NiTi CoTi",
+}
+
+
+class Job(NamedTuple):
+    """An element or a compound with one potential."""
+
+    potential: Potential
+    formula: str
+    lattices: list[str]
+
+    @property
+    def name(self) -> str:
+        return f"{self.potential.kind}-{self.potential.name}-{self.formula}"
+
+
+def hash_name(name: str) -> bytes:
+    """Return the SHA-256 of a name."""
+    return hashlib.sha256(name.encode()).digest()
+
+
+def list_materials(potential: Potential) -> list[Job]:
+    """Return the metals of an EAM; of any other potential also semiconductors and compounds."""
+    elements = potential.list_elements()
+    is_eam = potential.kind == "eam"
+    jobs = []
+    for element in elements:
+        cold = (reference_states[atomic_numbers.get(element, 0)] or {}).get("symmetry")
+        if cold in ("fcc", "bcc", "hcp") or (cold == "diamond" and not is_eam):
+            jobs.append(Job(potential, element, sorted({cold, HOT_LATTICES.get(element, cold)})))
+    for lattice, formulas in () if is_eam else COMPOUNDS.items():
+        covered = (x for x in formulas.split() if {*Formula(x)} <= {*elements})
+        jobs += [Job(potential, formula, [lattice]) for formula in covered]
+    return jobs
+
+
+def list_jobs(root: Path, is_reserved: bool = False) -> list[Job]:
+    """Return the jobs in turn: EAM, MEAM, EAM, and Tersoff or Stillinger–Weber."""
+    potentials = [
+        x for x in list_potentials(root) if (hash_name(x.name)[0] % 4 == 0) == is_reserved
+    ]
+    jobs = [job for potential in potentials for job in list_materials(potential)]
+    families = defaultdict(list)
+    for job in sorted(jobs, key=lambda x: hash_name(f"{x.potential.name} {x.formula}")):
+        families[job.potential.kind.replace("tersoff", "sw")].append(job)
+    turns = zip_longest(
+        families["eam"][::2], families["meam"], families["eam"][1::2], families["sw"]
+    )
+    return [job for turn in turns for job in turn if job]
+
+
+def write_input(job: Job, work: Path) -> None:
+    """Write the run file and the potential of a job."""
+    work.mkdir(parents=True, exist_ok=True)
+    elements = job.potential.write(work, [*Formula(job.formula)])
+    lines = ["[potential]", 'script = "in.potential"', f"elements = {json.dumps(elements)}"]
+    lines += ["[run]", f"seed = {int.from_bytes(hash_name(job.name)[:3])}", "[phases]"]
+    lines += [f'{x} = {{ structure = "{x}", formula = "{job.formula}" }}' for x in job.lattices]
+    (work / "phases.toml").write_text("\n".join([*lines, f'melt = {{ melt = "{job.formula}" }}\n']))
+
+
+def run_job(job: Job, attempt: int) -> dict[str, Any]:
+    """Run a job, and return its row with the highest melting point."""
+    work = HERE / "run" / f"survey-{attempt}" / job.name
+    write_input(job, work)
+    code, seconds = run_phases(work, 1, "--json", "numbers.json")
+    if code == 3 or code in (-2, -9, -15):
+        raise SystemExit(f"{job.name} was stopped; repeat the command to resume it")
+    row = {"job": job.name, "attempt": attempt, "code": code, "seconds": seconds}
+    path = work / "numbers.json"
+    transitions = json.loads(path.read_text())["transitions"] if path.exists() else []
+    if melting := [x for x in transitions if "melt" in x["phases"]]:
+        found = max(melting, key=lambda x: x["mean"])
+        row |= {"transition": found["name"], "verdict": found["verdict"]}
+        row |= {"T_K": f"{found['mean']:.1f}", "error_K": f"{found['sampling_error']:.1f}"}
+    return row
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("first", type=int, help="number of the first job, from 0")
+    parser.add_argument("end", type=int, help="number after the last job")
+    parser.add_argument("--attempt", type=int, default=1, help="2 or more repeats jobs after a fix")
+    parser.add_argument("--root", type=Path, default="/usr/lib", help="of openkim-models")
+    parser.add_argument("--reserved", action="store_true", help="for acceptance only")
+    options = parser.parse_args()
+    if not (jobs := list_jobs(options.root, options.reserved)):
+        parser.error(f"{options.root} has no potentials; install Debian's package openkim-models")
+    for job in jobs[options.first : options.end]:
+        rows = csv.DictReader(STORED.read_text(encoding="utf-8").splitlines())
+        if not any((x["job"], int(x["attempt"])) == (job.name, options.attempt) for x in rows):
+            print(f"\n# {job.name}", flush=True)
+            row = run_job(job, options.attempt)
+            with STORED.open("a", encoding="utf-8") as file:
+                csv.DictWriter(file, COLUMNS, lineterminator="\n").writerow(row)
+
+
+if __name__ == "__main__":
+    main()
