@@ -55,14 +55,19 @@ def test_which_parts_are_members(style, coefficients, members):
     assert [x.name for x in choose_members({x: float(x.factor) for x in parts}, 2)] == members
 
 
-def compute_diagram(folder, script, range_K, phases, goal, elements=("Ar",)):
+def write_phases(folder, script, range_K, phases, goal, elements=("Ar",)):
     (folder / "in.potential").write_text(script)
     tables = {"potential": {"script": "in.potential", "elements": [*elements]}, "goal": goal}
     tables |= {f"phases.{name}": phase for name, phase in phases.items()}
     path = folder / "phases.toml"
     path.write_text(to_toml(tables | {"state": {"temperatures_K": range_K}}))
-    assert run(str(path), MPI.COMM_WORLD) == 0
-    return analyse(str(path))
+    return str(path)
+
+
+def compute_diagram(*arguments):
+    path = write_phases(*arguments)
+    assert run(path, MPI.COMM_WORLD) == 0
+    return analyse(path)
 
 
 def compute_static_energy_eV():
@@ -106,6 +111,15 @@ def test_tail_corrections_are_refused(tmp_path):
     script = write_committee().replace("shift", "tail")
     with pytest.raises(QuorumError, match="line 2: hybrid/scaled does not scale tail"):
         compute_diagram(tmp_path, script, [70, 80], {"melt": {"melt": "Ar"}}, {})
+
+
+def test_rounded_factors_are_named(tmp_path, capsys):
+    script = write_committee().replace("1/3", "0.33")
+    assert (
+        main(["phases", write_phases(tmp_path, script, [10, 11], {"fcc": FCC}, {}), "--check"]) == 0
+    )
+    said = capsys.readouterr().err
+    assert "add up to 0.9933" in said and "give each potential $(1/3)" in said
 
 
 def write_exchange(folder, potential, **tables):

@@ -28,7 +28,7 @@ from .._parsing.elements import mass_Da
 from ..arrays import Array
 from ..errors import QuorumError
 from ..units import LAMMPS_UNITS
-from ._hybrid import Commands, choose_members, has_tail, list_parts
+from ._hybrid import Commands, Part, choose_members, has_tail, list_parts
 from .plugin import PLUGIN, _announce, _usable_folder
 from .scripts import _read_for_lammps, path_word, read_text, variable_text
 
@@ -135,6 +135,7 @@ class Replica:
     _pair_commands: Commands = ()  # in which the parts of a hybrid style are sought
     _n_stored_members: int | None = None  # of a run that continues, which keeps its members
     _n_separate: int = field(default=0, init=False)  # members that are parts of hybrid/scaled
+    _factors: dict[Part, float] = field(default_factory=dict, init=False)  # of hybrid/scaled
     _is_model_scaled: bool = field(default=False, init=False)  # by the variable `_FACTOR`
     _vector: str = field(default="", init=False)  # compute with the member energies
     _lmp: Any = field(default=None, init=False)
@@ -485,7 +486,8 @@ class Replica:
         """Take parts of hybrid/scaled as the members, and return whether there are such."""
         n_types = int(self._lmp.extract_setting("ntypes"))
         parts = [x for x in list_parts(self._pair_commands, n_types) if x.factor != "1"]
-        members = choose_members({x: self._evaluate_factor(x.factor) for x in parts}, n_types)
+        self._factors = {x: self._evaluate_factor(x.factor) for x in parts}
+        members = choose_members(self._factors, n_types)
         # `compute pair` leaves out the tail correction of a part
         if has_tail(self._pair_commands) or self._n_stored_members not in (None, len(members)):
             members = []

@@ -78,6 +78,8 @@ def _facts(box: Box, state: State) -> dict[str, Any]:
     check_masses("elements", elements, box.masses_Da.tolist())
     box.set_up()
     _check_charges(box)
+    if box.bench.store.phase.name == box.bench.system.phases[0].name:
+        _warn_of_factors(box)
     relax_volume(box, state)
     box.set_up()
     phase, volume_A3 = box.bench.store.phase, float(np.linalg.det(box.cell_A))
@@ -93,6 +95,18 @@ def _facts(box: Box, state: State) -> dict[str, Any]:
         "n_members": len(box.gaps_eV()),
         "volume_at_rest_A3": volume_A3 / box.n_atoms,
     }
+
+
+def _warn_of_factors(box: Box) -> None:
+    """Warn if several potentials are mixed, but their factors make them no committee."""
+    types = range(1, len(box.masses_Da) + 1)
+    factors = [x for part, x in box._factors.items() if part.covers(types) and x != 1]
+    if len(factors) > 1 and not box._n_separate:
+        warn(
+            f"{box.potential.name}: the factors {', '.join(f'{x:.4g}' for x in factors)} of "
+            f"hybrid/scaled add up to {sum(factors):.4g} and make no committee; for a model error, "
+            f"give each potential $(1/{len(factors)})"
+        )
 
 
 def _bulk_energy_eV(box: Box) -> float:
