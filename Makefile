@@ -42,7 +42,7 @@ TORCH_INDEX ?= https://download.pytorch.org/whl/cpu
 
 $(VENV)/.diagrams: pyproject.toml constraints.txt
 	$(PYTHON) -m venv $(VENV)
-	@echo "installing 1.7 GB of packages into $(VENV); this takes a few minutes"
+	@echo "installing 1.8 GB of packages into $(VENV); this takes a few minutes"
 ifneq ($(CUDA),1)
 	$(PIP) --no-compile --no-deps --index-url $(TORCH_INDEX) -c constraints.txt torch || { \
 		echo "error: torch for CPUs was not found; give a mirror as TORCH_INDEX=URL, or CUDA=1"; exit 1; }
@@ -56,7 +56,7 @@ install: $(VENV)/.diagrams
 	@echo "In every new terminal, run: . $(abspath $(BIN))/activate"
 
 melting-point: install
-	test -f build/copper/phases.toml || $(BIN)/quorum new phases build/copper
+	test -f build/copper/phases.toml || $(BIN)/quorum new phases build/copper > /dev/null
 	$(BIN)/quorum phases build/copper/phases.toml --plot build/copper/phases.png
 
 # the cache of ruff misses that a new folder changes the order of imports in other files
