@@ -1,6 +1,6 @@
 """Melting points of published potentials, drawn in the order of a hash, with default settings.
 
-Each job names the observed lattices and has its own seed. A job that was stopped resumes, and one
+Each job has its formula alone, and its own seed. A job that was stopped resumes, and one
 that has a row in survey.csv is not repeated. A quarter of the potentials is reserved.
 """
 
@@ -22,14 +22,10 @@ from kim_potentials import Potential, list_potentials
 from measure import HERE
 
 STORED = HERE / "survey.csv"
-COLUMNS = "job attempt code seconds transition T_K error_K verdict".split()
-HOT_LATTICES = {"Fe": "fcc", "Co": "fcc", "Ti": "bcc", "Zr": "bcc", "Hf": "bcc"}
-COMPOUNDS = {
-    "zincblende": "SiC GaAs CdTe ZnTe ZnSe HgTe HgSe",
-    "wurtzite": "GaN AlN InN ZnO ZnS CdS CdSe",
-    "rocksalt": "TiC TiN NbC",
-    "cesiumchloride": "NiAl CoAl PdAl NiTi CoTi",
-}
+MOST_MINUTES = 10  # of a job; one that needs more counts as a failure
+COLUMNS = "job attempt input code seconds transition T_K error_K verdict remark".split()
+COMPOUNDS = """SiC GaAs CdTe ZnTe ZnSe HgTe HgSe GaN AlN InN ZnO ZnS CdS CdSe TiC TiN NbC
+NiAl CoAl PdAl NiTi CoTi""".split()
 
 
 class Job(NamedTuple):
@@ -37,7 +33,6 @@ class Job(NamedTuple):
 
     potential: Potential
     formula: str
-    lattices: list[str]
 
     @property
     def name(self) -> str:
@@ -57,11 +52,9 @@ def list_materials(potential: Potential) -> list[Job]:
     for element in elements:
         cold = (reference_states[atomic_numbers.get(element, 0)] or {}).get("symmetry")
         if cold in ("fcc", "bcc", "hcp") or (cold == "diamond" and not is_eam):
-            jobs.append(Job(potential, element, sorted({cold, HOT_LATTICES.get(element, cold)})))
-    for lattice, formulas in () if is_eam else COMPOUNDS.items():
-        covered = (x for x in formulas.split() if {*Formula(x)} <= {*elements})
-        jobs += [Job(potential, formula, [lattice]) for formula in covered]
-    return jobs
+            jobs.append(Job(potential, element))
+    covered = [] if is_eam else [x for x in COMPOUNDS if {*Formula(x)} <= {*elements}]
+    return jobs + [Job(potential, formula) for formula in covered]
 
 
 def list_jobs(root: Path, is_reserved: bool = False) -> list[Job]:
@@ -84,23 +77,31 @@ def write_input(job: Job, work: Path) -> None:
     work.mkdir(parents=True, exist_ok=True)
     elements = job.potential.write(work, [*Formula(job.formula)])
     lines = ["[potential]", 'script = "in.potential"', f"elements = {json.dumps(elements)}"]
-    lines += ["[run]", f"seed = {int.from_bytes(hash_name(job.name)[:3])}", "[phases]"]
-    lines += [f'{x} = {{ structure = "{x}", formula = "{job.formula}" }}' for x in job.lattices]
-    (work / "phases.toml").write_text("\n".join([*lines, f'melt = {{ melt = "{job.formula}" }}\n']))
+    lines += ["[run]", f"seed = {int.from_bytes(hash_name(job.name)[:3])}"]
+    lines += ["[search]", f'formula = "{job.formula}"']
+    lines += ["[output]", f'time_limit = "00:{MOST_MINUTES}:00"']
+    (work / "phases.toml").write_text("\n".join([*lines, ""]))
 
 
 def run_job(job: Job, attempt: int) -> dict[str, Any]:
-    """Run a job, and return its row with the highest melting point."""
+    """Run a job, and return its row with the stable melting point."""
     work = HERE / "run" / f"survey-{attempt}" / job.name
     write_input(job, work)
     code, seconds = run_phases(work, 1, "--json", "numbers.json")
-    if code == 3 or code in (-2, -9, -15):
+    if code in (3, -2, -9, -15) and seconds < 0.8 * 60 * MOST_MINUTES:
         raise SystemExit(f"{job.name} was stopped; repeat the command to resume it")
-    row = {"job": job.name, "attempt": attempt, "code": code, "seconds": seconds}
+    row = {
+        "job": job.name,
+        "attempt": attempt,
+        "input": "formula",
+        "code": code,
+        "seconds": seconds,
+    }
     path = work / "numbers.json"
-    transitions = json.loads(path.read_text())["transitions"] if path.exists() else []
-    if melting := [x for x in transitions if "melt" in x["phases"]]:
-        found = max(melting, key=lambda x: x["mean"])
+    numbers = json.loads(path.read_text()) if path.exists() else {}
+    row["remark"] = "; ".join(numbers.get("shortfalls", [])[:1])
+    stable = (x for x in numbers.get("transitions", []) if x["is_stable"])
+    if found := next((x for x in stable if x["phases"][1] == "melt"), None):
         row |= {"transition": found["name"], "verdict": found["verdict"]}
         row |= {"T_K": f"{found['mean']:.1f}", "error_K": f"{found['sampling_error']:.1f}"}
     return row

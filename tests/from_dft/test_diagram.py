@@ -34,9 +34,11 @@ from quorum_md._from_dft.input import RanksTable, read_diagram
 from quorum_md._from_dft.output import report
 from quorum_md._from_dft.result.free_energies import FreeEnergies, NoDiagram
 from quorum_md._from_dft.result.steps import Step, choose_step
+from quorum_md._from_dft.result.verified import VerifiedDiagram
 from quorum_md._from_dft.sampling.cells import Cells
 from quorum_md._from_dft.state import ENDED, NEEDS_DATA, READY, DiagramRounds, Fit, Round
 from quorum_md._io.files import read_json, write_json
+from quorum_md._messages.reasons import Kind, Reason
 from quorum_md._report import phases_from_dft, training
 from quorum_md._report.training import calculator_of
 from quorum_md.cli import main
@@ -486,6 +488,26 @@ def test_a_failed_fit_does_not_replace_a_good_result(prepare, verdicts, number):
     state = loop_of().state
     state.rounds = [round_of(0.1, n_points=20 * bool(x), verdict=x) for x in verdicts]
     assert state.n_verified == number
+    state.rounds.append(round_of(0.1, n_points=20, verdict="doubtful", adds_nothing=True))
+    assert state.n_verified == number
+
+
+@pytest.mark.parametrize(
+    ("mean_K", "error_K", "kind", "adds_nothing"),
+    [
+        (2758, 645, Kind.FAR_FROM_DFT, True),
+        (2758, 100, Kind.FAR_FROM_DFT, False),
+        (3070, 30, Kind.FAR_FROM_DFT, False),
+        (3070, 60, Kind.K_POINTS, False),
+    ],
+)
+def test_a_later_fit_counts_if_it_is_better_or_contradicts(mean_K, error_K, kind, adds_nothing):
+    def verify(mean, error, *reasons):
+        result = SimpleNamespace(mean=mean, sampling_error=error, reason_details=reasons)
+        return SimpleNamespace(results=[result], verification=SimpleNamespace(results={"": result}))
+
+    later = verify(mean_K, error_K, Reason(kind, "doubt"))
+    assert VerifiedDiagram.adds_nothing_to(later, verify(3078, 39)) == adds_nothing
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,8 @@ from quorum_md._from_dft.input import read_diagram, system_for, with_phases
 from quorum_md._io.files import read_json, write_json
 from quorum_md._material.cells import nearest_distance
 from quorum_md.errors import QuorumError
-from quorum_md.phases._search import prototypes, search
+from quorum_md.phases._search import by_reference, prototypes, search
+from quorum_md.phases._search.observed import is_observed
 
 LABEL = Path(__file__).parents[2] / "inputs" / "runs" / "dft" / "label.py"
 BY_NAME = {prototype.name: prototype for prototype in prototypes.PROTOTYPES}
@@ -75,7 +76,7 @@ def cluster(tmp_path, monkeypatch):
 def run_search():
     file = read_diagram("phases.toml")
     reference = read_file_moments(file).add_to(make_reference(file))
-    return search.searched(file, reference, np.inf, lambda _: None)
+    return by_reference.searched(file, reference, np.inf, lambda _: None)
 
 
 @pytest.mark.parametrize("at_once", [1, 40])
@@ -174,11 +175,12 @@ def make_search(*crystals, lines="", **keys):
     for prototype, x, above_meV, formed_meV in crystals:
         formula = {0: "Ti", 0.25: "Ti3Al", 1: "Al"}[x]
         numbers = {"enthalpy_eV": -4 + 1e-3 * (above_meV + formed_meV), "above_hull_meV": above_meV}
+        if not keys:
+            numbers["is_observed"] = is_observed(prototype, formula)
+            numbers["reach_meV"] = {0: 140, 0.25: 0, 1: 100}[x]
         relaxed.append(
             search.Relaxed(f"{formula}-{prototype}", prototype, formula, x, "", 3.0, **numbers)
         )
-    if not keys:
-        search._mark_polytypes(relaxed)
     return search.Search(read_diagram("phases.toml"), relaxed, **keys)
 
 
@@ -189,27 +191,53 @@ TI_AL = (
 )
 
 
-def test_a_search_keeps_bcc_and_drops_polytypes(cluster):
+def test_observed_lattices_are_phases_and_other_crystals_are_candidates(cluster):
     found = make_search(*TI_AL)
-    assert [*found.phases] == ["Ti-hcp", "Ti-bcc", "Ti3Al-D0_19", "Al-fcc", "melt"]
-    assert [name for name, x in found.phases.items() if x.widen] == ["Ti-hcp", "Ti-bcc", "Al-fcc"]
-    assert [name for name, x in found.phases.items() if x.optional] == ["Ti-bcc"]
-    assert found.relaxed[5].remark == "a polytype of Ti3Al-D0_19"
-    assert 'leave_out = ["Ti-bcc"]' in found.ways_to_omit["Ti-bcc"]
-    assert "Ti-bcc" not in make_search(*TI_AL, lines="above_hull_meV = 10").phases
+    phases = [name for name, x in found.phases.items() if not x.candidate]
+    assert phases == ["Ti-hcp", "Ti-bcc", "Ti3Al-D0_19", "Al-fcc", "melt"]
+    candidates = {"Ti-fcc", "Ti-omega", "Ti3Al-L1_2", "Ti3Al-D0_22", "Al-hcp"}
+    assert found.phases.keys() - phases == candidates
+    assert [x for x in phases if found.phases[x].widen] == ["Ti-hcp", "Ti-bcc", "Al-fcc"]
+    assert [x for x in phases if found.phases[x].optional] == ["Ti-hcp", "Ti-bcc"]
+    assert 'leave_out = ["Ti-bcc"]' in found.ways_to_omit["Ti-bcc"] and not found.remarks
+    assert [*make_search(*TI_AL, lines="above_hull_meV = 0").phases] == phases
+
+
+@pytest.mark.parametrize(("above_meV", "is_candidate"), [(1.6, True), (150, False)])
+def test_an_observed_lattice_stays_if_the_potential_prefers_another(
+    cluster, above_meV, is_candidate
+):
+    found = make_search(("bcc", 0, 0, 0), ("hcp", 1, 0, 0), ("fcc", 1, above_meV, 0))
+    assert [*found.phases] == ["Ti-bcc", "Al-fcc", "Al-hcp", "melt"]
+    assert [x.candidate for x in found.phases.values()] == [False, False, is_candidate, False]
+    assert found.remarks == [
+        f"at 0 K, Al-hcp lies {above_meV} meV per atom below the observed Al-fcc"
+    ]
+
+
+def test_the_window_follows_from_the_bulk_modulus(cluster):
+    """EMT copper has 134 GPa and 11.57 Å³ per atom."""
+    assert not run_search().relaxed[1].reach_meV
+    change("phases.toml", "above_hull_meV = 5", "")
+    found = run_search()
+    assert found.relaxed[1].reach_meV == pytest.approx(12 * 134 * 11.57 / 160.2, rel=0.08)
+    assert [*found.phases] == ["fcc", "bcc", "melt"]
 
 
 def test_a_search_of_an_earlier_release_keeps_its_phases(cluster):
-    former = make_search(*TI_AL, ("beta-Sn", 1, 5, 0), has_former_rules=True).phases
+    former = make_search(*TI_AL, ("beta-Sn", 1, 5, 0), rules=2).phases
     assert len(former) == 9 and "Ti-bcc" not in former and not former["Al-beta-Sn"].fractions
     assert not any(x.widen or x.optional for x in former.values())
     change("phases.toml", "Ti-Al", "Cu")
     change("phases.toml", "dft {input}", "python label.py {input}")
-    assert run_search().phases["bcc"].optional
+    assert run_search().phases["bcc"].candidate
     path = Path("phases/search/search.json")
-    content = read_json(path, "") | {"version": 2}
-    del content["has_former_rules"]
-    write_json(path, content)
+    content = read_json(path, "")
+    del content["rules"]
+    write_json(path, content | {"version": 3, "has_former_rules": False})
+    bcc = run_search().phases["bcc"]
+    assert bcc.optional and not bcc.candidate
+    write_json(path, content | {"version": 2})
     assert [*run_search().phases] == ["fcc", "melt"]
 
 

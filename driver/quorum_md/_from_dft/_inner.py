@@ -1,6 +1,5 @@
 """All that other packages may use of `quorum phases` with [dft]."""
 
-from ..phases._inner import BCC_MEV
 from .input import DiagramInput, make_start_file, read_diagram, read_search
 from .output import report as diagram_report
 from .output.report import make_diagram
@@ -10,7 +9,6 @@ from .start import opened_and_run, run_diagram, run_loop
 from .template import for_formula, make_lattice_phases
 
 __all__ = [
-    "BCC_MEV",
     "DiagramInput",
     "DiagramLoop",
     "VerifiedDiagram",

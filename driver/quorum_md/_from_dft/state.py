@@ -71,6 +71,7 @@ class Round:
     lines: list[str] = field(default_factory=list)  # on its verified values
     n_spare: int = 0  # frames of each small cell beyond `n_points`
     tests_mesh: bool = False  # its verification has frames on a finer mesh, if it has k-points
+    adds_nothing: bool = False  # it agrees with an earlier round that is ok, with larger errors
     is_regularised: bool = False  # of 0.4.0: its committee has a stronger weight decay
 
     @property
@@ -140,9 +141,12 @@ class DiagramRounds:
     def n_verified(self) -> int:
         """The number of the round whose values are the result, counted from 1; 0 if none has any.
 
-        It is the newest verified round, unless invalid ones have followed one that is ok.
+        It is the newest verified round, unless those after one that is ok are invalid or add
+        nothing.
         """
-        verdicts = {k: x.verdict for k, x in enumerate(self.rounds, 1) if x.n_points}
+        verdicts = {
+            k: x.verdict for k, x in enumerate(self.rounds, 1) if x.n_points and not x.adds_nothing
+        }
         valid = max((k for k, x in verdicts.items() if x != "invalid"), default=0)
         return valid if verdicts.get(valid) == "ok" else max(verdicts, default=0)
 

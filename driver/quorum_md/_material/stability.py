@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from functools import partial
 from pathlib import Path
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 from ase import Atoms
@@ -21,6 +21,9 @@ from ..structures._density_waves import FROZEN, REACH, amplitudes_of, wave_numbe
 from ..structures._lengths import MOST_GROWTH
 from ..structures.trajectory import Trajectory
 
+if TYPE_CHECKING:
+    from .box import Frame
+
 _STRONG, _ABSENT = 0.4, 0.02  # amplitudes of the ideal crystal
 _LEFT = 0.3  # least part of a strong amplitude; sound crystals keep 0.6 and more
 _FROZEN_AMPLITUDE = 0.6  # the same for boxes so small that no wave can reach that S
@@ -29,7 +32,7 @@ _DEMIXED = 0.15  # largest S/N of the composition, over x (1 − x); two slabs h
 _DEMIXED_LOOKS = 3  # in succession; near a critical point one frame may exceed that by chance
 ORDERED = 15.0  # largest S of the composition over x (1 − x), for any wave in the mean over a run
 _SHAPE = 1.25  # largest ratio of two principal stretches; Bain's path from fcc to bcc has 1.41
-_STRAY = 0.6  # largest distance of an atom from its site, in ρ^(−1/3)
+STRAY = 0.6  # largest distance of an atom from its site, in ρ^(−1/3)
 _FLOW = 0.5  # least rms displacement of a melt, in ρ^(−1/3)
 # least atoms of an element whose flow, and whose density waves, are judged by themselves
 _ATOMS_FOR_FLOW, _ATOMS_FOR_WAVES = 20, 48
@@ -92,7 +95,8 @@ class Watch:
         # of a melt with several: one may stand on a lattice while the others flow through it
         self._elements = [atoms.numbers == z for z in np.unique(atoms.numbers)]
         self._elements = self._elements if len(self._elements) > 1 else []
-        self.has_strays = False  # an atom of a crystal was seen far from its site
+        self.has_strays = False  # too many atoms of a crystal were seen far from their sites
+        self.has_sliding_layers = False
 
     def _waves(self, scaled: Array, weights: Any = 1.0) -> Any:
         return amplitudes_of(self._numbers, scaled, weights)
@@ -107,13 +111,32 @@ class Watch:
 
     def displacements(self, scaled: Array, cell_A: Array) -> Array:
         """(N, 3) scaled displacements of a crystal's atoms from their sites, less their mean."""
+        steps = self._find_steps(scaled)
+        farthest_A = np.linalg.norm(steps @ cell_A, axis=1).max()
+        self.has_strays |= bool(farthest_A > STRAY * self._spacing_A(cell_A))
+        return steps
+
+    def _find_steps(self, scaled: Array) -> Array:
         steps = scaled - self._sites - self._centre
         steps -= steps.round()
         self._centre = self._centre + steps.mean(axis=0)
-        steps -= steps.mean(axis=0)
-        farthest_A = np.linalg.norm(steps @ cell_A, axis=1).max()
-        self.has_strays |= bool(farthest_A > _STRAY * self._spacing_A(cell_A))
-        return steps
+        return np.asarray(steps - steps.mean(axis=0))
+
+    def sort_atoms(self, frame: Frame) -> Any:
+        """Return the order in which the atoms of the next frame belong to their sites."""
+        return self.order_of(frame.scaled, frame.cell_A)
+
+    def has_hopped(self, scaled: Array, cell_A: Array) -> bool:
+        """Return whether an atom of an atomic crystal is away from its mean site."""
+        return False
+
+    def has_slid(self, scaled: Array, cell_A: Array) -> bool:
+        """Return whether a whole layer of an atomic crystal is away from its place."""
+        return False
+
+    def is_on_sites(self, scaled: Array, cell_A: Array) -> bool:
+        """Return whether springs may hold this frame; True for a melt."""
+        return not (self.has_slid(scaled, cell_A) or self.has_hopped(scaled, cell_A))
 
     def _spacing_A(self, cell_A: Array) -> float:
         return float(np.linalg.det(cell_A) / self._n_atoms) ** (1 / 3)

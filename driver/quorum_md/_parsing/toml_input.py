@@ -155,6 +155,7 @@ def _command_of(path: str) -> str:
     if _has_teacher(path):
         return "phases"
     tables = {"dft": "learn", "exchange": "remd", "crystal": "pin", "phases": "phases"}
+    tables["search"] = "phases"
     return next((command for table, command in tables.items() if meant(table, content)), "")
 
 

@@ -2,26 +2,21 @@
 
 from __future__ import annotations
 
-import math
 import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 from ase import Atoms
 
 from .._active_learning.loop import LOCK, build_plugin
-from .._active_learning.reference import make_reference
 from .._dft.handover import SCRIPT, write_calculator
 from .._dft.labeller import NeedsPerson, OtherSettings
 from .._from_dft._inner import (
     DiagramInput,
     make_diagram,
     make_lattice_phases,
-    read_diagram,
-    read_search,
     run_loop,
 )
 from .._io.files import CONTINUE, STOPPED, lock, sha256_of, write_atomically, writing
@@ -32,10 +27,18 @@ from .._parsing.toml_input import _check_all_keys, _has_teacher
 from ..diagram import Diagram
 from ..errors import QuorumError, UnfinishedError, warn
 from ..lammps._running import first_error
-from ..models import load_potential
 from ..models.potential import find_model
 from ..phases import analyse
-from ..phases._inner import OUTPUT, PhasesInput, PhaseTable, read_landscape, run_as_child, searched
+from ..phases._inner import (
+    OUTPUT,
+    PhasesInput,
+    PhaseTable,
+    prepare_search,
+    read_finished_search,
+    read_landscape,
+    read_phases,
+    run_as_child,
+)
 from .arguments import Tables, convert_phases, merge_tables, write_run_file
 
 Tell = Callable[[str], None]
@@ -51,6 +54,7 @@ def phase_diagram(
     *,
     calculator: Any = None,
     model: PathLike | None = None,
+    script: PathLike | None = None,
     formula: str | None = None,
     structure: str | None = None,
     phases: Atoms | Sequence[Atoms] | Mapping[str, Atoms | Mapping[str, Any]] | None = None,
@@ -73,6 +77,7 @@ def phase_diagram(
         calculator: the reference method, to which a committee is fitted and then corrected. It is
             an ASE calculator, a function that makes one, or such a function of the atoms.
         model: in place of `calculator`, a model file or the name of a shipped model.
+        script: or a LAMMPS script with a pair style. `settings` has its ``elements``, if several.
         formula: "Cu" or "MgO"; "Cu-Ag" for all compositions. Its crystals are searched among common
             prototypes, and their melt is added.
         structure: the lattice of `formula`, such as "fcc", in place of that search.
@@ -101,7 +106,7 @@ def phase_diagram(
     if run_file is not None:
         is_path = isinstance(run_file, str | os.PathLike)
         expect(is_path, "run_file", type(run_file).__name__, "a path; name the other arguments")
-        others = calculator, model, formula, structure, phases, folder, settings
+        others = calculator, model, script, formula, structure, phases, folder, settings
         if not melt or any(x is not None for x in (*others, temperatures_K, pressure_GPa, error_K)):
             raise QuorumError("run_file: takes no arguments but ranks and tell; put them into it")
         if ranks is not None and _has_teacher(str(run_file)):
@@ -110,15 +115,18 @@ def phase_diagram(
     phase_tables, files = _list_phases(formula, structure, phases, melt)
     given: Tables = {
         "dft": {"calculator": None if calculator is None else f"{SCRIPT}:calculator"},
-        "potential": {"model": model},
+        "potential": {"model": model, "script": script},
         "search": {"formula": None if structure else formula},
         "phases": phase_tables,
         "state": {"temperatures_K": temperatures_K, "pressure_GPa": pressure_GPa},
         "goal": {"error_K": error_K},
     }
     tables = merge_tables(given, settings or {})
-    if not tables.keys() & {"dft", "potential"} or not (calculator is None or model is None):
-        raise QuorumError("phase_diagram: expected one of calculator, model and run_file; give one")
+    n_given = sum(x is not None for x in (calculator, model, script))
+    if not tables.keys() & {"dft", "potential"} or n_given > 1:
+        raise QuorumError(
+            "phase_diagram: expected one of calculator, model, script and run_file; give one"
+        )
     if "dft" in tables:
         tables = merge_tables(tables, {"run": {"ranks": ranks}})
     if calculator is not None:
@@ -153,7 +161,7 @@ def _run_tables(
         folder.mkdir(parents=True, exist_ok=True)
     with lock(folder / LOCK):
         if "search" in tables and "dft" not in tables:
-            tables["phases"] = _search_with_model(tables, folder, tell) | tables.get("phases", {})
+            tables["phases"] = _search(tables, folder, tell) | tables.get("phases", {})
             del tables["search"]
         paths = [folder / name for name in ("phases.toml", *files)]
         former = {path: path.read_bytes() for path in paths if path.is_file()}
@@ -173,26 +181,17 @@ def _run_tables(
             raise
 
 
-def _search_with_model(tables: Tables, folder: Path, tell: Tell) -> dict[str, PhaseTable]:
-    """Find the crystals of a formula, with a model in the place of DFT."""
-    if "model" not in tables["potential"]:
-        raise QuorumError("formula: a search needs a model or a calculator; give structure too")
-    model = find_model(tables["potential"]["model"]).resolve()
-    pressures = {k: x for k, x in tables.get("state", {}).items() if k == "pressure_GPa"}
-    search: Tables = {
-        "dft": {"calculator": f"{SCRIPT}:calculator"},
-        "search": tables["search"],
-        "state": pressures,
-        "output": {"folder": f"crystals-{sha256_of(model)[:8]}"},
+def _search(tables: Tables, folder: Path, tell: Tell) -> dict[str, PhaseTable]:
+    """Find the crystals of a formula with a model or a script."""
+    model = tables["potential"].get("model")
+    search = {x: tables[x] for x in ("potential", "search", "state") if x in tables}
+    search["output"] = {
+        "folder": f"crystals-{sha256_of(find_model(model))[:8]}" if model else "crystals"
     }
-    files = write_calculator(partial(_load_calculator, str(model)))
-    write_run_file(folder / "search.toml", search, files)
-    file = read_diagram(str(folder / "search.toml"))
-    return (read_search(file) or searched(file, make_reference(file), math.inf, tell)).phases
-
-
-def _load_calculator(model: str) -> Any:
-    return load_potential(model).calculator()
+    path = folder / "search.toml"
+    write_run_file(path, search, {})
+    _run_child(str(path), 1, tell, only_searches=True)
+    return read_finished_search(str(path)).phases
 
 
 def _run_file(path: str, ranks: int, tell: Tell) -> Diagram:
@@ -215,18 +214,26 @@ def _run_with_reference(path: str, tell: Tell) -> Diagram:
     return diagram
 
 
-def _run_model(path: str, ranks: int, tell: Tell) -> Diagram:
-    """Run the free energies of a potential in processes of their own, as LAMMPS may crash."""
-    runs = read_landscape(path)  # raises for bad input, and for a folder of other input
-    if runs.potential.has_model:
+def _run_child(path: str, ranks: int, tell: Tell, only_searches: bool = False) -> int:
+    """Run a file with a potential, and return 0 or `STOPPED`; raises `QuorumError`."""
+    file = read_phases(path)
+    # both raise for bad input, and the second for a folder of other input
+    source = prepare_search(file) if file.settings.search.formula else read_landscape(path)
+    if source.potential.has_model:
         build_plugin(tell)
-    output = runs.system.file.folder.resolve() / OUTPUT
+    output = file.folder.resolve() / OUTPUT
     with writing(output.parent, CONTINUE):
         output.parent.mkdir(parents=True, exist_ok=True)
-    tell(f"free energies of {path}")
-    code = run_as_child(Path(path), ranks, tell, output)
+    tell(f"{'crystals' if only_searches else 'free energies'} of {path}")
+    code = run_as_child(Path(path), ranks, tell, output, only_searches)
     if code not in (0, STOPPED):
         raise QuorumError(f"{output.parent}: {first_error(output)}")
+    return code
+
+
+def _run_model(path: str, ranks: int, tell: Tell) -> Diagram:
+    """Run the free energies of a potential in processes of their own, as LAMMPS may crash."""
+    code = _run_child(path, ranks, tell)
     diagram = analyse(path)
     if code == STOPPED:
         raise UnfinishedError(f"{path}: was stopped before its end; call again to resume", diagram)

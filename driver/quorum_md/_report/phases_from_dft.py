@@ -1,7 +1,6 @@
 """The report of `quorum phases` for a run file with [dft]."""
 
 from .._from_dft._inner import (
-    BCC_MEV,
     DiagramLoop,
     VerifiedDiagram,
     diagram_report,
@@ -109,13 +108,14 @@ def _methods_of_search(loop: DiagramLoop, start: str | None = None) -> list[Sent
     pressures = listed([f"{x:.3g}" for x in loop.search.pressures_GPa])
     candidates = listed([count(n, noun) for noun, n in numbers.items() if n])
     method = start or _reference_of(loop)
-    of_bcc = f", and bcc within {BCC_MEV:g} meV" if loop.search.keeps_bcc else ""
+    further = [x.name for x in loop.search.chosen if x.height_meV > settings.search.above_hull_meV]
+    others = f", and {listed(further)}, which may be stable when hot" if further else ""
     return [
         Sentence(
             f"The crystals were chosen from {candidates}, by relaxation with "
             f"{method} at {pressures} GPa; those within "
             f"{settings.search.above_hull_meV:g} meV per atom of the convex hull of the static "
-            f"enthalpies were kept{of_bcc}"
+            f"enthalpies were kept{others}"
         )
     ]
 

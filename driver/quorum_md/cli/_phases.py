@@ -15,9 +15,11 @@ from ..errors import QuorumError, warn
 from ..phases import analyse, run
 from ..phases._inner import (
     describe_input,
+    find_phases,
     lines,
     numbers,
     read_landscape,
+    read_phases,
     status,
 )
 from . import write_report
@@ -53,9 +55,10 @@ def run_phases(args: argparse.Namespace) -> int:
         return 0
 
     def work(world: Any) -> int:
-        if view_options:
-            check_view(View.from_options(**view_options), read_landscape(path).domain)
         news = tell if args.json != "-" else lambda _: None
+        if view_options:
+            find_phases(read_phases(path), world, news)
+            check_view(View.from_options(**view_options), read_landscape(path).domain)
         code = run(path, world, only=args.only, report=news, began=began)
         if world.rank == 0 and code == STOPPED:
             news("stopped; resume with the same command")

@@ -133,6 +133,12 @@ class LinearCombination:
         noise = np.sqrt(sum(surface.variance(stencil) for surface, stencil in surfaces))
         return np.transpose(values), noise
 
+    @property
+    def spread(self) -> Array:
+        """(m,) the standard deviation of the members; 0 without a committee."""
+        shifts, noise = self.sum_members()
+        return np.asarray(shifts.std(axis=0, ddof=1) if len(shifts) else noise)
+
     def judge(self, unit: str) -> list[Reason]:
         """Return the reasons against any of the sums, which have this unit."""
         reasons: list[Reason] = []

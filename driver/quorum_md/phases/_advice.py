@@ -17,16 +17,15 @@ from ..diagram._boundaries.missed import (
     find_cut_off_phases,
     find_unseen_transitions,
 )
-from ..units import BOLTZMANN_EV_K
 from ._choices import BoxChoice, Choices, read_choices, write_choices
 from ._fit.survey import TOO_HOT, Survey
 from ._grid import nearest_rung_K
+from ._guess import guess_of_melting_K
 from ._landscape import Landscape
 from ._system import System, is_open
 from ._widening import estimate_melting_limits_K, find_fatal_changes, widen_fractions
 
-# kT of melting over bulk modulus times volume: 0.006 for lead, 0.011 for copper, 0.03 for salts
-_MELTING_PART, _SOLID_PART = 0.012, 0.008
+_SOLID_PART = 2 / 3  # of the melting point, where a transition between crystals is sought first
 _WIDTH = 1.15  # factor from the middle of a range to its ends
 _MARGIN = 1.01  # least factor from a transition to them
 _ROOM = 1.05  # the same in a new range
@@ -45,21 +44,17 @@ def first_range(system: System, facts: Mapping[str, Mapping[str, Any]]) -> Choic
     """The choices with a range that is guessed from the stiffness of the crystals."""
     phases = [x for x in system.phases if not x.is_melt] or system.phases
     energy_eV = np.mean([facts[x.name]["bulk_energy_eV"] for x in phases])
-    part = _MELTING_PART if any(x.is_melt for x in system.phases) else _SOLID_PART
-    return _around(system.choices, float(part * energy_eV / BOLTZMANN_EV_K))
+    part = 1.0 if any(x.is_melt for x in system.phases) else _SOLID_PART
+    return _around(system.choices, part * guess_of_melting_K(float(energy_eV)))
 
 
-def guess_of_melting_K(bulk_energy_eV: float) -> float:
-    """A melting point within a factor of two, from the bulk modulus times the volume per atom."""
-    return _MELTING_PART * bulk_energy_eV / BOLTZMANN_EV_K
-
-
-def begin_search_at(folder: Path, kelvin: float) -> None:
-    """Let a run that is to find its range begin around a temperature, unless it has begun."""
+def begin_search_at(folder: Path, *kelvins: float) -> None:
+    """Let a run that is to find its range begin around a temperature, or between two."""
     if not read_choices(folder).middles_K:
         with writing(folder, CONTINUE):
             folder.mkdir(parents=True, exist_ok=True)
-        write_choices(folder, _around(Choices(), kelvin))
+        choices = _around(Choices(), *kelvins)
+        write_choices(folder, replace(choices, temperatures_K=kelvins) if kelvins[1:] else choices)
 
 
 def _around(choices: Choices, *kelvins: float) -> Choices:

@@ -1,10 +1,15 @@
-"""``python -m quorum_md.phases._alone phases.toml``: the runs with their news, without results."""
+"""``python -m quorum_md.phases._alone phases.toml``: the runs with their news, without results.
+
+With a further argument it makes only the search for crystals.
+"""
 
 import sys
+from typing import Any
 
 from .._processes.mpi import run_on_all
 from ..errors import QuorumError
-from ._workflow import run
+from ._input import read_phases
+from ._workflow import find_phases, run
 
 
 def _tell(text: str) -> None:
@@ -12,9 +17,16 @@ def _tell(text: str) -> None:
     sys.stdout.flush()
 
 
+def _work(world: Any) -> int:
+    if not sys.argv[2:]:
+        return run(sys.argv[1], world, report=_tell)
+    find_phases(read_phases(sys.argv[1]), world, _tell)
+    return 0
+
+
 if __name__ == "__main__":
     try:
-        code = run_on_all("phases", False, lambda world: run(sys.argv[1], world, report=_tell))
+        code = run_on_all("phases", False, _work)
     except QuorumError as error:
         _tell(f"error: {error}")
         code = 2

@@ -50,7 +50,11 @@ def text_of(
 
 
 def run_as_child(
-    path: Path, ranks: int, tell: Callable[[str], None], output: Path | None = None
+    path: Path,
+    ranks: int,
+    tell: Callable[[str], None],
+    output: Path | None = None,
+    only_searches: bool = False,
 ) -> int:
     """Run a phases.toml, and return the exit code.
 
@@ -67,6 +71,7 @@ def run_as_child(
         n_told = len(lines)
         return 0
 
-    process = start([sys.executable, "-m", _ALONE, path.name], path.parent, str(output), ranks)
+    words = [sys.executable, "-m", _ALONE, path.name, *["search"] * only_searches]
+    process = start(words, path.parent, str(output), ranks)
     code = watch(process, None, "free energies", "s", relay, is_hidden=True)
     return code or relay()

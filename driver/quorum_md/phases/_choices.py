@@ -11,8 +11,8 @@ from .._parsing.toml_input import from_table
 from ..errors import QuorumError
 from ._input import PhaseTable
 
-# Version 1 has no fractions.
-FILE, FORMAT = "choices.json", Format("quorum-md phases choices", 2)
+# Version 1 has no fractions, and version 2 no estimates.
+FILE, FORMAT = "choices.json", Format("quorum-md phases choices", 3)
 _ADVICE = "put it back from a copy, or remove it"
 
 
@@ -31,6 +31,15 @@ class BoxChoice:
 
 
 @dataclass(frozen=True)
+class Estimate:
+    """The outcome of the short runs of a candidate."""
+
+    of: str  # a digest of the candidate, the other phases and the ranges
+    is_kept: bool
+    reason: str = ""  # why it is left out
+
+
+@dataclass(frozen=True)
 class Choices:
     """All choices of a folder."""
 
@@ -39,6 +48,7 @@ class Choices:
     temperatures_K: tuple[float, ...] = ()  # the last of these ranges
     boxes: dict[str, BoxChoice] = field(default_factory=dict)  # by the name of the phase
     fractions: dict[str, tuple[float, ...]] = field(default_factory=dict)  # of widened solutions
+    estimates: dict[str, Estimate] = field(default_factory=dict)  # by the name of the candidate
 
     def widen(self, name: str, table: PhaseTable) -> PhaseTable:
         """Return the table of a phase with the fractions that the run has reached, if it may."""

@@ -35,15 +35,22 @@ def plan_estimate(surveys: Sequence[Survey]) -> list[Job]:
     if new := [x for x in surveys if not x.steps]:
         return [first_jobs(x)[-1] for x in new]
     usable = [(x, state) for x in surveys for state in x.states if x.may_anchor(state)]
-    if len(usable) < len(surveys):
+    if not _are_enough(surveys, [x for x, _ in usable]):
         return []
     return [first_anchor_job(x, state) for x, state in usable if not x.anchors]
 
 
+def _are_enough(surveys: Sequence[Survey], some: Sequence[Survey]) -> bool:
+    """Return whether some phases include a crystal, and all that are not optional."""
+    has_crystal = not all(x.phase.is_melt for x in some)
+    return has_crystal and all(x in some or x.phase.table.optional for x in surveys)
+
+
 def estimate_melting_K(surveys: Sequence[Survey]) -> float | None:
-    """Return the temperature above which a melt should be stable, if all phases have an anchor."""
-    if not all(x.anchors for x in surveys):
+    """Return the temperature above which a melt should be stable, if the anchors tell it."""
+    if not _are_enough(surveys, [x for x in surveys if x.anchors]):
         return None
+    surveys = [x for x in surveys if x.anchors]
     low_K, high_K = surveys[0].system.temperatures_K
     kelvins = np.geomspace(low_K / _FARTHEST, high_K * _FARTHEST, 500)
     lowest = np.argmin([_extrapolate_eV(x, kelvins) for x in surveys], axis=0)

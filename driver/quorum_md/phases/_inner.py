@@ -1,6 +1,6 @@
 """All that other packages may use of `quorum phases`, beside the names that users get."""
 
-from ._advice import begin_search_at, guess_of_melting_K
+from ._advice import begin_search_at
 from ._boxes import tight_box
 from ._carry import carry_free_energies
 from ._child import OUTPUT, entries_of, run_as_child, text_of
@@ -8,17 +8,20 @@ from ._choices import read_choices
 from ._fit.free_energy import judge_box
 from ._fit.survey import Survey
 from ._grid import State, nearest_rung_K
+from ._guess import guess_of_melting_K
 from ._input import (
     GoalTable,
     OutputTable,
     PhasesInput,
     PhaseTable,
     RunTable,
+    SearchTable,
     StateTable,
     read_phases,
 )
 from ._landscape import Landscape, read_landscape
 from ._output.alloys import describe_compositions
+from ._output.crystals import describe_crystals
 from ._output.report import lines, missing_phases, numbers, status, why_none
 from ._pairs.switches import PAIR_ANGLE as ANGLE_OF_PAIRS
 from ._phase import Phase
@@ -26,27 +29,20 @@ from ._runs.anchor_run import ANGLE as ANGLE_OF_SWITCHES
 from ._runs.box import common_mass_Da, timestep_fs
 from ._runs.start import ANGLE as ANGLE_OF_STATES
 from ._runs.store import Block
+from ._search.by_potential import prepare_search
+from ._search.by_reference import searched
 from ._search.prototypes import elements_in, prototypes_of
 from ._search.relaxation import measure_above_hull_eV
-from ._search.search import (
-    BCC_MEV,
-    Relaxed,
-    Search,
-    SearchTable,
-    candidates_of,
-    kept_search,
-    list_pressures_GPa,
-    searched,
-)
-from ._search.search import FOLDER as SEARCH_FOLDER
+from ._search.search import add_found_phases, candidates_of, kept_search, read_finished_search
+from ._search.selection import FOLDER as SEARCH_FOLDER
+from ._search.selection import Relaxed, Search, list_pressures_GPa
 from ._system import System, system_of
-from ._workflow import describe_input
+from ._workflow import describe_input, find_phases
 
 __all__ = [
     "ANGLE_OF_PAIRS",
     "ANGLE_OF_STATES",
     "ANGLE_OF_SWITCHES",
-    "BCC_MEV",
     "Block",
     "GoalTable",
     "Landscape",
@@ -64,14 +60,17 @@ __all__ = [
     "StateTable",
     "Survey",
     "System",
+    "add_found_phases",
     "begin_search_at",
     "candidates_of",
     "carry_free_energies",
     "common_mass_Da",
     "describe_compositions",
+    "describe_crystals",
     "describe_input",
     "elements_in",
     "entries_of",
+    "find_phases",
     "guess_of_melting_K",
     "judge_box",
     "kept_search",
@@ -81,8 +80,10 @@ __all__ = [
     "missing_phases",
     "nearest_rung_K",
     "numbers",
+    "prepare_search",
     "prototypes_of",
     "read_choices",
+    "read_finished_search",
     "read_landscape",
     "read_phases",
     "run_as_child",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from dataclasses import dataclass, field
 from typing import Annotated
@@ -20,6 +21,7 @@ from ..diagram._measurements import MeasuredTable
 from ..errors import QuorumError
 from ._alloy.formula import is_plain, sites_in
 from ._alloy.solution import NOT_COVERED, list_components
+from ._search.prototypes import elements_in
 
 ICES = {"ice-ih": "Ih", "ice-ic": "Ic"}
 ORDERS = ("random", "equilibrium")
@@ -58,6 +60,7 @@ class PhaseTable:
     vacancy: bool = False  # also the free energy of a vacancy; for a crystal of one element
     widen: bool = False  # the run widens `fractions` as far as the phase may be stable
     optional: bool = False  # it is no failure if this crystal is unstable in the whole range
+    candidate: bool = False  # also optional, and left out if a short estimate finds it too high
 
     def __post_init__(self) -> None:
         given = [key for key in ("structure", "file", "melt") if getattr(self, key)]
@@ -91,6 +94,8 @@ class PhaseTable:
             self._check_fractions()
         expect(not self.widen or self.fractions, "widen", True, "it with fractions to begin with")
         expect(not (self.optional and self.melt), "optional", True, "it for a crystal")
+        expect(not (self.candidate and self.melt), "candidate", True, "it for a crystal")
+        object.__setattr__(self, "optional", self.optional or self.candidate)
         good = not self.molecule or bool(self.melt and self.molecular)
         expect(good, "molecule", self.molecule, "it with melt and molecular = true")
         if self.molecular and self.structure not in ICES:
@@ -178,6 +183,24 @@ class PhaseTable:
 _FORMULA = "one with structure, or with file and fractions; none with melt"
 _OF_ICE = "H2O or none; for heavy ice give [potential] masses_Da"
 _LENGTH = "a length in Å, with structure"
+
+
+@dataclass(frozen=True)
+class SearchTable:
+    """Crystals to be found among common prototypes; those that may be stable become phases."""
+
+    formula: str = ""  # one composition, "MgO"; or all of two elements, "Ni-Al"
+    files: tuple[FilePath, ...] = ()  # further candidates, one cell each, in any format of ASE
+    # crystals up to this static enthalpy per atom above the hull get an estimate of their free
+    # energy; unless it is lowered, so do those that an entropy of k may make stable
+    above_hull_meV: float = 20.0
+    leave_out: tuple[str, ...] = ()  # names of candidates that are not to be relaxed
+
+    def __post_init__(self) -> None:
+        if self.formula or self.files:
+            elements_in(self.formula)
+        good = 0 <= self.above_hull_meV < math.inf
+        expect(good, "above_hull_meV", self.above_hull_meV, "a positive number of meV")
 
 
 @dataclass(frozen=True)
@@ -273,15 +296,21 @@ class PhasesInput:
 
     potential: PotentialTable
     state: StateTable = field(default_factory=StateTable, kw_only=True)
-    phases: dict[str, PhaseTable]
+    search: SearchTable = field(default_factory=SearchTable, kw_only=True)
+    phases: dict[str, PhaseTable] = field(default_factory=dict)
     goal: GoalTable = field(default_factory=GoalTable)
     run: RunTable = field(default_factory=RunTable)
     output: OutputTable = field(default_factory=OutputTable)
     measured: dict[str, MeasuredTable] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        if not self.phases:
-            raise QuorumError('[phases]: is empty; add a line such as melt = { melt = "Cu" }')
+        if not (self.phases or self.search.formula):
+            advice = 'add a line such as melt = { melt = "Cu" }, or give formula in [search]'
+            raise QuorumError(f"[phases]: is empty or missing; {advice}")
+        if not self.search.formula and all(x.candidate for x in self.phases.values()):
+            raise QuorumError("[phases]: has only candidates; remove that key from one")
+        if self.search.formula and self.state.volume_A3:
+            raise QuorumError("[state]: volume_A3: a search needs a pressure; give pressure_GPa")
         for name in self.phases:
             good = bool(re.fullmatch(PHASE_NAME, _spell_in_ascii(name), re.ASCII))
             expect(
@@ -291,7 +320,7 @@ class PhasesInput:
         expect(
             good, "[phases]", [*self.phases], "names that differ in more than capitals and script"
         )
-        state, is_alone = self.state, len(self.phases) < 2
+        state, is_alone = self.state, len(self.phases) < 2 and not self.search.formula
         is_other = state.pressure_GPa[1:] or any(x.molecular for x in self.phases.values())
         if not state.temperatures_K and (is_alone or is_other or state.volume_A3):
             raise QuorumError(

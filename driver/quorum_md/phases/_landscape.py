@@ -68,7 +68,8 @@ class Landscape(Equilibria):
     @property
     def has_first_pass(self) -> bool:
         """True if all states and thermodynamic integrations have run once."""
-        return not any(x.lacking_states or x.lacking_anchors for x in self.surveys)
+        is_lacking = any(x.lacking_states or x.lacking_anchors for x in self.surveys)
+        return not (is_lacking or self.system.untried)
 
     def get_survey(self, phase: str) -> Survey:
         """Return the runs that the free energy of a phase is fitted to."""

@@ -11,7 +11,7 @@ import numpy as np
 from ..arrays import Array
 from ..averages._result import Result
 from ..diagram import TieLine, Transition
-from ..diagram._boundaries.transitions import find_rivals
+from ..diagram._boundaries.rivals import OTHER_CRYSTALS, RESOLVED, find_rivals
 from ..diagram._combination import LinearCombination
 from ..diagram._domain import HELD
 from ..diagram._surface import TEMPERATURE
@@ -40,6 +40,7 @@ _GROWTH = 3.0  # most steps of a round, over those so far
 _MARGIN = 0.9  # part of the allowed variance that a round aims at
 _DEFAULT_PART, _DEFAULT_FRACTION = 0.005, 0.01  # default goals: of a temperature; of a tie line's x
 _LEAST_ENTROPY_K = 0.25  # of a reaction among crystals, as far as it widens the default goal
+_RIVAL_PART = 0.7  # of a goal that the user has set, for the error by other crystals
 _N_TIE_LINES, _NARROW_GAP = 9, 0.3
 COMPOSITION_PART = 0.25  # of the variance of a liquidus, for its chemical potentials
 
@@ -89,7 +90,7 @@ def cost_of_step(survey: Survey, kind: str, state: State) -> float:
 def first_jobs(survey: Survey) -> list[Job]:
     """The states and anchors that a phase lacks, as far as they can run now."""
     retries = [pair for column in survey.columns.values() for pair in column.retries]
-    jobs = [_first_job(survey, *pair) for pair in (*survey.lacking_states, *retries)]
+    jobs = [first_state_job(survey, *pair) for pair in (*survey.lacking_states, *retries)]
     return jobs or [first_anchor_job(survey, state) for state in survey.lacking_anchors]
 
 
@@ -102,14 +103,15 @@ def first_anchor_job(survey: Survey, state: State) -> Job:
     return anchor_job(survey, state, store.next_number("anchor", state), legs)
 
 
-def _first_job(survey: Survey, state: State, start: State | None) -> Job:
+def first_state_job(survey: Survey, state: State, start: State | None) -> Job:
+    """The first block of a state."""
     phase, steps = survey.phase, least_steps(survey.phase, "state")
     return Job(phase.name, "state", state, 0, (steps,), steps + settling_steps(phase), start)
 
 
 def plan_further_states(diagram: Landscape) -> list[Job]:
     """Return the first jobs of the states that locate the end of a solid solution."""
-    return [_first_job(survey, state, None) for survey, state in find_states_in_gaps(diagram)]
+    return [first_state_job(survey, state, None) for survey, state in find_states_in_gaps(diagram)]
 
 
 def least_leg(survey: Survey, anchor: Anchor) -> int:
@@ -164,7 +166,7 @@ def aims_of(diagram: Landscape) -> list[Aim]:
             x.origin.name,
             x.unit,
             x._balance,
-            _goal_of(diagram, x),
+            _goal_of_runs(diagram, x),
             bool(goal.error_K or (x.unit == "GPa" and goal.error_GPa)),
         )
         for x in diagram.transitions
@@ -176,10 +178,17 @@ def aims_of(diagram: Landscape) -> list[Aim]:
         goal_meV = 1e3 * max(goal_eV, x.distance.mean / 2.5)
         aims.append(Aim(x.distance.origin.name, "meV", x._response.times(1e3), goal_meV, False))
     for rival in find_rivals(diagram.competing, diagram.transitions):
-        # as well known as a transition to it would have to be, or until it clearly lies above
-        goal_eV = max(_goal_of(diagram, rival.transition) * rival.slope, rival.gap.value[0] / 2.5)
-        name = f"{rival.name} above {rival.transition.origin.name}"
-        aims.append(Aim(name, "meV", rival.gap.times(1e3), 1e3 * goal_eV, False))
+        point = rival.transition
+        if OTHER_CRYSTALS in point.error_budget:  # only the error of the melting point counts
+            if point.sampling_error < _goal_of(diagram, point):
+                continue
+            allowed = _goal_of(diagram, point) * (_RIVAL_PART if goal.error_K else RESOLVED)
+            goal_eV = rival.gap.sampling_error[0] * allowed / (rival.melting_error or allowed)
+        else:  # as well known as a transition to it would have to be, or until it lies above
+            goal_eV = max(_goal_of(diagram, point) * rival.slope, rival.gap.value[0] / 2.5)
+        name = f"{rival.name} above {point.origin.name}"
+        is_asked = bool(goal.error_K) and OTHER_CRYSTALS in point.error_budget
+        aims.append(Aim(name, "meV", rival.gap.times(1e3), 1e3 * goal_eV, is_asked))
     for end in (end for x in diagram.partitions for end in x.ends if not end.is_vague):
         goal_K = (1 - COMPOSITION_PART) ** 0.5 * goal_of_temperature(diagram, end.temperature)
         aims.append(Aim(end.temperature.origin.name, "K", end.balance, goal_K, False))
@@ -228,6 +237,15 @@ def goal_of_temperature(diagram: Landscape, found: Result) -> float:
     return diagram.system.file.settings.goal.error_K or default_K
 
 
+def _goal_of_runs(diagram: Landscape, transition: Transition) -> float:
+    """The goal of a transition, less the error by other crystals if the user has set that goal."""
+    goal = _goal_of(diagram, transition)
+    if not diagram.system.file.settings.goal.error_K:
+        return goal
+    taken = min(transition.error_budget.get(OTHER_CRYSTALS, 0.0), _RIVAL_PART * goal)
+    return math.sqrt(goal**2 - taken**2)
+
+
 def _goal_of(diagram: Landscape, transition: Transition) -> float:
     """The error that a transition is to have; a pressure has the same part of its range."""
     system = diagram.system
@@ -235,7 +253,9 @@ def _goal_of(diagram: Landscape, transition: Transition) -> float:
     if transition.unit == "GPa" and given_GPa:
         return given_GPa
     goal = given_K or _DEFAULT_PART * transition.temperature_K
-    if diagram.binary and not (given_K or any(diagram.phase(x).is_melt for x in transition.phases)):
+    melts = {x.name for x in diagram.free_energies if x.is_melt}
+    is_aside = diagram.binary or (melts and not diagram.domain.is_plane and transition.unit == "K")
+    if is_aside and not given_K and melts.isdisjoint(transition.phases):
         # its free energy is then known as well as that of melting, whose entropy is about k
         goal /= np.clip(transition.entropy_k, _LEAST_ENTROPY_K, 1.0)
     if transition.unit == "GPa":
@@ -343,7 +363,7 @@ def _new_pressures(phase: PhaseFit, aims: list[Aim], is_limited: Any) -> list[Jo
         )
         is_held.append(standings == HELD)
     states = survey.between_pressures if (is_limited & np.concatenate(is_held)).any() else []
-    return [_first_job(survey, state, None) for state in states]
+    return [first_state_job(survey, state, None) for state in states]
 
 
 def _doubled(phase: PhaseFit) -> list[Job]:

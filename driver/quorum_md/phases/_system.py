@@ -19,15 +19,16 @@ from ..units import LAMMPS_UNITS
 from ._alloy.solution import NOT_COVERED, Shared, find_mixing_pair, find_shared, list_components
 from ._boxes import crystal_of, has_shared, melt_of
 from ._choices import BoxChoice, Choices, read_choices
-from ._input import PhasesFile, read_phases
+from ._input import PhasesFile
 from ._phase import Phase
+from ._search.search import add_found_phases, read_finished_search
 
 # Blocks of version 1 lack the kind of their change, and the fraction of steps outside the data.
 # Version 2 keeps no frames of its states, and has no pair potentials. Version 3 has no antisites.
 FACTS, FORMAT = "phase.json", Format("quorum-md phases", 4)
 _LOOSEST_A = 0.1  # tolerance that finds all symmetry which 0.2.0 found
 _RESTORE = "put it back from a copy, or give another [output] folder"
-_ANY_RANGE_K = (1000.0, 1300.0)  # stands for a range until one is chosen
+ANY_RANGE_K = (1000.0, 1300.0)  # stands for a range until one is chosen
 
 
 @dataclass(frozen=True)
@@ -38,6 +39,20 @@ class System:
     phases: tuple[Phase, ...]
     choices: Choices = Choices()  # those that apply; `file` has them as if the user had made them
     finds_range: bool = False  # the user has given no temperatures
+    candidates: tuple[Phase, ...] = ()  # those that have not become phases
+    remarks: tuple[str, ...] = ()  # of the search
+
+    def identify(self, candidate: Phase) -> str:
+        """Return a digest of all that the estimate of a candidate depends on."""
+        others = [x.name for x in self.phases if not x.table.candidate]
+        ranges = np.r_[self.temperatures_K, self.pressures_GPa, candidate.fractions].tolist()
+        return _fingerprint([candidate.identity(), others, ranges], 12)
+
+    @property
+    def untried(self) -> list[Phase]:
+        """The candidates that lack an estimate for the present ranges."""
+        known = {(name, x.of) for name, x in self.choices.estimates.items()}
+        return [x for x in self.candidates if (x.name, self.identify(x)) not in known]
 
     @property
     def axis(self) -> tuple[str, ...]:
@@ -112,15 +127,16 @@ class System:
 
 def read_system(path: str) -> System:
     """Read phases.toml and build its phases; raises `QuorumError`."""
-    file = read_phases(path)
-    return system_with(file, read_choices(file.folder))
+    search = read_finished_search(path)
+    system = system_with(add_found_phases(search), read_choices(search.file.folder))
+    return replace(system, remarks=tuple(search.remarks))
 
 
 def system_with(file: PhasesFile, choices: Choices) -> System:
     """The phases of a run file, with the choices of a run where the file leaves them open."""
     state = file.settings.state
     if finds_range := not state.temperatures_K:
-        state = replace(state, temperatures_K=choices.temperatures_K or _ANY_RANGE_K)
+        state = replace(state, temperatures_K=choices.temperatures_K or ANY_RANGE_K)
     tables = {name: choices.widen(name, table) for name, table in file.settings.phases.items()}
     settings = replace(file.settings, state=state, phases=tables)
     system = system_of(replace(file, settings=settings), finds_range)
@@ -143,7 +159,13 @@ def system_with(file: PhasesFile, choices: Choices) -> System:
     of = _fingerprint([state.pressure_GPa, sorted(phases), file.settings.goal.melting_range], 12)
     if finds_range and choices.of != of:  # a new search, which begins with the last range
         choices = replace(choices, of=of, middles_K=choices.middles_K[-1:])
-    return System(file, tuple(phases.values()), choices, finds_range)
+    kept = {name for name, estimate in choices.estimates.items() if estimate.is_kept}
+    candidates = [
+        phases.pop(name) for name, x in tables.items() if x.candidate and name not in kept
+    ]
+    tables = {name: file.settings.phases[name] for name in phases}
+    file = replace(file, settings=replace(file.settings, phases=tables))
+    return System(file, tuple(phases.values()), choices, finds_range, tuple(candidates))
 
 
 def is_open(file: PhasesFile, phase: Phase) -> bool:

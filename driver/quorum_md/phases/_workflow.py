@@ -7,6 +7,7 @@ error goes on with what it has.
 from __future__ import annotations
 
 import contextlib
+import tempfile
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -23,6 +24,7 @@ from ..diagram._output.files import write_tables
 from ..errors import QuorumError, progress
 from ._additions import failure, first_additions, further_additions, has_spent, runner, start_of
 from ._advice import early_range, estimated_range, first_range, next_change
+from ._candidates import is_time_for_candidates, judge_candidates, plan_candidate
 from ._choices import Choices, read_choices, write_choices
 from ._first_estimate import estimate_melting_K, needs_estimate, plan_estimate
 from ._fit.survey import Survey
@@ -40,6 +42,8 @@ from ._runs.checks import checked_facts
 from ._runs.potential import read_potential
 from ._runs.state_run import run_state
 from ._runs.store import PAIR_TRIAL, Store
+from ._search.by_potential import search_with_potential
+from ._search.search import add_found_phases, kept_search
 from ._spread import cost_of, spread
 from ._system import System, system_with
 
@@ -70,7 +74,8 @@ class _Workflow(Groups):
         file, name = system.file, Path(system.file.path).name
         own = {name: sha256_of(file.place(name))}
         self.benches = {
-            x.name: Bench(system, potential, Store(system, x), None) for x in system.phases
+            x.name: Bench(system, potential, Store(system, x), None)
+            for x in (*system.phases, *system.untried)
         }
         super().__init__(file, world, potential.files | own, began)
         self._since, self._unseen = time.monotonic(), 0
@@ -78,10 +83,11 @@ class _Workflow(Groups):
         self._pace = 0, 0.0  # steps of the finished jobs, and their seconds
         self._has_reassured = False  # after the first failure of a thermodynamic integration
         self._boiling: set[str] = set()  # phases of which that has been said
+        self._candidates: list[Survey] = []  # once their estimates have begun
         self.choices: Choices | None = None  # other ones, for which the run has ended
 
     def run(self, only: str | None) -> int:
-        names = [only] if only else [*self.benches]
+        names = [x.name for x in self.system.phases if only in (None, x.name)]
         with contextlib.ExitStack() as stack:
             stack.enter_context(self.stop)
             surveys = []
@@ -108,8 +114,9 @@ class _Workflow(Groups):
 
     def _deal(self, surveys: list[Survey], only: str | None) -> list[list[Job]]:
         """The jobs of the next round for each group."""
-        by_name = {survey.phase.name: survey for survey in surveys}
-        jobs = spread(self._plan(surveys, only), by_name, self.n_groups)
+        jobs = self._plan(surveys, only)
+        by_name = {survey.phase.name: survey for survey in (*surveys, *self._candidates)}
+        jobs = spread(jobs, by_name, self.n_groups)
         return dealt(jobs, lambda job: cost_of(job, by_name[job.phase]), self.n_groups)
 
     def _run_round(self, hands: list[list[Job]]) -> bool:
@@ -138,6 +145,8 @@ class _Workflow(Groups):
             return jobs
         diagram = Landscape(self.system, self.potential, surveys, is_rough=True)
         write_tables(diagram, self.system.file.folder)
+        if self.system.untried and (has_spent(diagram) or is_time_for_candidates(diagram)):
+            return self._plan_candidates(diagram)
         if not has_spent(diagram) and (change := next_change(diagram)):
             return self._end_for(*change)
         aims = aims_of(diagram)
@@ -150,6 +159,20 @@ class _Workflow(Groups):
             self.tell(standing(diagram, aims, steps) + self._time_for(steps))
         return jobs
 
+    def _plan_candidates(self, diagram: Landscape) -> list[Job]:
+        """Return the next jobs of the estimates, or end the run for their outcome."""
+        stores = [self.benches[x.name].store for x in self.system.untried]
+        if not self._candidates:
+            self.tell(f"estimating the free energy of {', '.join(x.phase.name for x in stores)}")
+            known = self.facts[self.system.phases[0].name]
+            for store in stores:
+                store.facts(fixed := self.system.fixed(self.potential, store.phase))
+                with store.lock():
+                    store.write_facts(fixed | {"masses_Da": known["masses_Da"]})
+        self._candidates = [Survey(self.system, store) for store in stores]
+        jobs = [job for survey in self._candidates for job in plan_candidate(diagram, survey)]
+        return jobs or self._end_for(*judge_candidates(diagram, self._candidates))
+
     def _time_for(self, steps: int) -> str:
         """A clause on the time of so many steps, by the pace so far; "" if nothing has run."""
         n_steps, seconds = self._pace
@@ -158,7 +181,8 @@ class _Workflow(Groups):
     def _end_for(self, choices: Choices, why: str) -> list[Job]:
         """Plan no more jobs, so that the run begins again with other choices."""
         self.choices = choices
-        self.tell(why)
+        if why:
+            self.tell(why)
         return []
 
     def _run_job(self, job: Job) -> bool:
@@ -185,6 +209,8 @@ class _Workflow(Groups):
         return True
 
     def _tell_failure(self, job: Job, change: str) -> None:
+        if any(x.name == job.phase for x in self.system.candidates):
+            return
         words = job.state.words(self.benches[job.phase].store.phase, self.system)
         what = _FAILURES.get(job.kind) or failure(job.kind)
         if kind_of(change) == Kind.BOILS:
@@ -253,7 +279,8 @@ def run(
         QuorumError: on one rank or several; the caller must end the others (MPI_Abort).
     """
     file, began = read_phases(str(path)), time.monotonic() if began is None else began
-    names = [*file.settings.phases]
+    file = find_phases(file, world, report)
+    names = [name for name, table in file.settings.phases.items() if not table.candidate]
     if only is not None and only not in names:
         if not only.isdecimal() or int(only) >= len(names):
             raise QuorumError(f'--only: there is no phase "{only}"; {nearest(only, names)}')
@@ -279,8 +306,32 @@ def describe_input(path: str, world: Any) -> list[str]:
     """Try the phases of a run file, and return lines on their boxes; raises `QuorumError`."""
     _check_all_keys(path, PhasesInput)
     file = read_phases(path)
-    system, potential, facts = checked(file, read_choices(file.folder), world)
-    return [*describe(system, facts), *potential.describe_files()] if world.rank == 0 else []
+    alone = _split(world)
+    if world.rank > 0:
+        return []
+    lines: list[str] = []
+    search = kept_search(file)
+    with tempfile.TemporaryDirectory(prefix="quorum-") as folder:
+        if search is None or search.doubts:  # a check writes nothing
+            output = replace(file.settings.output, folder=folder)
+            file = replace(file, settings=replace(file.settings, output=output))
+        file = find_phases(file, alone, lines.append)
+        system, potential, facts = checked(file, read_choices(file.folder), alone)
+    return [*lines, *describe(system, facts), *potential.describe_files()]
+
+
+def find_phases(file: PhasesFile, world: Any, tell: Tell) -> PhasesFile:
+    """Return a run file with the phases of its search, which the first rank makes if needed."""
+    if not file.settings.search.formula:
+        return file
+    alone = _split(world)
+    found = add_found_phases(search_with_potential(file, alone, tell)) if world.rank == 0 else file
+    return replace(file, settings=world.bcast(found.settings))
+
+
+def _split(world: Any) -> Any:
+    """Return a communicator of this rank alone."""
+    return world.Split(world.rank) if world.size > 1 else world
 
 
 def checked(
@@ -304,7 +355,8 @@ def check(system: System, potential: ForceField, world: Any) -> dict[str, dict[s
 
     The first rank does this alone. Raises `QuorumError` there.
     """
-    alone, facts = world.Split(world.rank) if world.size > 1 else world, {}
+    alone = _split(world)
+    facts = {}
     for phase in system.phases if world.rank == 0 else ():
         store = Store(system, phase)
         store.facts(system.fixed(potential, phase))

@@ -15,8 +15,9 @@ from ..phases._inner import (
     OUTPUT,
     Landscape,
     OutputTable,
+    add_found_phases,
+    read_finished_search,
     read_landscape,
-    read_phases,
     run_as_child,
     text_of,
 )
@@ -72,7 +73,7 @@ def _is_same(new: Transition, old: Transition | None) -> bool:
 
 def _run_file(diagram: Landscape, responses: Sequence[Response], model: Path, folder: Path) -> str:
     system = diagram.system
-    file = read_phases(system.file.path)
+    file = add_found_phases(read_finished_search(system.file.path))
     settings = file.settings
     state = replace(
         settings.state,

@@ -14,13 +14,16 @@ from dataclasses import dataclass
 import numpy as np
 
 from ..diagram import Transition, TriplePoint
+from ..diagram._boundaries.rivals import RESOLVED, list_third_phases
 from ..diagram._surface import FRACTION
 from ..phases._inner import State
 from ..units import thermal_energy_eV
+from ._cells import CELLS
 from ._phase_cells import Place, SmallCells
 
 _N_NODES = 3  # states of a line that get cells
 _REACH = 0.13  # a line ends in a triple point within this part of the range: a step of its points
+_SHIFT = 0.02  # of a melting point, that the reference is expected to make
 
 _Node = tuple[float, float]  # temperature in K and pressure in GPa
 
@@ -80,6 +83,24 @@ def list_boundaries(cells: SmallCells) -> list[Boundary]:
     for point in stable:
         lines[point.phases, point.unit].append(point)
     return [*(x for points in lines.values() for x in _place_on_line(points, cells)), *triples]
+
+
+def list_rival_places(cells: SmallCells, boundaries: Sequence[Boundary]) -> list[Place]:
+    """Return the cells of other crystals that the reference may make stable at a melting point.
+
+    They run first. So a folder that has only other cells was verified without them, and stays so.
+    """
+    places = []
+    diagram = cells.diagram
+    for boundary in () if diagram.domain.is_plane or diagram.binary else boundaries:
+        point = boundary.of_model
+        assert isinstance(point, Transition)
+        for rival in list_third_phases(diagram.competing, point):
+            errors_eV = *rival.gap.sampling_error, *rival.gap.spread, _SHIFT * boundary.latent_eV
+            if rival.melting_slope and rival.gap.value[0] < RESOLVED * math.hypot(*errors_eV):
+                places.append(Place(rival.name, State(*boundary.nodes[0], 0.0)))
+    stored = {path.parent.name for path in cells.folder.glob(f"*/*/{CELLS}")}
+    return places if not stored or stored & {cells.folder_of(x).name for x in places} else []
 
 
 def make_boundary(transition: Transition, cells: SmallCells) -> Boundary:

@@ -23,7 +23,7 @@ from ..phases._inner import (
     read_landscape,
     read_phases,
 )
-from ._boundaries import Boundary, list_boundaries
+from ._boundaries import Boundary, list_boundaries, list_rival_places
 from ._cells import CELLS, Tell, UselessCells, folder_of_cells, read_cells
 from ._comparison import compare_result, compare_tie_lines, compare_transition
 from ._correction import fit_correction
@@ -139,6 +139,7 @@ def _study(
             f"{path}: has no transition to verify; see `quorum phases {path} --analyse`"
         )
     of_points = {place for boundary in boundaries for place in boundary.list_places(cells)}
+    of_points |= {*list_rival_places(cells, boundaries)}
     n_cells = len(of_points | {*others})
     saving = f"; {len(of_points) * n} with --no-tie-lines" if 0 < len(of_points) < n_cells else ""
     tell(f"{path}: {n_cells} small cells, so {n_cells * n} single points{saving}")
@@ -191,8 +192,12 @@ class DiagramStudy:
                 useless[place] = error
             return place in made
 
-        n_places = len({*of_tie_lines, *(x for own in boundaries for x in own.list_places(cells))})
+        rivals = list_rival_places(cells, boundaries)
+        n_places = len(
+            {*of_tie_lines, *rivals, *(x for own in boundaries for x in own.list_places(cells))}
+        )
         with progress(n_places, "verification", "small cells") as bar:
+            rivals = [x for x in rivals if holds(x, max(y.latent_eV for y in boundaries))]
             for boundary in boundaries:
                 if bad := next(
                     (x for x in boundary.list_places(cells) if not holds(x, boundary.latent_eV)),
@@ -212,6 +217,7 @@ class DiagramStudy:
                     )
         if not kept:
             raise next(iter(useless.values()))
+        kept += rivals
         self.samples, self._has_tie_lines = {x: made[x] for x in kept}, bool(of_tie_lines)
         self._critical = [x for x in cells.diagram.transitions if x.kind == "critical"]
 
@@ -304,6 +310,12 @@ def _compare_point(
             yield f"{' + '.join(point.phases)}, {symbol}", result
         return
     moved = corrected.follow_transition(point)
+    if moved is not None and not (moved.is_stable or moved.fractions or corrected.domain.is_plane):
+        for other in corrected.transitions:  # another crystal may have taken its place
+            before = other.of_model
+            if other.is_stable and before is not None and not before.is_stable:
+                if other.phases[-1] == point.phases[-1] and other.verdict != "invalid":
+                    yield other.title, compare_transition(before, other)
     if moved is not None:
         title = corrected.name_transition(replace(point, fractions=moved.fractions))
         yield (

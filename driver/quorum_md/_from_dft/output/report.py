@@ -21,7 +21,13 @@ from ...diagram._file import Remarks
 from ...diagram._output.experiment import collect_experiment, format_experiment
 from ...diagram._output.selection import list_json_temperatures_K
 from ...errors import QuorumError, few
-from ...phases._inner import candidates_of, describe_compositions, elements_in, list_pressures_GPa
+from ...phases._inner import (
+    candidates_of,
+    describe_compositions,
+    describe_crystals,
+    elements_in,
+    list_pressures_GPa,
+)
 from ...phases._inner import numbers as numbers_of_diagram
 from ...verification._inner import compare_tie_lines, is_like, small_starts, table_of, write_notes
 from ..crystals.moments import read_file_moments
@@ -178,7 +184,7 @@ def notes_on(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
     notes = [f"x is the fraction of {diagram.system.components[1]}"] if diagram.system.axis else []
     notes += describe_compositions(diagram.system)
     if loop.is_done and (number := loop.state.n_verified) < len(loop.state.rounds):
-        notes.append(f"the values are of round {number}, as later fits gave no valid result")
+        notes.append(f"the values are of round {number}, as later fits gave no better result")
     if others := sorted({*diagram.phases} - {x.phase for x in verified.study.samples}):
         notes.append(f"{', '.join(others)}: is not stable for the committee, and is not verified")
     for crystal in loop.search.relaxed:
@@ -189,6 +195,7 @@ def notes_on(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
                 f"{crystal.name}: is left out by above_hull_meV, but may be stable, as it is only "
                 f"{above_meV:.2g} meV per atom above the static hull"
             )
+    notes += [*describe_crystals(diagram, verified.corrected), *loop.search.remarks]
     return [*notes, *write_notes([*verified.study.samples.values()])]
 
 

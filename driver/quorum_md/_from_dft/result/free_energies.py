@@ -30,7 +30,6 @@ from ...phases._inner import (
     begin_search_at,
     carry_free_energies,
     missing_phases,
-    nearest_rung_K,
     read_choices,
     read_landscape,
     run_as_child,
@@ -44,7 +43,6 @@ _RUNS = "runs"
 _PART, _PART_OF_BINARY = 0.01, 0.02
 _OF_RUNS = 0.65  # part of it that the runs of the committee aim at; the verification adds to it
 _STEPS_OF_DEFAULT = 100_000  # that a default goal may take after the first pass, or as many again
-_WIDER, _MOST_WIDENINGS = (0.85, 1.12), 3  # factors on the ends of a T–x diagram that is cut off
 
 
 class NoDiagram(Exception):
@@ -82,17 +80,14 @@ class FreeEnergies:
     def rough(self, range_K: Sequence[float], is_binary: bool) -> Landscape:
         """Run every state once, in a range that has the transitions; raises `NoDiagram`."""
         is_given = bool(self.file.settings.state.temperatures_K)
-        if not (is_given or is_binary):
-            begin_search_at(self.folder / _RUNS, float(np.sqrt(np.prod(range_K))))
-        kelvins = range_K if is_given or is_binary else ()
-        diagram = self._run(kelvins, {"K": max(range_K), "GPa": 1e4})
-        for _ in range(_MOST_WIDENINGS if is_binary and not is_given else 0):
-            if (wider_K := _widened(diagram)) == [*diagram.system.temperatures_K]:
-                break
-            self.tell(
-                "  the melt ends outside the range; continuing from {:g} to {:g} K".format(*wider_K)
-            )
-            diagram = self._run(wider_K, {"K": max(range_K), "GPa": 1e4})
+        # without a molten solution, a T–x diagram has no melting to look for
+        is_given |= is_binary and not any(
+            x.melt and x.fractions for x in self.file.settings.phases.values()
+        )
+        if not is_given:
+            first_K = range_K if is_binary else [float(np.sqrt(np.prod(range_K)))]
+            begin_search_at(self.folder / _RUNS, *first_K)
+        diagram = self._run(range_K if is_given else (), {"K": max(range_K), "GPa": 1e4})
         _check_transitions(diagram)
         return diagram
 
@@ -164,14 +159,6 @@ def _with_lattice(static: Static) -> PhaseTable:
     if table.c_A:  # the ratio stays exactly, and with it the identity of the phase
         return table
     return replace(table, lattice_A=round(float(a_A), 3))
-
-
-def _widened(diagram: Landscape) -> list[float]:
-    """The range of a T–x diagram, with room for the melt at both ends."""
-    ends_K = [*diagram.system.temperatures_K]
-    for end in diagram.binary.find_cut_ends() if diagram.binary else ():
-        ends_K[end] = nearest_rung_K(ends_K[end] * _WIDER[end])
-    return ends_K
 
 
 def read_widened_fractions(folder: Path) -> dict[str, tuple[float, ...]]:

@@ -128,6 +128,21 @@ class VerifiedDiagram:
         """Return the result that has the `excess`."""
         return max(self._aimed, key=lambda x: x.sampling_error / goals[x.unit])
 
+    def adds_nothing_to(self, earlier: VerifiedDiagram) -> bool:
+        """Return whether its values agree with earlier ones, and all have larger errors.
+
+        A doubt on the reference method concerns both, and so is an addition.
+        """
+        new, old = self.verification.results, earlier.verification.results
+        if not new or new.keys() != old.keys():
+            return False
+        if any(reason.kind in OF_REFERENCE for x in self.results for reason in x.reason_details):
+            return False
+        return all(
+            x.sampling_error > max(old[name].sampling_error, abs(x.mean - old[name].mean) / 2)
+            for name, x in new.items()
+        )
+
     def fault_of_fit(self, goals: dict[str, float]) -> str:
         """The doubt that a fit to these single points should remove; "" if there is none."""
         reasons = [reason for x in self.results for reason in x.reason_details]

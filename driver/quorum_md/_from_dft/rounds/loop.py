@@ -231,6 +231,7 @@ class DiagramLoop(Loop):
         n_finer = 0
         for phase in system.phases:
             n_cells = _CELLS_OF_SOLUTION if phase.is_solution else 2 * n_pressures - 1
+            n_cells *= not phase.table.candidate
             n_static += (
                 0 if phase.is_melt else _OF_STATIC * len(list_static_fractions(phase)) * n_pressures
             )
@@ -496,6 +497,9 @@ class DiagramLoop(Loop):
             self._conclude(entry, str(error) * error.needs_data, f"{error}{advice}")
             return
         goals = goals_of(self.file, verified.diagram)
+        entry.adds_nothing = False
+        if (before := state.n_verified) and state.rounds[before - 1].verdict == "ok":
+            entry.adds_nothing = verified.adds_nothing_to(self._verified_in(before))
         self._verified[number] = verified
         entry.n_points, entry.asked = verified.n_points, state.asked
         entry.force_error = verified.verification.force_error
@@ -521,7 +525,9 @@ class DiagramLoop(Loop):
         lacking = "; ".join(self.shortfalls_of(earlier)[:1])
         self._end_or_refit(entry, fault_of_fit if lacking else "", lacking)
         if entry.stage == ENDED:
-            failure = fault_of_fit or shortfall
+            failure = (
+                "this one has a larger error" if entry.adds_nothing else fault_of_fit or shortfall
+            )
             entry.lines.append(f"  round {number} remains the result, as {failure}")
 
     def shortfalls_of(self, verified: VerifiedDiagram) -> list[str]:

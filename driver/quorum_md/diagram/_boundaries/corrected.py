@@ -60,10 +60,12 @@ class CorrectedBoundaries:
     ) -> list[Transition]:
         """Return the corrected transitions, each with its `of_model` and its whole verdict.
 
-        Those that the correction has moved beyond the sampled range are added.
+        Those that the correction has moved beyond the sampled range are added. Metastable ones
+        of a phase without single points are left out.
         """
         paired = []
-        for point in transitions:
+        measured = self.correction.measured_phases
+        for point in (x for x in transitions if x.is_stable or {*x.phases} <= measured):
             before = _find_counterpart(point, of_model)
             is_mutual = before is not None and _find_counterpart(before, transitions) is point
             paired.append(self._judge(replace(point, of_model=before if is_mutual else None)))
@@ -231,9 +233,7 @@ class CorrectedBoundaries:
                 rival, tried, [by_name[names[k]] for k in (0, -1)], states[[0, -1]]
             )
             model_gap = gap.substitute(self.model_phases)
-            members_eV = model_gap.sum_members()[0]
-            spread_eV = members_eV.std(axis=0, ddof=1) if len(members_eV) else 0.0
-            errors_eV = np.hypot(np.hypot(model_gap.sampling_error, spread_eV), shift_eV)
+            errors_eV = np.hypot(np.hypot(model_gap.sampling_error, model_gap.spread), shift_eV)
             nearest = (gap.value - 2 * errors_eV).argmin()
             gap_meV = 1e3 * gap.value[nearest]
             error_meV = 1e3 * errors_eV[nearest]

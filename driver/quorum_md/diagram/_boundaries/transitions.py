@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 
@@ -19,6 +19,7 @@ from .._domain import UNITS, Domain
 from .._free_energy import FreeEnergy
 from .._results import Transition, TriplePoint
 from .._surface import PRESSURE, TEMPERATURE
+from .rivals import settle_ties
 
 N_STEPS = 201  # along which a root is looked for
 _N_POINTS = 9  # of a line, along each axis
@@ -143,6 +144,8 @@ def _scan_path(
                 is_stable=is_stable,
             )
             transitions.append(transition)
+    if phases and not phases[0].domain.is_plane:  # its lines have to meet in triple points
+        transitions = settle_ties(competing, transitions, states)
     return sorted(transitions, key=lambda x: (not x.is_stable, x.mean))
 
 
@@ -159,28 +162,6 @@ def _find_nearest_root(places: Array, values: Array, near: float, rises: bool) -
     roots, rising = _find_roots(places, values)
     alike = roots[rising == rises]
     return float(alike[np.abs(alike - near).argmin()]) if len(alike) else np.nan
-
-
-class Rival(NamedTuple):
-    """A third phase that lies less than two sampling errors above a stable transition."""
-
-    name: str
-    transition: Transition
-    gap: LinearCombination  # in eV, along the line of the transition
-    slope: float  # of its difference from the more similar phase, by the unit of the transition
-
-
-def find_rivals(phases: Sequence[FreeEnergy], transitions: Sequence[Transition]) -> Iterator[Rival]:
-    """Yield the phases of one composition that may be stable at a transition of two others."""
-    for transition in (x for x in transitions if x.is_stable and not x.fractions):
-        state = transition._state
-        pair = [phase for phase in phases if phase.name in transition.phases]
-        for other in (x for x in phases if x not in pair and x.is_known(state)):
-            gaps = [LinearCombination.between(phase, other, state) for phase in pair]
-            slopes = [float(gap.slope(transition._axis)[0]) for gap in gaps]
-            gap = gaps[0].plus(transition._balance.times(slopes[0]))
-            if gap.value[0] < 2 * gap.sampling_error[0]:
-                yield Rival(other.name, transition, gap, min(map(abs, slopes)))
 
 
 def solve_linearised(

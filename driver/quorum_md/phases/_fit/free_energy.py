@@ -9,6 +9,7 @@ from typing import Any
 
 import numpy as np
 
+from ..._material.symmetry import symmetry_of
 from ..._messages.reasons import Kind, Reason, kind_of
 from ...arrays import Array
 from ...diagram._antisites import Antisites
@@ -26,7 +27,7 @@ from .._runs.anchor_run import AGAINST_STICKING, STICKS
 from .._runs.store import CARRIED
 from .measurements import Cumulant, error_of
 from .ordered import fit_ordered, fit_ordered_values
-from .reference import PAIR_TIMESTEP_PART, SIZE_ERROR_KT, TIMESTEP_ERROR_KT
+from .reference import LAYER_ERROR_KT, PAIR_TIMESTEP_PART, SIZE_ERROR_KT, TIMESTEP_ERROR_KT
 from .solutes import measure_solutes
 from .survey import Survey
 
@@ -122,6 +123,13 @@ def _make_free_energy(
     fact = f"{phase.name} orders by itself near this state, and was restrained from that"
     restraint = Reason(Kind.ORDERS, fact, "make sure that it orders into a phase of the run file")
     local_reasons += [JudgedState(state, (restraint,)) for state in survey.restrained_states]
+    for means in (x for x in states if x.new_symmetry):
+        fact = (
+            f"the mean sites of {phase.name} have the space group {means.new_symmetry} at "
+            f"{means.planned.words(phase, survey.system)}, not {symmetry_of(phase.lattice)}"
+        )
+        changed = Reason(Kind.WRONG_SYMMETRY, fact, "give that crystal as a phase in its place")
+        local_reasons.append(JudgedState(means.state, (changed,)))
     return FreeEnergy(
         phase.name,
         survey.system.domain,
@@ -324,8 +332,9 @@ def _make_systematic_errors(survey: Survey) -> dict[str, Surface]:
     phase, factor = survey.phase, survey.system.file.settings.run.timestep_factor
     is_derived = phase.is_melt and len(phase.counts) == phase.size == 1 and phase.freedom != "fixed"
     part = np.mean([PAIR_TIMESTEP_PART if x.step_ratio else 1.0 for x in survey.anchors.values()])
+    of_box_kT = SIZE_ERROR_KT + LAYER_ERROR_KT * survey.n_held_layers
     errors_kT = {
-        SIZE: 0.0 if is_derived else SIZE_ERROR_KT / phase.n_atoms,
+        SIZE: 0.0 if is_derived else of_box_kT / phase.n_atoms,
         TIMESTEP: part * TIMESTEP_ERROR_KT * factor**2,
     }
     return {

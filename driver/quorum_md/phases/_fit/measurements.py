@@ -10,7 +10,7 @@ from typing import NamedTuple
 import numpy as np
 from scipy.special import chdtrc
 
-from ..._material.symmetry import FREEDOMS
+from ..._material.symmetry import FREEDOMS, Symmetry
 from ...arrays import Array
 from ...averages._linear_members import are_linear
 from ...averages.timeseries import variance_of_mean
@@ -19,6 +19,7 @@ from ...runs._departures import Outside
 from ...units import EV_A3_GPA, thermal_energy_eV
 from .._grid import State
 from .._phase import Phase
+from .._runs.sites import find_new_symmetry
 from .._runs.store import Block, is_by_pairs, outside_of
 from .._runs.swaps import KAPPA_KT
 from .reference import GAS, of_fluid_eV, of_springs_eV
@@ -73,6 +74,7 @@ class StateMeans:
     shear_GPa: float  # largest difference of the pressures along two axes
     volume_error_A3: float = 0.0
     is_restrained: bool = False  # a solution that was kept from ordering
+    new_symmetry: Symmetry | None = None  # of the mean sites, if it is not the given one
 
 
 def rows_of(blocks: Sequence[Block], key: str) -> Array:
@@ -147,9 +149,10 @@ def state_means(
     steps = sum(int(block["recorded_steps"]) for block in blocks)
     error_A3 = float(np.sqrt(variance_of_mean(volumes_A3)))
     is_restrained = any(block.get("is_restrained") for block in blocks)
+    symmetry = None if has_strays else find_new_symmetry(phase, blocks)
     return StateMeans(planned, state, steps, float(volumes_A3.mean()), means, shifts, third,
                       outside, has_strays, float(np.ptp(pressures_GPa)), error_A3,
-                      is_restrained)  # fmt: skip
+                      is_restrained, symmetry)  # fmt: skip
 
 
 def measure_slope(phase: Phase, planned: State, blocks: Sequence[Block]) -> Mean:

@@ -13,6 +13,7 @@ SPRINGS, FLUID, GAS = "springs", "fluid", "gas"  # the reference systems of a pa
 FLUID_STRENGTH, FLUID_REACH = 50.0, 4.0  # p, and the cutoff in σ
 _FLUID_X, _FLUID_EXCESS_KT, _FLUID_STRUCTURE_FACTOR = 0.75, 20.2436, 0.0118
 SIZE_ERROR_KT = 0.5  # of a whole box: what the terms in 1/N leave
+LAYER_ERROR_KT = 2.0  # of a layer that is kept from sliding: kT for each of its two modes
 TIMESTEP_ERROR_KT = 0.0013  # of an atom: what the usual time step leaves
 PAIR_TIMESTEP_PART = 0.4  # of that, by way of a pair potential
 

@@ -16,6 +16,7 @@ from ...diagram._domain import SampledRange
 from ...diagram._surface import FRACTION, PRESSURE
 from ...units import thermal_energy_eV
 from .._grid import State, first_columns, temperatures
+from .._runs.sites import find_layers
 from .._runs.store import CARRIED, PAIR_TRIAL, Store, unpack_frames
 from .._system import System
 from .fluctuations import compute_composition_term_kT
@@ -23,7 +24,7 @@ from .measurements import Anchor, StateMeans, anchor_of, state_means
 
 _COMPRESSION = 1.07  # largest ratio of the volumes at two neighbouring pressures
 _MOST_HALVINGS = 3
-_USUAL_RANGE = 0.7  # the lowest state over the upper end, in a range that a run chooses at first
+USUAL_RANGE = 0.7  # the lowest state over the upper end, in a range that a run chooses at first
 _NEAR_TEMPERATURE = 0.35  # in ln T: states with about the same structure factors
 TOO_HOT = (Kind.BOILS, Kind.BREAKS_MOLECULE, Kind.RUN_FAILS)
 _ODD = (Kind.ORDERS, Kind.NO_SWAPS, Kind.RUN_FAILS)  # may befall one state of a solution by chance
@@ -215,6 +216,13 @@ class Survey:
         """The states at which a solution had to be kept from ordering."""
         return [state for state, means in self.states.items() if means.is_restrained]
 
+    @property
+    def n_held_layers(self) -> int:
+        """The number of layers of a crystal, if its runs had to keep them from sliding; else 0."""
+        jobs = itertools.product(("state", "anchor"), self.states)
+        has_slid = any(x.get("has_sliding_layers") for job in jobs for x in self.store.blocks(*job))
+        return len(find_layers(self.phase)) if has_slid else 0
+
     def _is_far(self, low: Column, high: Column, halving: int) -> bool:
         """True if two neighbouring pressures need one between them."""
         if low.lacking or high.lacking:
@@ -293,7 +301,7 @@ class Survey:
 
         A supercooled melt is so slow that its switches would need most of all steps.
         """
-        is_added = state.temperature_K < _USUAL_RANGE * self.system.temperatures_K[-1]
+        is_added = state.temperature_K < USUAL_RANGE * self.system.temperatures_K[-1]
         is_new = state not in self.anchors
         return self.phase.is_melt and self.system.finds_range and is_added and is_new
 

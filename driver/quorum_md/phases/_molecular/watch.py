@@ -10,6 +10,7 @@ from ase import Atoms
 from ..._material.stability import BREAKS, Change, Watch
 from ...arrays import Array, Integers
 from .._phase import Phase
+from .._runs.sites import SiteWatch
 from .molecules import Molecule
 
 _BROKEN = 1.5  # longest bond, over its length at the start
@@ -19,9 +20,9 @@ _TURNED = 0.8  # largest such displacement, over the longest arm; a proton's nex
 
 def watch_of(phase: Phase, cell_A: Array, sites: Array | None = None) -> Watch:
     """The watch of a run of any phase; see `Watch`."""
-    if phase.molecule is None:
-        return Watch(phase.atoms, phase.is_melt, cell_A, sites)
-    return MoleculeWatch(phase, phase.molecule, cell_A, sites)
+    if phase.molecule:
+        return MoleculeWatch(phase, phase.molecule, cell_A, sites)
+    return Watch(phase.atoms, True, cell_A) if phase.is_melt else SiteWatch(phase, cell_A, sites)
 
 
 class MoleculeWatch(Watch):

@@ -18,7 +18,6 @@ from ...diagram._boundaries.missed import (
     find_cut_off_phases,
     find_unseen_transitions,
 )
-from ...diagram._boundaries.transitions import find_rivals
 from ...diagram._correction import SIZE, TIMESTEP
 from ...diagram._experiment import list_missed_targets
 from ...diagram._output.experiment import collect_experiment, format_experiment
@@ -46,6 +45,7 @@ from .additions import (
     nuclei_table,
 )
 from .alloys import alloy_notes, alloy_numbers, alloy_shortfalls, box_notes
+from .crystals import describe_crystals
 
 _ROOM = 0.5  # part of a goal that the box may take, and the time step too
 _MOST_NOTED = 5  # transitions that each get a note on their members
@@ -83,6 +83,10 @@ def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str
     return [
         *aligned(rows),
         f"{committee}{axis}{molecules}",
+        *(
+            f"{x.name} becomes a phase if a short estimate finds that it may be stable"
+            for x in system.untried
+        ),
         *box_notes(system),
         *chosen_notes(system),
         *(["the run moves that range until it has the transition"] if system.finds_range else []),
@@ -167,7 +171,7 @@ def missing_phases(diagram: Landscape, other_ways: Mapping[str, str] | None = No
     """
     sentences: list[str] = []
     for survey in (x for x in diagram.surveys if x.phase.name not in diagram.phases):
-        if survey.is_dispensable:
+        if survey.is_dispensable and not all(x.is_melt for x in diagram.free_energies):
             continue
         why, name = why_none(survey), survey.phase.name
         advice = ", or ".join(filter(None, [why.advice, (other_ways or {}).get(name)]))
@@ -280,13 +284,12 @@ def notes_on(diagram: Landscape) -> list[str]:
         for x in diagram.surveys
         if x.is_dispensable
     ]
-    seen = {name for x in stable for name in x.phases}
-    for name, rival in {x.name: x for x in find_rivals(diagram.competing, stable)}.items():
-        if name not in seen:
-            notes.append(
-                f"{name} may be stable at {rival.transition.origin.name}, as it lies less than two "
-                "sampling errors above; a smaller error in [goal] may tell"
-            )
+    notes += [
+        f"the layers of {x.name} slide, and were held in their stacking; the error covers that"
+        for x in diagram.fits
+        if x.survey.n_held_layers
+    ]
+    notes += describe_crystals(diagram, diagram)
     if any(x.n_crossing < len(x.members) for x in stable):
         notes.append(
             "where some members have no transition in the range, the model error is the spread of "
@@ -330,7 +333,11 @@ def numbers(diagram: Landscape) -> dict[str, Any]:
         x.phase.name: _phase_numbers(diagram, x) | content["phases"].get(x.phase.name, {})
         for x in diagram.surveys
     }
-    of_runs = {"nuclei": nuclei_numbers(diagram), "shortfalls": shortfalls(diagram)}
+    of_runs: dict[str, Any] = {"nuclei": nuclei_numbers(diagram), "shortfalls": shortfalls(diagram)}
+    estimates = diagram.system.choices.estimates
+    of_runs["left_out"] = {
+        x.name: estimates[x.name].reason for x in diagram.system.candidates if x.name in estimates
+    }
     return content | {"phases": phases} | of_runs | collect_experiment(diagram)
 
 

@@ -8,12 +8,14 @@ forces of the potential. Every rank of a job follows the trajectory of its first
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
+from functools import partial
 
 import numpy as np
 from scipy.integrate import trapezoid
 
 from ..._material.box import Frame
-from ..._material.stability import COLLAPSES, LEAVES_SITES, PhaseChanged, Watch
+from ..._material.stability import COLLAPSES, LEAVES_SITES, PhaseChanged
 from ...arrays import Array
 from ...units import thermal_energy_eV
 from .._fit.reference import (
@@ -25,8 +27,10 @@ from .._fit.reference import (
     compute_fluid_excess_kT,
     fluid_sigma_A,
 )
+from .._molecular.watch import watch_of
 from .._runs.anchor_run import ANGLE
 from .._runs.evaluator import Evaluator
+from .._runs.sites import MOST_REPEATS
 from .._runs.store import Block
 from .fit import PairTables, compute_spacing_A, find_pairs, make_fine_grid_A, tabulate
 from .kernel import PairDynamics
@@ -64,7 +68,7 @@ class Switches:
         self._kT_eV = thermal_energy_eV(float(start["state"][0]))
         self._frequency = math.sqrt(start["stiffness_eV_A2"] / self._kT_eV)
         self._sigma_A = fluid_sigma_A(compute_spacing_A(frame) ** 3)
-        self._watch = Watch(self._phase.atoms, self._phase.is_melt, frame.cell_A, frame.scaled)
+        self._watch = watch_of(self._phase, frame.cell_A, frame.scaled)
         fluid = None
         if reference == FLUID:
             distances_A = make_fine_grid_A(tables.cutoff_A)
@@ -94,6 +98,9 @@ class Switches:
 
     def run_mixture(self, couplings: Array) -> Array:
         """Run on λ U + (1 − λ) U_pairs, and return U − U_pairs in kT per atom before each step."""
+        return self._run_watched(self._advance_mixture, couplings, 1)
+
+    def _advance_mixture(self, couplings: Array) -> Array:
         box = self._box
         gaps_kT = np.empty(len(couplings))
         for step, coupling in enumerate(couplings):
@@ -102,8 +109,6 @@ class Switches:
             of_pairs = self._advance(weights, ANGLE, coupling / self._kT_eV * forces)[0, 0]
             gaps_kT[step] = energy_eV / (box.n_atoms * self._kT_eV) - of_pairs
             box.bench.after_steps(1)
-            if (step + 1) % _LOOK_STEPS == 0:
-                self._check_phase(with_waves=True)
         return gaps_kT
 
     def switch_potential(self, n_steps: int, is_rising: bool) -> float:
@@ -146,13 +151,31 @@ class Switches:
         return energies_kT, -2 * FLUID_STRENGTH * squares / (distances_A * np.expm1(squares))
 
     def _run_kernel(self, couplings: Array) -> Array:
-        energies_kT = []
         weights = np.column_stack([couplings, 1 - couplings])
-        for number, first in enumerate(range(0, len(weights), _LOOK_STEPS), 1):
-            energies_kT.append(self._advance(weights[first : first + _LOOK_STEPS], PAIR_ANGLE))
-            self._box.bench.after_steps(0)
-            self._check_phase(with_waves=number % _WAVE_LOOKS == 0)
-        return np.vstack(energies_kT)
+        return self._run_watched(partial(self._advance, angle=PAIR_ANGLE), weights, _WAVE_LOOKS)
+
+    def _run_watched(self, advance: Callable[[Array], Array], rows: Array, stride: int) -> Array:
+        """Make a step for each row, and judge the density waves at one look in `stride`.
+
+        Steps that end away from the sites of a crystal are repeated.
+        """
+        values = []
+        cell_A = self._frame.cell_A
+        for end in range(_LOOK_STEPS, len(rows) + _LOOK_STEPS, _LOOK_STEPS):
+            before_A = self._dynamics.positions_A.copy()
+            for _ in range(MOST_REPEATS):
+                new = advance(rows[end - _LOOK_STEPS : end])
+                self._box.bench.after_steps(0)
+                if self._watch.is_on_sites(self.scaled, cell_A):
+                    break
+                self._dynamics.positions_A[:] = before_A
+            else:
+                raise PhaseChanged(LEAVES_SITES)
+            values.append(new)
+            is_due = end <= len(rows) and len(values) % stride == 0
+            if is_due and (change := self._watch.of_frame(self.scaled, cell_A)):
+                raise PhaseChanged(change)
+        return np.concatenate(values)
 
     def _advance(self, weights: Array, angle: float, external: Array | None = None) -> Array:
         angle *= self._box.bench.system.file.settings.run.timestep_factor
@@ -161,16 +184,6 @@ class Switches:
             self._box.comm.Bcast(energies)
             self._box.comm.Bcast(self._dynamics.positions_A)
         return energies / self._box.n_atoms
-
-    def _check_phase(self, with_waves: bool) -> None:
-        """An atom of a hot crystal may swing far out, so two looks in a row must see a stray."""
-        had_strays = self._watch.has_strays
-        if not self._phase.is_melt:
-            self._watch.has_strays = False
-            self._watch.displacements(self.scaled, self._frame.cell_A)
-        change = self._watch.of_frame(self.scaled, self._frame.cell_A) if with_waves else ""
-        if change or (had_strays and self._watch.has_strays):
-            raise PhaseChanged(change or LEAVES_SITES)
 
 
 def _make_cosine(n_steps: int) -> Array:

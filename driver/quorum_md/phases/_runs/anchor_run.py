@@ -15,7 +15,7 @@ from ase import Atoms
 from ase.neighborlist import neighbor_list
 
 from ..._material.box import Frame
-from ..._material.stability import LEAVES_SITES, Watch, change_by
+from ..._material.stability import LEAVES_SITES, PhaseChanged, Watch, change_by
 from ..._messages.reasons import Kind, Reason, kind_of
 from ...arrays import Array
 from ...errors import QuorumError
@@ -23,8 +23,10 @@ from ...units import thermal_energy_eV
 from .._alloy.sites import arrangements
 from .._fit.reference import FLUID_REACH, FLUID_STRENGTH, fluid_sigma_A
 from .._grid import State
+from .._molecular.watch import watch_of
 from .box import Bench, Box, seed_of
 from .potential import COUPLING, REST, scaled_commands
+from .sites import MOST_REPEATS
 from .store import Block
 from .swaps import NO_SWAPS, Exchanges
 
@@ -139,7 +141,7 @@ def _attempt(
             box.set_up()
         try:
             block |= _switch(box, frame, leg_steps, offset_eV, exchanges)
-        except QuorumError as error:
+        except (PhaseChanged, QuorumError) as error:
             block["change"] = change_by(error)
         block["steps"] = box.step
     if bench.comm.rank == 0 and kind_of(block["change"]) != Kind.RUN_FAILS:
@@ -161,11 +163,12 @@ def _begin(box: Box, start: Block, leg_steps: int, generator: np.random.Generato
         reference = f"{0.5 * spring * box.n_atoms!r}*c_quorum_moved[4]"
     half_eV, whole_eV = energy_at(box, 0.5), energy_at(box, 1.0)
     constant = (2 * half_eV - whole_eV) / unit_eV  # a tail correction is not scaled
-    angle = f"PI*(step>{SETTLING_STEPS})*(step-{SETTLING_STEPS})/{leg_steps}"
+    angle = f"PI*(step>v_quorum_begin)*(step-v_quorum_begin)/{leg_steps}"
     fluid = f"v_{REST}*{reference}" if box.bench.store.phase.is_melt else "0"
     energy = f"(c_thermo_pe-({constant!r})-{fluid})/v_{COUPLING}+({constant!r})"
     box.draw_velocities(kelvin, generator)
     box.do(
+        f"variable quorum_begin equal {SETTLING_STEPS}",
         f"variable {COUPLING} equal {_LEAST}+{1 - _LEAST}*(1+cos({angle}))/2",
         f"variable quorum_work equal ({energy}-({whole_eV / unit_eV!r})-{reference})*sin({angle})",
         f"fix quorum_move all gjf {kelvin} {kelvin} $(10*dt) {seed_of(generator)} vel vfull",
@@ -179,24 +182,22 @@ def _switch(
     box: Box, frame: Frame, leg_steps: int, offset_eV: float, exchanges: Exchanges | None
 ) -> dict[str, object]:
     phase = box.bench.store.phase
-    watch, sums = Watch(phase.atoms, phase.is_melt, frame.cell_A, frame.scaled), []
+    watch = watch_of(phase, frame.cell_A, frame.scaled)
+    sums = []
+    now = frame
     n_chunks, ends = (SETTLING_STEPS + 2 * leg_steps) // CHUNK, [frame.scaled]
     for number in range(n_chunks):
-        box.steps(CHUNK)
-        box.energy_eV()  # raises if it is not finite
+        now = _run_chunk(box, watch, now)
         sums.append(box.scalar_of_fix("quorum_work") * (CHUNK // 2) * box.units.energy_eV)
-        _, scaled, types = box.look()[0]
+        _, scaled, types = now
         # all periods begin with one arrangement, whose memory would be an error that they share
         is_halfway = number == (SETTLING_STEPS + leg_steps // 2) // CHUNK
         if exchanges and is_halfway and not exchanges.has_forgotten(types):
             return {"change": NO_SWAPS}
         if not SETTLING_STEPS // CHUNK <= number < n_chunks - 2:
             ends.append(scaled)
-        if not phase.is_melt:
-            watch.displacements(scaled, frame.cell_A)
-        change = watch.of_frame(scaled, frame.cell_A)
-        if change or watch.has_strays:
-            return {"change": change or LEAVES_SITES}
+        if change := watch.of_frame(scaled, frame.cell_A):
+            return {"change": change}
     if phase.is_melt and box.bench.potential.has_model:
         # The reference fluid brings any atoms together, also like ions, which a fit has never seen.
         *before_A, late_A, last_A = (_closest_A(scaled, frame.cell_A) for scaled in ends)
@@ -204,7 +205,21 @@ def _switch(
             return {"change": STICKS}
     weight = np.sin(np.pi * np.arange(2, leg_steps + 1, 2) / leg_steps).sum()
     legs = np.reshape(sums[SETTLING_STEPS // CHUNK :], (2, -1)).sum(axis=1)
-    return {"works_eV": (legs * [1, -1] / weight + offset_eV) / box.n_atoms, "change": ""}
+    works_eV = (legs * [1, -1] / weight + offset_eV) / box.n_atoms
+    return {"works_eV": works_eV, "change": "", "has_sliding_layers": watch.has_sliding_layers}
+
+
+def _run_chunk(box: Box, watch: Watch, before: Frame) -> Frame:
+    """Run to the next look. Steps that end away from the sites are repeated, at the same λ."""
+    for _ in range(MOST_REPEATS):
+        box.steps(CHUNK)
+        box.energy_eV()  # raises if it is not finite
+        frame = box.look()[0]
+        if watch.is_on_sites(frame.scaled, frame.cell_A):
+            return frame
+        box.do(f"variable quorum_begin equal $(v_quorum_begin+{CHUNK})")
+        box.restore_atoms(before)
+    raise PhaseChanged(LEAVES_SITES)
 
 
 def _closest_A(scaled: Array, cell_A: Array) -> float:

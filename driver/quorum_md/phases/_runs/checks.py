@@ -88,8 +88,10 @@ def _facts(box: Box, state: State) -> dict[str, Any]:
             f"{phase.name}: has {growth:.2g} times the volume of {phase.table.file} at rest; check "
             "the lengths and the space group of that file, and the potential"
         )
+    bulk_energy_eV = _bulk_energy_eV(box)
     return {
-        "bulk_energy_eV": _bulk_energy_eV(box),
+        "bulk_energy_eV": bulk_energy_eV,
+        "enthalpy_at_rest_eV": _estimate_least_enthalpy_eV(box, state, bulk_energy_eV),
         "masses_Da": dict(zip(elements, box.masses_Da.tolist(), strict=True)),
         "mass_commands": box.bench.potential.mass_commands,
         "n_members": len(box.gaps_eV()),
@@ -120,6 +122,18 @@ def _bulk_energy_eV(box: Box) -> float:
     return float(
         modulus_GPa / np.ptp(_THERMAL_STRAINS) / EV_A3_GPA * np.linalg.det(cell_A) / box.n_atoms
     )
+
+
+def _estimate_least_enthalpy_eV(box: Box, state: State, bulk_energy_eV: float) -> float:
+    """Return U + PV per atom at the minimum next to the present volume, to second order."""
+    volume_eV_GPa = np.linalg.det(box.cell_A) / box.n_atoms / EV_A3_GPA
+    pressure_GPa = sum(map(box.thermo, ("pxx", "pyy", "pzz"))) / 3 * box.units.pressure_GPa
+    enthalpy_eV = box.energy_eV() / box.n_atoms + state.pressure_GPa * volume_eV_GPa
+    if box.bench.store.phase.freedom != "fixed" and bulk_energy_eV > 0:
+        enthalpy_eV -= ((pressure_GPa - state.pressure_GPa) * volume_eV_GPa) ** 2 / (
+            2 * bulk_energy_eV
+        )
+    return float(enthalpy_eV)
 
 
 def _check_charges(box: Box) -> None:

@@ -177,6 +177,7 @@ class _Run:
             targets = dict(zip(sorted(self.phase.counts), start["targets"], strict=True))
             self.swaps = Swaps(box, state.temperature_K, targets, generator)
         self.exchanges = Exchanges(box) if self.phase.finds_order and not self.swaps else None
+        self._stacked: Array | None = None  # the last positions with all layers in place
         self.has_swaps = bool(self.swaps or self.exchanges)
         self.frames: list[Frame] = []  # of the rows; those of a crystal lie around its sites
 
@@ -251,7 +252,7 @@ class _Run:
         self.box.energy_eV()  # raises if it is not finite
         if self.restraint:
             self.restraint.enforce()
-        frame, forces = self.box.look()
+        frame, forces = self._hold_layers()
         change = self.watch.of_volume(frame.cell_A, self.is_settled)
         change = change or self.watch.of_bonds(frame.scaled, frame.cell_A)
         if not change and (number + 1) % _LOOK_ROWS == 0:
@@ -264,8 +265,18 @@ class _Run:
             change = change or (self.occupancies.judge(frame.types) if self.occupancies else "")
         if change:
             raise PhaseChanged(change)
-        order = self.watch.order_of(frame.scaled, frame.cell_A)
-        return frame._replace(scaled=frame.scaled[order]), forces[order]
+        order = self.watch.sort_atoms(frame)
+        return Frame(frame.cell_A, frame.scaled[order], frame.types[order]), forces[order]
+
+    def _hold_layers(self) -> tuple[Frame, Array]:
+        """Return frame and forces, after taking back the last row if a layer has slid too far."""
+        frame, forces = self.box.look()
+        if not self.watch.has_slid(frame.scaled, frame.cell_A):
+            self._stacked = frame.scaled
+        elif self._stacked is not None:
+            self.box.restore_atoms(frame._replace(scaled=self._stacked))
+            return self.box.look()
+        return frame, forces
 
     def record(self, n_steps: int) -> dict[str, Any]:
         """Run the rows of the block, and return its content; raises `PhaseChanged`."""
@@ -302,7 +313,8 @@ class _Run:
             else:
                 steps = watch.displacements(frame.scaled, frame.cell_A)
                 moved += steps
-                self.frames.append(frame._replace(scaled=sites + steps))
+                if len(self.frames) < 2 or not watch.has_hopped(frame.scaled, frame.cell_A):
+                    self.frames.append(frame._replace(scaled=sites + steps))
                 steps_A = steps @ frame.cell_A
                 rows["square_A2"].append((steps_A**2).sum(axis=1).mean())
                 rows["virial_eV"].append((forces * steps_A).sum())
@@ -331,6 +343,7 @@ class _Run:
         if not phase.is_melt:
             by_site = moved.reshape(-1, len(phase.unit), 3).mean(axis=0)
             block |= {"offsets": by_site / len(block["volume_A3"]), "has_strays": watch.has_strays}
+            block["has_sliding_layers"] = watch.has_sliding_layers
             # ⟨F·u⟩ = −kT for each degree of freedom, so that this has the mean 0
             block["virial_eV"] += 3 * (phase.n_atoms - 1) * thermal_energy_eV(kelvin)
         return block | self.guess | last._asdict() | {"change": "", "recorded_steps": n_steps}

@@ -101,8 +101,6 @@ PROTOTYPES = (
     Prototype("L2_1", 225, [_ORIGIN, (1, 0.5, 0.5, 0.5), (2, 0.25, 0.25, 0.25)]),
     Prototype("C1_b", 216, [_ORIGIN, (1, 0.5, 0.5, 0.5), (2, 0.25, 0.25, 0.25)]),
 )
-# Other stackings of the same layers. Their entropies are so alike that the lowest one stays lowest.
-POLYTYPES = (("fcc", "hcp"), ("B3", "B4"), ("C14", "C15"), ("L1_2", "D0_19", "D0_22"))
 
 
 def elements_in(text: str) -> dict[str, int]:

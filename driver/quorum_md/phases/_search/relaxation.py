@@ -1,7 +1,8 @@
-"""The relaxation of candidate crystals by DFT, all in the same batches."""
+"""The relaxation of candidate crystals; by DFT, all in the same batches."""
 
 from __future__ import annotations
 
+import copy
 import math
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -20,7 +21,7 @@ from ..._material.symmetry import primitive_of
 from ...arrays import Array
 from ...units import EV_A3_GPA
 
-_MOST_STEPS = 40
+MOST_STEPS = 40
 _FORCE_EV_A = 0.01
 _N_ATTEMPTS = 5  # a search has hundreds of calculations, and needs all of them
 # After so many steps a candidate is given up if it lies further above the hull than this plus so
@@ -58,14 +59,12 @@ class Relaxation:
         self.is_running = True
         given = candidate.atoms
         # a smaller cell may not have room for the magnetic order
-        self._atoms = given.copy() if given.has(MOMENTS) else primitive_of(given)
-        self._first = self._atoms.copy()
-        self._repeats = np.rint(given.cell.array @ np.linalg.inv(self._atoms.cell.array))
+        self.atoms = given.copy() if given.has(MOMENTS) else primitive_of(given)
+        self._first = self.atoms.copy()
+        self._repeats = np.rint(given.cell.array @ np.linalg.inv(self.atoms.cell.array))
         self._gain_eV = math.inf
-        self._filter = FrechetCellFilter(self._atoms, scalar_pressure=pressure_GPa / EV_A3_GPA)
-        self._optimizer = BFGS(
-            self._filter, logfile=None, maxstep=0.05 * len(self._atoms), alpha=20
-        )
+        self._filter = FrechetCellFilter(self.atoms, scalar_pressure=pressure_GPa / EV_A3_GPA)
+        self._optimizer = BFGS(self._filter, logfile=None, maxstep=0.05 * len(self.atoms), alpha=20)
 
     def is_hopeless(self, margin_eV: float = 0.0) -> bool:
         """Return whether further steps cannot bring it within `margin_eV` of the hull."""
@@ -73,12 +72,12 @@ class Relaxation:
 
     def prepare_step(self, reference: Reference) -> Atoms:
         """Return the next structure for DFT."""
-        return prepare_static(reference, self._atoms, self._first, self.candidate.name)
+        return prepare_static(reference, self.atoms, self._first, self.candidate.name)
 
     def move_to(self, result: Atoms) -> None:
         """Continue from the structure at which a job has ended its own relaxation."""
-        self._atoms.set_cell(result.cell)
-        self._atoms.positions = result.positions
+        self.atoms.set_cell(result.cell)
+        self.atoms.positions = result.positions
         self.take(result, is_last=False)
 
     def take(self, result: Atoms | str, is_last: bool) -> None:
@@ -91,7 +90,7 @@ class Relaxation:
             raise NeedsPerson(
                 "DFT gives no stress, which [search] needs; name the crystals instead"
             )
-        atoms = self._atoms
+        atoms = self.atoms
         atoms.calc = SinglePointCalculator(atoms, **result.calc.results)
         work_eV = self.pressure_GPa / EV_A3_GPA * atoms.get_volume()
         enthalpy_eV = (result.get_potential_energy() + work_eV) / len(atoms)
@@ -101,9 +100,16 @@ class Relaxation:
         if self.is_running:
             self._optimizer.step()
 
+    def scale(self, factor: float) -> Relaxation:
+        """Return a copy with other lengths, for one calculation."""
+        other = copy.copy(self)
+        other.atoms = self.atoms.copy()
+        other.atoms.set_cell(factor * self.atoms.cell.array, scale_atoms=True)
+        return other
+
     def build_cell(self) -> Atoms:
         """Return the relaxed crystal in the cell in which it was given."""
-        return make_supercell(bare(self._atoms), self._repeats)
+        return make_supercell(bare(self.atoms), self._repeats)
 
 
 def relax_all(relaxations: Sequence[Relaxation], labeller: Labeller) -> None:
@@ -111,11 +117,11 @@ def relax_all(relaxations: Sequence[Relaxation], labeller: Labeller) -> None:
     reference = labeller.reference
     if reference.is_queued and reference.reads(RELAX_AT):
         _relax_within_jobs(relaxations, labeller)
-    for step in range(1, _MOST_STEPS + 1):
+    for step in range(1, MOST_STEPS + 1):
         running = [x for x in relaxations if x.is_running]
         structures = [x.prepare_step(reference) for x in running]
-        for relaxation, result in zip(running, _calculate(structures, labeller), strict=True):
-            relaxation.take(result, step == _MOST_STEPS)
+        for relaxation, result in zip(running, calculate_step(structures, labeller), strict=True):
+            relaxation.take(result, step == MOST_STEPS)
         for pressure_GPa in {x.pressure_GPa for x in relaxations}:
             rivals = [x for x in relaxations if x.pressure_GPa == pressure_GPa]
             above_eV = measure_above_hull_eV(
@@ -129,7 +135,7 @@ def relax_all(relaxations: Sequence[Relaxation], labeller: Labeller) -> None:
             return
 
 
-def _calculate(structures: Sequence[Atoms], labeller: Labeller) -> list[Atoms | str]:
+def calculate_step(structures: Sequence[Atoms], labeller: Labeller) -> list[Atoms | str]:
     """Calculate one step. If all of many structures fail twice, further attempts will fail too."""
     results = labeller.calculate_aside(structures, 2)
     n_failed = sum(isinstance(result, str) for result in results)

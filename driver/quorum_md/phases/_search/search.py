@@ -1,4 +1,4 @@
-"""The search for crystals: DFT relaxes prototypes and the user's cells, and the hull selects.
+"""The search for crystals: a method relaxes prototypes and the user's cells.
 
 phases/search/search.json   the candidates with their enthalpies
 phases/search/NAME.extxyz   each relaxed cell; dft-…/ has the calculations
@@ -6,220 +6,52 @@ phases/search/NAME.extxyz   each relaxed cell; dft-…/ has the calculations
 
 from __future__ import annotations
 
-import json
 import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, replace
 from pathlib import Path
-from typing import Any
+from typing import Protocol
 
 import numpy as np
 from ase import Atoms
 
-from ..._dft.inputs import name_of
-from ..._dft.labeller import Budget, Labeller, NeedsPerson
-from ..._dft.reference import Reference
-from ..._dft.store import Store
 from ..._io.files import _fingerprint, write_json
 from ..._io.formats import Format
 from ..._material.cells import read_cell, read_magnetic_cell, sites_of
 from ..._material.symmetry import symmetry_of
-from ..._messages.checks import expect
-from ..._messages.reasons import Kind, Problem, Reason
-from ..._messages.text_table import aligned
-from ..._parsing.toml_input import InputFile
-from ..._parsing.values import FilePath
-from ...errors import QuorumError, few
+from ..._messages.reasons import Problem
+from ...errors import QuorumError
 from ...structures._write import write_frames
 from ...structures.labels import digest_of
-from .._input import PhaseTable
-from .calculations import choose_calculations
-from .prototypes import POLYTYPES, elements_in, fits, prototypes_of
-from .relaxation import Candidate, Relaxation, measure_above_hull_eV, relax_all
+from ...units import BOLTZMANN_EV_K, EV_A3_GPA
+from .._guess import guess_of_melting_K
+from .._input import PhasesFile, SearchTable, read_phases
+from .observed import AMBIENT_GPA, is_observed
+from .prototypes import elements_in, fits, prototypes_of
+from .relaxation import Candidate, Relaxation, measure_above_hull_eV
+from .selection import FOLDER, RULES, Relaxed, Search, SearchFile, list_pressures_GPa
 
-# Version 1 has one pressure. Up to version 2, a search `has_former_rules`.
-FOLDER = "search"
+# Version 1 has one pressure. Up to version 3, only bcc was kept for its entropy.
 FILE = "search.json"
-FORMAT = Format("quorum-md search", 3)
-_N_PRESSURES = 5  # at which the crystals are relaxed, across a range
+FORMAT = Format("quorum-md search", 4)
+_FORMER_BCC_MEV = 120.0
+_STRAIN = 0.01  # of the lengths, for a bulk modulus
 _N_BETWEEN = 8  # steps from one of these to the next, at which the hull is interpolated
-_SAME_MEV = 1.5  # two relaxed crystals of one space group and composition are the same within this
-_ON_HULL_MEV = 1e-6  # rounding
-_OF_ONE_SITE = ("fcc", "bcc", "hcp", "diamond", "sc")  # lattices that [phases] has by name
-_TERMINAL = 0.35  # a solution that does not span the diagram reaches so far at first
-BCC_MEV = 120.0  # above the hull: the entropy of a bcc metal can make up so much before it melts
-_MELT_FROM_FCC = ("Co", "Fe", "La")  # although DFT puts a hexagonal stacking below it
-_WEAK_EV = 0.2  # enthalpy of formation up to which compounds may disorder into one solution
+SAME_MEV = 1.5  # two relaxed crystals of one space group and composition are the same within this
 
 
-SearchFile = InputFile[Any]  # any run file with the tables search, phases, state and output
-
-
-@dataclass(frozen=True)
-class SearchTable:
-    """Crystals to be found among common prototypes; those near the convex hull become phases."""
-
-    formula: str = ""  # one composition, "MgO"; or all of two elements, "Ni-Al"
-    files: tuple[FilePath, ...] = ()  # further candidates, one cell each, in any format of ASE
-    above_hull_meV: float = 20.0  # largest static enthalpy per atom of a phase above the hull
-    leave_out: tuple[str, ...] = ()  # names of candidates that are not to be relaxed
-
-    def __post_init__(self) -> None:
-        if self.formula or self.files:
-            elements_in(self.formula)
-        good = 0 <= self.above_hull_meV < math.inf
-        expect(good, "above_hull_meV", self.above_hull_meV, "a positive number of meV")
-
-
-@dataclass
-class Relaxed:
-    """A candidate after its relaxation."""
-
-    name: str
-    prototype: str
-    formula: str
-    fraction: float  # of the second of two elements; 0 for one composition
-    space_group: str = ""
-    lattice_A: float = 0.0
-    enthalpy_eV: float | None = None  # per atom; None if it has no result
-    above_hull_meV: float | None = None
-    remark: str = ""  # why it is no phase, whatever its enthalpy
-    pressure_GPa: float = 0.0  # of the relaxation that is nearest to the hull
-
-
-@dataclass
-class Search:
-    """The outcome of the search of a run file."""
-
-    file: SearchFile
-    relaxed: list[Relaxed] = field(default_factory=list)
-    settings: str = ""  # names the folder of its calculations
-    pressures_GPa: list[float] = field(default_factory=list)  # of its relaxations
-    has_former_rules: bool = False  # an earlier release made it, and its rounds have those phases
+class Method(Protocol):
+    """The source of the energies of a search."""
 
     @property
-    def doubts(self) -> list[Reason]:
-        """The reason why a stored search does not answer the run file, if there is one."""
-        left_out = {*self.file.settings.search.leave_out}
-        lacking = {x.name for x in self.relaxed if x.enthalpy_eV is None}
-        if lacking - left_out:
-            fact = f"the search has no result for {few(sorted(lacking - left_out))}"
-        elif (left_out - lacking) & {x.name for x in self.relaxed}:
-            fact = "leave_out has changed since the search"
-        elif self.relaxed and self.pressures_GPa != list_pressures_GPa(self.file):
-            fact = "the search has not covered this range of pressures"
-        else:
-            return []
-        return [Reason(Kind.INCOMPLETE_SEARCH, fact, f"run `quorum phases {self.file.path}` again")]
+    def name(self) -> str: ...
 
-    @property
-    def chosen(self) -> list[Relaxed]:
-        """The crystals that become phases, with rising x and enthalpy."""
-        usable = [x for x in self.relaxed if not x.remark and x.above_hull_meV is not None]
-        return [x for x in usable if self._is_near(x) or self._is_hot_bcc(x)]
+    def relax(self, relaxations: Sequence[Relaxation]) -> None:
+        """Bring each crystal to rest, or note its failure."""
 
-    @property
-    def keeps_bcc(self) -> bool:
-        """True if bcc is kept up to `BCC_MEV`; not if the user has asked for fewer phases."""
-        is_lowered = self.file.settings.search.above_hull_meV < SearchTable.above_hull_meV
-        return not (self.has_former_rules or is_lowered)
-
-    def _is_near(self, crystal: Relaxed) -> bool:
-        most_meV = self.file.settings.search.above_hull_meV + _ON_HULL_MEV
-        return (crystal.above_hull_meV or 0.0) <= most_meV
-
-    def _is_hot_bcc(self, crystal: Relaxed) -> bool:
-        """Return whether a crystal is bcc above the hull, and may be stable when it is hot."""
-        is_within = _ON_HULL_MEV < (crystal.above_hull_meV or 0.0) <= BCC_MEV
-        return self.keeps_bcc and crystal.prototype == "bcc" and is_within
-
-    @property
-    def phases(self) -> dict[str, PhaseTable]:
-        """The tables of these crystals, and that of their melt unless the user has named one."""
-        settings = self.file.settings
-        if not settings.search.formula:
-            return {}
-        counts, chosen, tables = elements_in(settings.search.formula), self.chosen, {}
-        text = "".join(f"{x}{n}" if n > 1 else x for x, n in counts.items())
-        is_binary = not any(counts.values())
-        for x in chosen:
-            path = str(Path(settings.output.folder, FOLDER, f"{x.name}.extxyz"))
-            is_named = x.prototype in _OF_ONE_SITE
-            may_mix = is_named or (x.prototype and not self.has_former_rules)
-            ends = (1 - _TERMINAL, 1.0) if x.fraction else (0.0, _TERMINAL)
-            alike = [y for y in chosen if y.prototype == x.prototype]
-            is_optional = all(map(self._is_hot_bcc, alike))
-            if not (is_binary and x.fraction in (0, 1) and may_mix):
-                tables[x.name] = PhaseTable(file=path, optional=is_optional)
-            elif is_named and len(alike) == 2 and self._may_mix_throughout():
-                tables[x.prototype] = PhaseTable(
-                    x.prototype, text, fractions=(0.0, 1.0), optional=is_optional
-                )
-            else:
-                cell: dict[str, Any] = (
-                    {"structure": x.prototype, "lattice_A": x.lattice_A}
-                    if is_named
-                    else {"file": path}
-                )
-                tables[x.name] = PhaseTable(
-                    formula=text,
-                    fractions=ends,
-                    widen=not self.has_former_rules,
-                    optional=self._is_hot_bcc(x),
-                    **cell,
-                )
-        if not any(table.melt for table in settings.phases.values()):
-            tables["melt"] = PhaseTable(melt=text, fractions=(0.0, 1.0) if is_binary else ())
-        return tables
-
-    def _may_mix_throughout(self) -> bool:
-        """Return whether no compound is so stable that it parts the solutions of two elements."""
-        compounds = [x for x in self.chosen if 0 < x.fraction < 1]
-        if self.has_former_rules or not compounds:
-            return not compounds
-        ends_eV = [
-            min(x.enthalpy_eV or 0.0 for x in self.chosen if x.fraction == k) for k in (0, 1)
-        ]
-        gains_eV = (
-            np.interp(x.fraction, (0, 1), ends_eV) - (x.enthalpy_eV or 0.0) for x in compounds
-        )
-        return bool(max(gains_eV) < _WEAK_EV)
-
-    @property
-    def ways_to_omit(self) -> dict[str, str]:
-        """Advice on how to do without each crystal that is taken although it is above the hull."""
-        ways = {}
-        for x in self.chosen:
-            most_meV = math.ceil(above_meV := x.above_hull_meV or 0.0) - 1.0
-            if self._is_hot_bcc(x):
-                most_meV = min(most_meV, SearchTable.above_hull_meV - 1)
-            key = (
-                f"above_hull_meV = {most_meV:g}"
-                if self._is_near(x)
-                else f'leave_out = ["{x.name}"]'
-            )
-            if above_meV > _ON_HULL_MEV:
-                ways[x.name] = f"repeat the rounds without it, by {key} in [search]"
-        return ways
-
-    def lines(self) -> list[str]:
-        """A table of all candidates."""
-        rows, chosen = [["crystal", "space group", "above the hull / meV", "verdict"]], self.chosen
-        for x in self.relaxed:
-            above = "–" if x.above_hull_meV is None else f"{x.above_hull_meV:.0f}"
-            rows.append([x.name, x.space_group, above, x.remark or "a phase" * (x in chosen)])
-        if len(self.pressures_GPa) > 1:
-            column = ["near / GPa", *(f"{x.pressure_GPa:.3g}" for x in self.relaxed)]
-            for row, cell in zip(rows, column, strict=True):
-                row.insert(3, cell)
-        lines = aligned(rows, n_left=2)
-        return [lines[0].removesuffix("verdict").rstrip(), *lines[1:]]
-
-    def numbers(self) -> list[dict[str, Any]]:
-        """The candidates for JSON."""
-        return [asdict(x) | {"is_phase": x in self.chosen} for x in self.relaxed]
+    def calculate(self, relaxations: Sequence[Relaxation]) -> list[Atoms]:
+        """Return the results for the present cells."""
 
 
 def candidates_of(file: SearchFile) -> list[Candidate]:
@@ -256,12 +88,6 @@ def candidates_of(file: SearchFile) -> list[Candidate]:
     return found
 
 
-def list_pressures_GPa(file: SearchFile) -> list[float]:
-    """Return the pressures at which the search of a run file relaxes its candidates."""
-    ends_GPa = file.settings.state.pressure_GPa
-    return sorted({*np.linspace(ends_GPa[0], ends_GPa[-1], _N_PRESSURES).round(6).tolist()})
-
-
 def _formula_of(atoms: Atoms, order: Mapping[str, int]) -> str:
     counts = Counter(atoms.symbols)
     divisor = math.gcd(*counts.values())
@@ -286,8 +112,11 @@ def kept_search(file: SearchFile) -> Search | None:
     try:
         relaxed = [Relaxed(**{"pressure_GPa": lowest_GPa} | x) for x in content["crystals"]]
         pressures_GPa = content.get("pressures_GPa", [lowest_GPa])
-        is_former = content.get("has_former_rules", True)
-        search = Search(file, relaxed, content["settings"], pressures_GPa, is_former)
+        rules = content.get("rules", 2 if content.get("has_former_rules", True) else 3)
+        for crystal in relaxed if rules < RULES else ():
+            crystal.reach_meV = _FORMER_BCC_MEV * (rules == 3 and crystal.prototype == "bcc")
+        has_reaches = content.get("has_reaches", True)
+        search = Search(file, relaxed, content["settings"], pressures_GPa, rules, has_reaches)
     except (KeyError, TypeError) as error:
         raise QuorumError(f"{path}: is damaged; {advice}") from error
     # a prototype that a later release has added does not void the search
@@ -296,47 +125,53 @@ def kept_search(file: SearchFile) -> Search | None:
     return search if content.get("of") == _identity(file, candidates) else None
 
 
-def searched(
-    file: SearchFile, reference: Reference, end: float, tell: Callable[[str], None]
-) -> Search:
-    """The search of a run file, which is made unless it has ended before.
+def add_found_phases(search: Search) -> PhasesFile:
+    """Return the run file of a search with a potential, with the phases in place of its formula."""
+    settings = search.file.settings
+    try:
+        settings = replace(settings, phases=search.phases | settings.phases, search=SearchTable())
+    except QuorumError as error:
+        raise QuorumError(f"{search.file.path}: {error}") from error
+    return replace(search.file, settings=settings)
 
-    Other settings of DFT repeat it, unless they have results of the loop to be compared with.
-    Raises `NeedsPerson` if DFT keeps failing for a crystal that may be near the hull.
-    """
-    search = kept_search(file)
-    if search and search.doubts:
-        tell(f"{search.doubts[0].fact}, so it continues")
-        search = None
-    store = Store(file.folder)
-    if search and (not search.relaxed or (store.frames and not store.record.is_rejected)):
-        return search
-    folder = file.folder / FOLDER
-    ignored = [file.folder, file.place(Path(file.path).name)]
-    labeller = Labeller(reference, Store(folder), Budget(end=end), ignored, tell)
+
+def read_finished_search(path: str) -> Search:
+    """Return the search of a run file with a potential; raises `QuorumError` before its end."""
+    search = kept_search(read_phases(path))
+    if search is None or search.doubts:
+        advice = f"run `quorum phases {path}`"
+        raise QuorumError(f"{path}: its search for crystals has not ended; {advice}")
+    return search
+
+
+def run_search(
+    file: SearchFile, method: Method, settings: str, tell: Callable[[str], None]
+) -> Search:
+    """Relax all crystals of a run file, and store the search with the digest of its method."""
     candidates = candidates_of(file)
-    with closing(labeller):
-        starts = [Relaxation(x, 0.0, 0.0).prepare_step(reference) for x in candidates]
-        settings = choose_calculations(labeller, starts, search.settings if search else "")
-        if search and search.settings == settings:
-            return search
-        search = Search(
-            file, _relax(file, candidates, labeller), settings, list_pressures_GPa(file)
-        )
+    search = Search(file, [], settings, list_pressures_GPa(file))
+    search.has_reaches = search.is_wide
+    table = file.settings.search
+    n_crystals = sum(x.name not in table.leave_out for x in candidates)
+    where = ", ".join(f"{x:.3g}" for x in search.pressures_GPa)
+    tell(f"{method.name} relaxes {n_crystals} crystals of {table.formula} at {where} GPa")
+    search.relaxed = _relax(search, candidates, method)
     content = {
         "of": _identity(file, candidates),
         "settings": settings,
         "pressures_GPa": search.pressures_GPa,
-        "has_former_rules": search.has_former_rules,
+        "rules": search.rules,
+        "has_reaches": search.has_reaches,
         "crystals": [*map(asdict, search.relaxed)],
     }
-    write_json(folder / FILE, FORMAT.stamped(content))
+    write_json(file.folder / FOLDER / FILE, FORMAT.stamped(content))
     tell("\n".join(search.lines()))
     return search
 
 
-def _relax(file: SearchFile, candidates: Sequence[Candidate], labeller: Labeller) -> list[Relaxed]:
+def _relax(search: Search, candidates: Sequence[Candidate], method: Method) -> list[Relaxed]:
     """Relax the candidates and write their cells; returns them with rising x and enthalpy."""
+    file = search.file
     table = file.settings.search
     counts = elements_in(table.formula)
     pressures_GPa = list_pressures_GPa(file)
@@ -350,13 +185,18 @@ def _relax(file: SearchFile, candidates: Sequence[Candidate], labeller: Labeller
             results[name].remark = "left out"
         else:
             series.append([Relaxation(candidate, fraction, x) for x in pressures_GPa])
-    where = ", ".join(f"{x:.3g}" for x in pressures_GPa)
-    labeller.tell(f"DFT relaxes {len(series)} crystals of {table.formula} at {where} GPa")
     relaxations = [x for own in series for x in own]
-    relax_all(relaxations, labeller)
-    _check_failures(relaxations, labeller, table.above_hull_meV / 1e3)
+    method.relax(relaxations)
+    reaches_meV = _measure_reaches_meV(relaxations, method) if search.has_reaches else {}
     for relaxation, above_eV in _find_nearest_to_hull(series):
         result = results[relaxation.candidate.name]
+        if not math.isfinite(above_eV):
+            result.has_no_minimum = True
+            result.remark = "has no minimum of its enthalpy"
+            continue
+        is_ambient = pressures_GPa[0] <= AMBIENT_GPA
+        result.is_observed = is_ambient and is_observed(result.prototype, result.formula)
+        result.reach_meV = reaches_meV.get((result.fraction, relaxation.pressure_GPa), 0.0)
         cell = relaxation.build_cell()
         result.enthalpy_eV = relaxation.enthalpy_eV
         result.pressure_GPa = relaxation.pressure_GPa
@@ -364,38 +204,30 @@ def _relax(file: SearchFile, candidates: Sequence[Candidate], labeller: Labeller
         result.space_group = symmetry_of(cell, 0.03).symbol
         result.lattice_A = round(float(cell.cell.lengths()[0]), 3)
         result.remark = "DFT has failed, far above the hull" if relaxation.failure else ""
-        write_frames(labeller.store.folder / f"{result.name}.extxyz", [cell])
+        write_frames(file.folder / FOLDER / f"{result.name}.extxyz", [cell])
     _mark_duplicates([x for x in results.values() if not x.remark])
-    if not any(counts.values()):
-        _mark_polytypes([x for x in results.values() if x.above_hull_meV is not None])
     return sorted(
         results.values(),
-        key=lambda x: (x.fraction, math.inf if x.above_hull_meV is None else x.above_hull_meV),
+        key=lambda x: (x.fraction, math.inf if x.above_hull_meV is None else x.height_meV),
     )
 
 
-def _check_failures(
-    relaxations: Sequence[Relaxation], labeller: Labeller, margin_eV: float
-) -> None:
-    """Raise `NeedsPerson` if a crystal has failed that may come within `margin_eV` of the hull.
+def _measure_reaches_meV(
+    relaxations: Sequence[Relaxation], method: Method
+) -> dict[tuple[float, float], float]:
+    """Return kT at a guess of the melting point, for the ends of the axis at each pressure.
 
-    The next start then repeats its calculation.
+    A compound between them gets none, as it has to beat the entropy of mixing as well.
     """
-    failed = [x for x in relaxations if x.failure and not x.is_hopeless(margin_eV)]
-    if not failed:
-        return
-    calculations = [name_of(x.prepare_step(labeller.reference)) for x in failed]
-    for name in calculations:
-        labeller.store.forget(name)
-    labeller.store.forget_failures()
-    names = [*dict.fromkeys(x.candidate.name for x in failed)]
-    advice = "fix it, and start again"
-    if len(failed) < len(relaxations):
-        advice += f", or if you can rule that out, add {json.dumps(names)} to leave_out in [search]"
-    raise NeedsPerson(
-        f"{labeller.store.calculations / calculations[0]}: DFT has failed for {few(names)}, which "
-        f"may be stable: {failed[0].failure}; {advice}"
-    )
+    usable = [x for x in relaxations if x.fraction in (0, 1) and not x.failure]
+    lowest = {(x.fraction, x.pressure_GPa): x for x in sorted(usable, key=lambda x: -x.enthalpy_eV)}
+    results = method.calculate([x.scale(1 - _STRAIN) for x in lowest.values()])
+    reaches_meV = {}
+    for (fraction, pressure_GPa), result in zip(lowest, results, strict=True):
+        rise_eV_A3 = -result.get_stress()[:3].mean() - pressure_GPa / EV_A3_GPA
+        kelvin = guess_of_melting_K(rise_eV_A3 / (3 * _STRAIN) * result.get_volume() / len(result))
+        reaches_meV[fraction, pressure_GPa] = float(1e3 * BOLTZMANN_EV_K * kelvin)
+    return reaches_meV
 
 
 def _find_nearest_to_hull(series: Sequence[Sequence[Relaxation]]) -> list[tuple[Relaxation, float]]:
@@ -411,7 +243,7 @@ def _find_nearest_to_hull(series: Sequence[Sequence[Relaxation]]) -> list[tuple[
     nearest = []
     for own, distances_eV in zip(series, np.transpose(above_eV), strict=True):
         # the lowest such pressure, so that twins get the same one
-        first = np.argmax(distances_eV < distances_eV.min() + _SAME_MEV / 1e3)
+        first = np.argmax(distances_eV < distances_eV.min() + SAME_MEV / 1e3)
         nearest.append((own[math.ceil(places[first])], float(distances_eV.min())))
     return nearest
 
@@ -422,19 +254,7 @@ def _mark_duplicates(crystals: Sequence[Relaxed]) -> None:
         for other in (x for x in crystals[:k] if not x.remark):
             distances_meV = own.above_hull_meV or 0.0, other.above_hull_meV or 0.0
             first, second = ((x.fraction, x.space_group, x.pressure_GPa) for x in (own, other))
-            if first == second and np.ptp(distances_meV) < _SAME_MEV:
+            if first == second and np.ptp(distances_meV) < SAME_MEV:
                 own.remark = f"the same as {other.name}"
                 other.above_hull_meV = min(distances_meV)
-
-
-def _mark_polytypes(crystals: Sequence[Relaxed]) -> None:
-    """Keep only the lowest stacking of each composition of a binary system."""
-    for family in POLYTYPES:
-        members = sorted(
-            (x for x in crystals if x.prototype in family), key=lambda x: x.above_hull_meV or 0.0
-        )
-        for k, own in enumerate(members):
-            lower = next((x for x in members[:k] if x.fraction == own.fraction), None)
-            is_hot_fcc = own.prototype == "fcc" and own.formula in _MELT_FROM_FCC
-            if lower and not (own.remark or is_hot_fcc):
-                own.remark = f"a polytype of {lower.name}"
+                other.is_observed |= own.is_observed

@@ -1,0 +1,159 @@
+"""The short estimate of a candidate's free energy, which decides whether it becomes a phase.
+
+A candidate runs once the other phases have their range. It gets one state just below the melting
+at each pressure and fraction, and one thermodynamic integration. Its enthalpy carries that free
+energy across the range, with the heat capacity of the stable crystal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from .._material.symmetry import symmetry_of
+from .._messages.reasons import Kind
+from ..arrays import Array
+from ..averages._rounding import rounded
+from ..diagram._boundaries.rivals import RESOLVED
+from ..diagram._combination import LinearCombination
+from ..diagram._free_energy import FreeEnergy
+from ..diagram._surface import FRACTION, TEMPERATURE, make_states
+from ._advice import Change, other_range
+from ._choices import Estimate
+from ._fit.free_energy import fit_phase
+from ._fit.survey import USUAL_RANGE, Column, Survey
+from ._grid import State
+from ._landscape import Landscape
+from ._plan import Job, first_anchor_job, first_state_job
+from ._search.relaxation import measure_above_hull_eV
+
+_N_POINTS = 15  # temperatures of a comparison, and fractions of a solution in the hull
+_HEAT_CAPACITY_ERROR = 0.1  # relative difference between two crystals
+
+
+def is_time_for_candidates(diagram: Landscape) -> bool:
+    """Return whether the range is found, or all crystals so far turn into something else."""
+    crystals = [x for x in diagram.surveys if not x.phase.is_melt]
+    kinds = {z.kind for x in crystals for y in x.columns.values() for z in y.changes.values()}
+    have_transformed = Kind.TRANSFORMS in kinds and not any(x.states for x in crystals)
+    return have_transformed or other_range(diagram) is None
+
+
+def plan_candidate(diagram: Landscape, survey: Survey) -> list[Job]:
+    """Return the next jobs of an estimate: states without swaps, an anchor, then the others."""
+    if not _list_crystals(diagram):
+        return []
+    columns = [x for x in survey.columns.values() if not any(_is_sound(survey, y) for y in x.held)]
+    wanted = [state for x in columns for state in _list_untried(diagram, survey, x)[:1]]
+    first = [x for x in wanted if not survey.phase.has_swaps_at(x.fraction)]
+    if first or survey.anchors:
+        return [first_state_job(survey, state, None) for state in first or wanted]
+    pure = [x for x in survey.states if not survey.phase.has_swaps_at(x.fraction)]
+    return [first_anchor_job(survey, state) for state in pure if _is_sound(survey, state)][:1]
+
+
+def _list_crystals(diagram: Landscape) -> list[FreeEnergy]:
+    return [phase for phase in diagram.competing if not phase.is_melt]
+
+
+def _is_sound(survey: Survey, state: State) -> bool:
+    return survey.may_anchor(state) and not _find_twin(survey, state)
+
+
+def _find_twin(survey: Survey, state: State) -> str:
+    """Return the name of another crystal that a candidate has turned into, or ""."""
+    symmetry = survey.states[state].new_symmetry
+    for other in (*survey.system.phases, *survey.system.candidates):
+        if symmetry and not other.is_melt and state.fraction in other.fractions:
+            if symmetry_of(other.lattice).number == symmetry.number:
+                return other.name
+    return ""
+
+
+def _list_untried(diagram: Landscape, survey: Survey, column: Column) -> list[State]:
+    """Return the hottest state without a melt, and in a wide range the coldest, unless run."""
+    crystals = _list_crystals(diagram)
+    solid = [
+        state
+        for state in column.states
+        if _compute_hull_eV(crystals, state) < _compute_hull_eV(diagram.competing, state) + 1e-9
+    ]
+    coldest = column.states[0]
+    states = [max(solid, default=coldest)]
+    if coldest.temperature_K < USUAL_RANGE * states[0].temperature_K:
+        states.append(coldest)
+    return [state for state in states if not survey.store.blocks("state", state)]
+
+
+def _compute_hull_eV(phases: Sequence[FreeEnergy], state: Sequence[float]) -> float:
+    """Return g of the lowest mixture of some phases at a state; infinite if they have none."""
+    fractions: list[float] = []
+    energies_eV: list[float] = []
+    for phase in phases:
+        own = np.unique(np.clip([*np.linspace(0, 1, _N_POINTS), state[FRACTION]], *phase.fractions))
+        states = make_states(state[0], state[1], own)
+        is_known = phase.is_known(states)
+        fractions += [*own[is_known]]
+        energies_eV += [*phase(states)[is_known]]
+    ceiling_eV = max(energies_eV, default=0.0) + 1
+    depth_eV = measure_above_hull_eV([state[FRACTION], *fractions], [ceiling_eV, *energies_eV])[0]
+    return float(ceiling_eV - depth_eV) if depth_eV else np.inf
+
+
+def judge_candidates(diagram: Landscape, surveys: Sequence[Survey]) -> Change:
+    """Return the choices with the finished estimates of some candidates, and a sentence."""
+    system = diagram.system
+    new = {x.phase.name: Estimate(system.identify(x.phase), *_judge(diagram, x)) for x in surveys}
+    choices = replace(system.choices, estimates=system.choices.estimates | new)
+    kept = " and ".join(name for name, estimate in new.items() if estimate.is_kept)
+    return choices, f"continuing with {kept}, which may be stable" if kept else ""
+
+
+def _judge(diagram: Landscape, survey: Survey) -> tuple[bool, str]:
+    """Return whether a candidate becomes a phase, and else the reason."""
+    if not _list_crystals(diagram):
+        return True, ""
+    fit = fit_phase(survey, survey.store.facts({})["masses_Da"])
+    if fit is None:
+        twins = [
+            f"it turns into {x}" for state in survey.states if (x := _find_twin(survey, state))
+        ]
+        changes = [x for column in survey.columns.values() for x in column.changes.values()]
+        return False, str([*twins, *changes, survey.change_of_anchors][0])
+    heights = [_estimate_heights_eV(diagram, fit.free_energy, state) for state in survey.states]
+    gaps_meV, errors_meV = 1e3 * np.hstack(heights)
+    # Two equal solutions would fill a T–x diagram with fields of noise, so there a tie is lost.
+    margins_meV = RESOLVED * errors_meV * (-1 if diagram.binary else 1)
+    nearest = gaps_meV.argmin()
+    if (gaps_meV < margins_meV).any():
+        return True, ""
+    gap, error, *_ = rounded(gaps_meV[nearest], errors_meV[nearest], np.nan, 0.0)
+    tie = ", which is not resolved" * bool(gaps_meV[nearest] < RESOLVED * errors_meV[nearest])
+    return False, f"it lies {gap} ± {error} meV per atom above the stable phases{tie}"
+
+
+def _estimate_heights_eV(diagram: Landscape, candidate: FreeEnergy, state: State) -> Array:
+    """Return the heights above the hull across the temperatures, and their errors, as (2, n)."""
+    kelvin, pressure_GPa, x = state
+
+    def rank(phase: FreeEnergy) -> tuple[float, ...]:
+        own = make_states(kelvin, pressure_GPa, np.clip(x, *phase.fractions))
+        return not phase.is_known(own), abs(own[FRACTION] - x), float(phase(own))
+
+    crystal = min(_list_crystals(diagram), key=rank)
+    kelvins = np.unique(np.linspace(*diagram.system.temperatures_K, _N_POINTS))
+    place = np.clip(x, *crystal.fractions)
+    same_K = np.full_like(kelvins, kelvin)
+    stable = LinearCombination.at(crystal, make_states(same_K, pressure_GPa, place))
+    gap = LinearCombination.at(candidate, make_states(same_K, pressure_GPa, x))
+    gap = gap.plus(stable.times(-1))
+    tangent = gap.plus(gap.differentiate(TEMPERATURE).times(kelvins - kelvin))
+    stable_eV = crystal(make_states(kelvins, pressure_GPa, place))
+    bends_eV = stable_eV - stable.value - stable.slope(TEMPERATURE) * (kelvins - kelvin)
+    hull_eV = [_compute_hull_eV(diagram.competing, (own_K, pressure_GPa, x)) for own_K in kelvins]
+    errors_eV = np.hypot(tangent.sampling_error, _HEAT_CAPACITY_ERROR * bends_eV)
+    if not diagram.binary:
+        errors_eV = np.hypot(errors_eV, gap.spread)
+    return np.array([stable_eV + tangent.value - hull_eV, errors_eV])

@@ -1,0 +1,88 @@
+"""Remarks on which crystals are stable, which are equal, and which were left out."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from ..._material.symmetry import symmetry_of
+from ...averages._rounding import rounded
+from ...diagram._boundaries.rivals import OTHER_CRYSTALS, find_rivals
+from ...diagram._boundaries.transitions import evaluate_where_known
+from ...diagram._equilibria import Equilibria
+from .._landscape import Landscape
+from .._phase import Phase
+from .._search.observed import AMBIENT_GPA, is_observed
+from .._search.prototypes import PROTOTYPES
+from .._search.search import SAME_MEV
+
+
+def describe_crystals(runs: Landscape, diagram: Equilibria) -> list[str]:
+    """Return the remarks on a diagram, which is that of the `runs` or a corrected one."""
+    system = runs.system
+    dropped = [x.name for x in system.candidates if x not in system.untried]
+    return [
+        *_describe_rivals(diagram),
+        *_describe_unobserved(runs, diagram),
+        *_describe_ground_state(runs, diagram),
+        *system.remarks,
+        *(f"{name} is left out, as {system.choices.estimates[name].reason}" for name in dropped),
+    ]
+
+
+def _describe_rivals(diagram: Equilibria) -> Iterator[str]:
+    stable = [x for x in diagram.transitions if x.is_stable]
+    seen = {name for x in stable for name in x.phases}
+    rivals = {x.name: x for x in find_rivals(diagram.competing, stable) if x.name not in seen}
+    for name, (_, point, gap, *_) in rivals.items():
+        if OTHER_CRYSTALS not in point.error_budget:
+            yield (
+                f"{name} may be stable at {point.origin.name}, as it lies less than two "
+                "sampling errors above; a smaller error in [goal] may tell"
+            )
+            continue
+        crystal = next(x for x in point.phases if not diagram.phase(x).is_melt)
+        value, error, *_ = rounded(1e3 * gap.value[0], 1e3 * gap.sampling_error[0], np.nan, 0.0)
+        yield (
+            f"the order of {crystal} and {name} is not resolved ({value} ± {error} meV per atom); "
+            "the error of the melting point covers both"
+        )
+
+
+def _is_observed(phase: Phase) -> bool:
+    group = 0 if phase.is_melt else symmetry_of(phase.lattice).number
+    return any(x.group == group and is_observed(x.name, phase.formula) for x in PROTOTYPES)
+
+
+def _describe_unobserved(runs: Landscape, diagram: Equilibria) -> Iterator[str]:
+    """Yield a sentence if an element melts from a lattice that it does not have in nature."""
+    system = runs.system
+    if system.axis or system.pressures_GPa[1] > AMBIENT_GPA:
+        return
+    observed = [x.name for x in system.phases if _is_observed(x)]
+    names = " or ".join(observed)
+    for first, second in (x.phases for x in diagram.transitions if x.is_stable):
+        if observed and diagram.phase(second).is_melt and first not in observed:
+            yield f"{system.formula} melts from {first}, not from the observed {names}"
+
+
+def _describe_ground_state(runs: Landscape, diagram: Equilibria) -> Iterator[str]:
+    """Yield a sentence if the crystal at the cold end of the range is not the one of 0 K."""
+    system = runs.system
+    crystals = [
+        x for x in runs.surveys if not (x.phase.is_melt or x.phase.molecule or x.phase.alloy)
+    ]
+    at_rest_eV = {x.phase.name: x.store.facts({}).get("enthalpy_at_rest_eV") for x in crystals}
+    known_eV = {name: x for name, x in at_rest_eV.items() if x is not None}
+    if system.axis or np.ptp(system.pressures_GPa) or not (known_eV and diagram.competing):
+        return
+    state = np.array([system.temperatures_K[0], system.pressures_GPa[0], 0.0])
+    warm = diagram.competing[evaluate_where_known(diagram.competing, state).argmin()].name
+    cold = min(known_eV, key=known_eV.__getitem__)
+    is_named = any(x.is_stable and cold in x.phases for x in diagram.transitions)
+    if not is_named and known_eV.get(warm, -np.inf) > known_eV[cold] + SAME_MEV / 1e3:
+        yield (
+            f"{cold} is stable at 0 K, so that {cold} → {warm} lies below {state[0]:g} K; to find "
+            "it, let temperatures_K in [state] begin lower"
+        )

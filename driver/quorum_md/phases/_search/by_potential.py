@@ -1,0 +1,140 @@
+"""The search for crystals with the potential of a run file, in LAMMPS."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from ase import Atoms
+from ase.calculators.singlepoint import SinglePointCalculator
+from ase.stress import full_3x3_to_voigt_6_stress
+
+from ..._io.files import CONTINUE, lock, writing
+from ..._material.box import Frame, trial_log
+from ..._messages.reasons import problem_in
+from ..._processes.crashes import crash_as_error
+from ...errors import QuorumError, progress
+from .._input import PhasesFile
+from .._runs.box import Bench
+from .._runs.evaluator import Evaluator
+from .._runs.potential import read_potential, without_alarm
+from .._runs.store import Store
+from .._system import ANY_RANGE_K, FACTS, system_of
+from .relaxation import MOST_STEPS, Relaxation
+from .search import kept_search, run_search
+from .selection import FOLDER, Search, make_melt
+
+_OF_POTENTIAL = "potential-"  # begins the `settings` of such a search
+
+
+def search_with_potential(file: PhasesFile, comm: Any, tell: Callable[[str], None]) -> Search:
+    """Return the search of a run file, which one rank makes unless it has ended before."""
+    search = kept_search(file)
+    bench = prepare_search(file, comm)
+    settings = _OF_POTENTIAL + bench.potential.fingerprint(without=("timestep", "mass"))
+    # the runs of a folder refuse another potential, and keep their cells
+    has_runs = any(file.folder.glob(f"*/{FACTS}"))
+    if search and not search.doubts:
+        if has_runs or search.settings == settings or not search.settings.startswith(_OF_POTENTIAL):
+            return search
+    if has_runs:
+        fixed = bench.system.fixed(bench.potential, bench.store.phase)
+        bench.store.facts({"potential": fixed["potential"]})
+    folder = file.folder / FOLDER
+    crash = file.error("potential", "LAMMPS has crashed in the search; name crystals in [phases]")
+    with trial_log(file) as log, contextlib.chdir(file.root), crash_as_error(crash):
+        with _Lammps(bench, log).open_box(bench.store.phase.atoms):
+            pass  # a faulty script is refused before anything is written
+    with writing(folder, CONTINUE):
+        folder.mkdir(parents=True, exist_ok=True)
+    with lock(folder / ".lock"), trial_log(file) as log, crash_as_error(crash):
+        return run_search(file, _Lammps(bench, log), settings, tell)
+
+
+def prepare_search(file: PhasesFile, comm: Any = None) -> Bench:
+    """Return the potential with the elements of the formula; raises `QuorumError`."""
+    settings = file.settings
+    state = replace(settings.state, temperatures_K=settings.state.temperatures_K or ANY_RANGE_K)
+    phases = {"melt": make_melt(settings.search.formula)}
+    settings = replace(settings, phases=phases, state=state, measured={})
+    system = system_of(replace(file, settings=settings))
+    return Bench(system, read_potential(system.file), Store(system, system.phases[0]), comm)
+
+
+@dataclass(frozen=True)
+class _Lammps:
+    """The `Method` of a search with a potential. Each crystal has a box of its primitive cell."""
+
+    bench: Bench
+    log: Path
+
+    @property
+    def name(self) -> str:
+        return Path(self.bench.potential.name).name
+
+    def open_box(self, atoms: Atoms) -> Evaluator:
+        types = self.bench.types_of([*atoms.symbols])
+        frame = Frame(_make_upright_A(atoms), atoms.get_scaled_positions(), types)
+        commands = without_alarm(self.bench.potential)
+        box = Evaluator(self.bench, "the search", self.log, frame, commands)
+        box.may_shear = True
+        return box
+
+    def relax(self, relaxations: Sequence[Relaxation]) -> None:
+        with progress(len(relaxations), "search", "crystals") as bar:
+            for relaxation in relaxations:
+                try:
+                    self._relax_one(relaxation)
+                except QuorumError as error:
+                    relaxation.failure = problem_in(error).fact
+                    relaxation.enthalpy_eV = np.inf
+                bar.update()
+        if all(x.failure for x in relaxations):
+            advice = "check the potential and its units"
+            raise QuorumError(f"no crystal can be relaxed ({relaxations[0].failure}); {advice}")
+
+    def _relax_one(self, relaxation: Relaxation) -> None:
+        atoms = relaxation.atoms
+        with contextlib.chdir(self.bench.potential.root), self.open_box(atoms) as box:
+            if not box.relax_volume(relaxation.pressure_GPa, bool(relaxation.candidate.prototype)):
+                raise QuorumError("it has no volume of lowest enthalpy")
+            factor = np.cbrt(np.linalg.det(box.cell_A) / atoms.get_volume())
+            atoms.set_cell(factor * atoms.cell.array, scale_atoms=True)
+            for step in range(1, MOST_STEPS + 1):
+                if relaxation.is_running:
+                    relaxation.take(_evaluate(box, atoms), step == MOST_STEPS)
+
+    def calculate(self, relaxations: Sequence[Relaxation]) -> list[Atoms]:
+        results = []
+        for relaxation in relaxations:
+            with (
+                contextlib.chdir(self.bench.potential.root),
+                self.open_box(relaxation.atoms) as box,
+            ):
+                results.append(_evaluate(box, relaxation.atoms))
+        return results
+
+
+def _make_upright_A(atoms: Atoms) -> np.ndarray:
+    """Return the cell as a lower triangle."""
+    return np.linalg.cholesky(atoms.cell.array @ atoms.cell.array.T)
+
+
+def _evaluate(box: Evaluator, atoms: Atoms) -> Atoms:
+    """Return a copy of a cell with its energy, forces and stress."""
+    cell_A = _make_upright_A(atoms)
+    rotation = np.linalg.solve(cell_A, atoms.cell.array)
+    energy_eV, forces = box.evaluate(cell_A, atoms.positions @ rotation.T)
+    stress = -rotation.T @ box.virial_eV() @ rotation / atoms.get_volume()
+    result = atoms.copy()
+    result.calc = SinglePointCalculator(
+        result,
+        energy=energy_eV,
+        forces=forces @ rotation,
+        stress=full_3x3_to_voigt_6_stress(stress),
+    )
+    return result

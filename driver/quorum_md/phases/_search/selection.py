@@ -1,0 +1,238 @@
+"""The relaxed crystals of a search, and the phases and candidates that they become."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from ..._messages.reasons import Kind, Reason
+from ..._messages.text_table import aligned
+from ..._parsing.toml_input import InputFile
+from ...errors import few
+from .._input import PhaseTable, SearchTable
+from .prototypes import elements_in
+
+FOLDER = "search"
+# The rules of a search have the number of their first format. Those of 2 take only crystals near
+# the hull, and widen no solution. Those of 3 add bcc, and have no candidates.
+RULES = 4
+_N_PRESSURES = 5  # at which the crystals are relaxed, across a range
+_DIGITS = 3  # of a distance in meV
+_OF_ONE_SITE = ("fcc", "bcc", "hcp", "diamond", "sc")  # lattices that [phases] has by name
+_TERMINAL = 0.35  # a solution that does not span the diagram reaches so far at first
+_WEAK_EV = 0.2  # enthalpy of formation up to which compounds may disorder into one solution
+
+
+SearchFile = InputFile[Any]  # any run file with the tables search, phases, state and output
+
+
+@dataclass
+class Relaxed:
+    """A candidate after its relaxation."""
+
+    name: str
+    prototype: str
+    formula: str
+    fraction: float  # of the second of two elements; 0 for one composition
+    space_group: str = ""
+    lattice_A: float = 0.0
+    enthalpy_eV: float | None = None  # per atom; None if it has no result
+    above_hull_meV: float | None = None
+    remark: str = ""  # why it is no phase, whatever its enthalpy
+    pressure_GPa: float = 0.0  # of the relaxation that is nearest to the hull
+    has_no_minimum: bool = False  # the potential does not hold it together
+    is_observed: bool = False  # the element has this lattice in nature
+    reach_meV: float = 0.0  # kT at a guess of the melting point: what an entropy of k can gain
+
+    @property
+    def height_meV(self) -> float:
+        """The distance from the hull, without rounding errors."""
+        return round(self.above_hull_meV or 0.0, _DIGITS)
+
+
+@dataclass
+class Search:
+    """The outcome of the search of a run file."""
+
+    file: SearchFile
+    relaxed: list[Relaxed] = field(default_factory=list)
+    settings: str = ""  # names the folder of its calculations
+    pressures_GPa: list[float] = field(default_factory=list)  # of its relaxations
+    rules: int = RULES  # those of the release that has made it, as its runs have these phases
+    has_reaches: bool = True  # `reach_meV` of its crystals is measured
+
+    @property
+    def doubts(self) -> list[Reason]:
+        """The reason why a stored search does not answer the run file, if there is one."""
+        left_out = {*self.file.settings.search.leave_out}
+        lacking = {x.name for x in self.relaxed if x.enthalpy_eV is None and not x.has_no_minimum}
+        if lacking - left_out:
+            fact = f"the search has no result for {few(sorted(lacking - left_out))}"
+        elif (left_out - lacking) & {x.name for x in self.relaxed}:
+            fact = "leave_out has changed since the search"
+        elif self.relaxed and self.pressures_GPa != list_pressures_GPa(self.file):
+            fact = "the search has not covered this range of pressures"
+        elif self.relaxed and self.rules == RULES and self.is_wide and not self.has_reaches:
+            fact = "above_hull_meV has been raised since the search"
+        else:
+            return []
+        return [Reason(Kind.INCOMPLETE_SEARCH, fact, f"run `quorum phases {self.file.path}` again")]
+
+    @property
+    def chosen(self) -> list[Relaxed]:
+        """The crystals that become phases or candidates, with rising x; observed ones first."""
+        least_meV = self.file.settings.search.above_hull_meV
+        usable = [x for x in self.relaxed if not x.remark and x.above_hull_meV is not None]
+        near = (x for x in usable if x.is_observed or x.height_meV <= least_meV or self._is_hot(x))
+        return sorted(near, key=lambda x: (x.fraction, not x.is_observed))
+
+    @property
+    def is_wide(self) -> bool:
+        """True unless the user has asked for fewer crystals."""
+        return bool(self.file.settings.search.above_hull_meV >= SearchTable.above_hull_meV)
+
+    def _is_hot(self, crystal: Relaxed) -> bool:
+        """Return whether a crystal lies above the hull, and may be stable when it is hot."""
+        return self.is_wide and 0 < crystal.height_meV <= crystal.reach_meV
+
+    def _list_alike(self, crystal: Relaxed) -> list[Relaxed]:
+        return [x for x in self.chosen if x.fraction == crystal.fraction]
+
+    def is_candidate(self, crystal: Relaxed) -> bool:
+        """Return whether a chosen crystal has to pass an estimate of its free energy.
+
+        An observed lattice need not, nor does a ground state that none of these comes near.
+        """
+        if self.rules < RULES or crystal.is_observed:
+            return False
+        alike = (x for x in self._list_alike(crystal) if x.pressure_GPa == crystal.pressure_GPa)
+        near = (x for x in alike if x.height_meV <= SearchTable.above_hull_meV * x.is_observed)
+        return crystal is not next(near, None)
+
+    def _choose_keys(self, crystals: Sequence[Relaxed]) -> dict[str, Any]:
+        """Return the keys of the phase that some crystals become, on how much it is needed."""
+        if self.rules < RULES:
+            return {"optional": all(map(self._is_hot, crystals))}
+        is_binary = "-" in self.file.settings.search.formula
+        others = [[y for y in self._list_alike(x) if y is not x] for x in crystals]
+        is_optional = all(any(not (is_binary and self.is_candidate(y)) for y in x) for x in others)
+        return {"optional": is_optional, "candidate": all(map(self.is_candidate, crystals))}
+
+    @property
+    def remarks(self) -> list[str]:
+        """Sentences on ground states that nature does not have."""
+        sentences = []
+        for fraction in sorted({x.fraction for x in self.chosen if x.is_observed}):
+            own = [x for x in self.chosen if x.fraction == fraction]
+            lowest = min(own, key=lambda x: x.height_meV)
+            if not lowest.is_observed:
+                sentences.append(
+                    f"at 0 K, {lowest.name} lies {own[0].height_meV:.3g} meV per atom below the "
+                    f"observed {own[0].name}"
+                )
+        return sentences
+
+    @property
+    def phases(self) -> dict[str, PhaseTable]:
+        """The tables of these crystals, and that of their melt unless the user has named one."""
+        settings = self.file.settings
+        if not settings.search.formula:
+            return {}
+        counts, chosen, tables = elements_in(settings.search.formula), self.chosen, {}
+        melt = make_melt(settings.search.formula)
+        text = melt.melt
+        is_binary = not any(counts.values())
+        for x in chosen:
+            path = str(Path(settings.output.folder, FOLDER, f"{x.name}.extxyz"))
+            is_named = x.prototype in _OF_ONE_SITE
+            may_mix = is_named or (x.prototype and self.rules > 2)
+            ends = (1 - _TERMINAL, 1.0) if x.fraction else (0.0, _TERMINAL)
+            alike = [y for y in chosen if y.prototype == x.prototype]
+            if not (is_binary and x.fraction in (0, 1) and may_mix):
+                tables[x.name] = PhaseTable(file=path, **self._choose_keys([x]))
+            elif is_named and len(alike) == 2 and self._may_mix_throughout():
+                tables[x.prototype] = PhaseTable(
+                    x.prototype, text, fractions=(0.0, 1.0), **self._choose_keys(alike)
+                )
+            else:
+                cell: dict[str, Any] = (
+                    {"structure": x.prototype, "lattice_A": x.lattice_A}
+                    if is_named
+                    else {"file": path}
+                )
+                tables[x.name] = PhaseTable(
+                    formula=text,
+                    fractions=ends,
+                    widen=self.rules > 2,
+                    **self._choose_keys([x]),
+                    **cell,
+                )
+        if not any(table.melt for table in settings.phases.values()):
+            tables["melt"] = melt
+        return tables
+
+    def _may_mix_throughout(self) -> bool:
+        """Return whether no compound is so stable that it parts the solutions of two elements."""
+        compounds = [x for x in self.chosen if 0 < x.fraction < 1]
+        if self.rules == 2 or not compounds:
+            return not compounds
+        ends_eV = [
+            min(x.enthalpy_eV or 0.0 for x in self.chosen if x.fraction == k) for k in (0, 1)
+        ]
+        gains_eV = (
+            np.interp(x.fraction, (0, 1), ends_eV) - (x.enthalpy_eV or 0.0) for x in compounds
+        )
+        return bool(max(gains_eV) < _WEAK_EV)
+
+    @property
+    def ways_to_omit(self) -> dict[str, str]:
+        """Advice on how to do without each crystal that is taken although it is above the hull."""
+        ways = {}
+        for x in (x for x in self.chosen if x.height_meV):
+            key = f'leave_out = ["{x.name}"]'
+            if not x.is_observed and x.height_meV <= SearchTable.above_hull_meV:
+                key = f"above_hull_meV = {math.ceil(x.height_meV) - 1}"
+            ways[x.name] = f"repeat the rounds without it, by {key} in [search]"
+        return ways
+
+    def _describe_role(self, crystal: Relaxed) -> str:
+        if crystal not in self.chosen:
+            return crystal.remark
+        if self.is_candidate(crystal):
+            return "a candidate"
+        return "a phase, as it is observed" if crystal.is_observed else "a phase"
+
+    def lines(self) -> list[str]:
+        """A table of all candidates."""
+        rows = [["crystal", "space group", "above the hull / meV", "verdict"]]
+        for x in self.relaxed:
+            above = "–" if x.above_hull_meV is None else f"{x.above_hull_meV:.0f}"
+            rows.append([x.name, x.space_group, above, self._describe_role(x)])
+        if len(self.pressures_GPa) > 1:
+            column = ["near / GPa", *(f"{x.pressure_GPa:.3g}" for x in self.relaxed)]
+            for row, cell in zip(rows, column, strict=True):
+                row.insert(3, cell)
+        lines = aligned(rows, n_left=2)
+        return [lines[0].removesuffix("verdict").rstrip(), *lines[1:], *self.remarks]
+
+    def numbers(self) -> list[dict[str, Any]]:
+        """The candidates for JSON."""
+        return [asdict(x) | {"is_phase": x in self.chosen} for x in self.relaxed]
+
+
+def make_melt(formula: str) -> PhaseTable:
+    """Return the melt of "MgO", or that of "Ni-Al" at all compositions."""
+    counts = elements_in(formula)
+    text = "".join(f"{x}{n}" if n > 1 else x for x, n in counts.items())
+    return PhaseTable(melt=text, fractions=() if any(counts.values()) else (0.0, 1.0))
+
+
+def list_pressures_GPa(file: SearchFile) -> list[float]:
+    """Return the pressures at which the search of a run file relaxes its candidates."""
+    ends_GPa = file.settings.state.pressure_GPa
+    return sorted({*np.linspace(ends_GPa[0], ends_GPa[-1], _N_PRESSURES).round(6).tolist()})

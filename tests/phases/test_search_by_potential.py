@@ -1,0 +1,62 @@
+"""The search for crystals with a LAMMPS script, against the lattice sums of Lennard-Jones."""
+
+from pathlib import Path
+
+import pytest
+from dft_tools import change
+from mpi4py import MPI
+
+from quorum_md import phase_diagram
+from quorum_md.errors import QuorumError
+from quorum_md.phases import analyse
+from quorum_md.phases._inner import describe_input, find_phases, read_finished_search, read_phases
+
+SCRIPT = "pair_style lj/cut 20\npair_coeff 1 1 0.01 3.4\npair_modify shift yes\n"
+SUMS = {"fcc": (14.45392, 12.13188), "bcc": (12.25367, 9.11418), "sc": (8.40192, 6.20215)}
+OTHERS = ["diamond", "beta-Sn", "omega", "alpha-Ga"]
+
+
+@pytest.fixture(autouse=True)
+def run_file(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("in.lj").write_text(SCRIPT)
+    Path("phases.toml").write_text(
+        f'[potential]\nscript = "in.lj"\n[search]\nformula = "Ar"\nleave_out = {OTHERS}\n'
+    )
+
+
+def search():
+    find_phases(read_phases("phases.toml"), MPI.COMM_SELF, lambda _: None)
+    return {x.name: x for x in read_finished_search("phases.toml").relaxed}
+
+
+def test_the_crystals_have_their_exact_energies():
+    with pytest.raises(QuorumError, match="search for crystals has not ended"):
+        analyse("phases.toml")
+    found = search()
+    for name, (sixth, twelfth) in SUMS.items():  # the cutoff takes 1 %
+        assert found[name].enthalpy_eV == pytest.approx(-0.005 * sixth**2 / twelfth, rel=0.015)
+    assert found["bcc"].above_hull_meV == pytest.approx(3.73, abs=0.15)
+    assert found["fcc"].is_observed and analyse("phases.toml").shortfalls
+    change("in.lj", "0.01", "0.02")
+    assert search()["fcc"].enthalpy_eV == pytest.approx(2 * found["fcc"].enthalpy_eV, rel=0.003)
+
+
+def test_a_check_and_a_faulty_script_write_nothing():
+    change("in.lj", "20", "7.5")
+    assert "as it is observed" in "\n".join(describe_input("phases.toml", MPI.COMM_SELF))
+    change("in.lj", "lj/cut", "lj/cat")
+    with pytest.raises(QuorumError, match=r"\[potential\].*lj/cat"):
+        search()
+    assert not Path("phases").exists()
+
+
+@pytest.mark.slow
+def test_a_formula_and_a_script_give_the_melting_point():
+    """Mendelev et al., Philos. Mag. 88, 1723 (2008), have 926 K by coexistence."""
+    Path("in.al").write_text("pair_style eam/fs/opt\npair_coeff * * Al_mm.eam.fs Al\n")
+    diagram = phase_diagram(script="in.al", formula="Al", ranks=2)
+    (point,) = diagram.transitions
+    assert point.title == "fcc → melt" and point.verdict == "ok" and not diagram.shortfalls
+    assert abs(point.mean - 926) < 3 * point.sampling_error < 15
+    assert any(note.startswith("hcp is left out") for note in diagram.notes)
