@@ -174,18 +174,15 @@ def test_a_transition_that_moves_beyond_the_melting_point_and_the_range_is_gone(
     assert found.results["fcc → bcc"].mean > 1290
 
 
-def test_a_crystal_without_single_points_is_corrected_like_the_other_crystal(use):
+def test_a_crystal_without_single_points_is_corrected_like_the_other_crystal(use, monkeypatch):
     """The mean correction of both measured phases would make bcc stable."""
+    monkeypatch.setattr("quorum_md.verification._transitions.list_rival_places", lambda *_: [])
     models = MODELS | {"bcc": Model(lambda T, P, x: -3.498 + 0 * T)}
     use(models)
     diagram_of(Path(), FCC + BCC + MELT, RANGE, PRECISE)
     diagram = verify_melting(-0.008, models).diagram
-    stable, metastable = diagram.transitions
-    assert (stable.phases, stable.verdict, metastable.verdict) == (
-        ("fcc", "melt"),
-        "doubtful",
-        "invalid",
-    )
+    (stable,) = diagram.transitions
+    assert (stable.phases, stable.verdict) == (("fcc", "melt"), "doubtful")
     above = diagram.difference("fcc", "bcc", 1200)
     assert above.mean == pytest.approx(0.002, abs=5e-4) and 0.003 < above.sampling_error < 0.006
 

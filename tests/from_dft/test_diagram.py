@@ -45,6 +45,7 @@ from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import analyse
 from quorum_md.phases._search import search
+from quorum_md.phases._search.by_reference import searched
 from quorum_md.phases._search.prototypes import PROTOTYPES, elements_in, prototypes_of
 from quorum_md.phases._search.relaxation import measure_above_hull_eV
 from quorum_md.verification._cells import shuffled
@@ -332,17 +333,17 @@ def test_a_search_relaxes_prototypes_and_files_once(prepare, monkeypatch):
     write("mine.cif", bulk("Cu", "bct", 2.65, c=3.45, orthorhombic=False))
     file, said = read_diagram("phases.toml"), []
     assert search.kept_search(file) is None
-    phases = search.searched(file, make_reference(file), np.inf, said.append).phases
+    phases = searched(file, make_reference(file), np.inf, said.append).phases
     assert [*phases] == ["mine", "melt"] and "the same as mine" in said[-1]  # it has become fcc
     crystal = read(folder / phases["mine"].file)
     assert (4 * crystal.get_volume() / len(crystal)) ** (1 / 3) == pytest.approx(3.59, abs=0.005)
     assert (
-        search.searched(file, make_reference(file), 0.0, said.append).phases == phases
+        searched(file, make_reference(file), 0.0, said.append).phases == phases
     )  # with no time left
     assert [x["name"] for x in loop_of().search.numbers() if x["is_phase"]] == ["mine"]
     change("dft.py", "EMT()", "EMT(asap_cutoff=True)")  # the loop has no result to compare yet
     with pytest.raises(OutOfTime):
-        search.searched(file, make_reference(file), 0.0, said.append)
+        searched(file, make_reference(file), 0.0, said.append)
     change("phases.toml", "= 5", "= 50")
     assert [*search.kept_search(read_diagram("phases.toml")).phases] == ["mine", "bcc", "melt"]
     loop = loop_of()

@@ -21,7 +21,7 @@ from quorum_md._from_dft.committee.transfer import Transfer
 from quorum_md._from_dft.input import make_start_file, read_diagram
 from quorum_md._from_dft.output import report
 from quorum_md.cli import main
-from quorum_md.phases._search.search import searched
+from quorum_md.phases._search.by_reference import searched
 
 pytestmark = pytest.mark.filterwarnings("default::quorum_md.errors.QuorumWarning")
 START = 'start = "start.py:calculator"'

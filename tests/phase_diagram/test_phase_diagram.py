@@ -109,7 +109,7 @@ def test_a_model_finds_the_crystal_of_a_formula_and_melts_it():
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ({"formula": "Cu"}, "one of calculator, model and run_file"),
+        ({"formula": "Cu"}, "one of calculator, model, script and run_file"),
         ({"formula": "Cu", "calculator": EMT(), "model": "hea25"}, "one of calculator"),
         ({"calculator": EMT(), "structure": bulk("Cu")}, "give Atoms as phases"),
         ({"calculator": EMT()}, "formula: is missing"),

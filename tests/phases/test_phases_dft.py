@@ -357,8 +357,11 @@ def test_a_cell_that_does_not_hold_costs_only_its_own_transition(use, tmp_path, 
 
 
 @pytest.mark.parametrize(("above_K", "verdict"), [(1300, "doubtful"), (1900, "ok")])
-def test_a_phase_without_single_points_may_replace_a_crystal(use, tmp_path, above_K, verdict):
+def test_a_phase_without_single_points_may_replace_a_crystal(
+    use, tmp_path, monkeypatch, above_K, verdict
+):
     """DFT raises the melt by 3 meV. At its melting point, bcc lies 0.7 or 21 meV above fcc."""
+    monkeypatch.setattr("quorum_md.verification._transitions.list_rival_places", lambda *_: [])
     models = MODELS | {"bcc": Model(lambda T, P, x: -3.5 + 0.4 * K * (above_K - T))}
     use(models)
     diagram_of(tmp_path, FCC + BCC + MELT, "temperatures_K = [1150, 1400]", "[goal]\nerror_K = 5")
@@ -368,6 +371,19 @@ def test_a_phase_without_single_points_may_replace_a_crystal(use, tmp_path, abov
     assert result.reason_kinds == ["few_single_points"] * (verdict != "ok")
     for reason in result.reasons:
         assert float(re.findall(r"only (\S+) ±", reason)[0]) == pytest.approx(0.7, abs=0.8)
+
+
+@pytest.mark.parametrize(("shift_eV", "name"), [(0.0, "fcc → melt"), (-0.005, "bcc → melt")])
+def test_equal_crystals_are_both_verified(use, tmp_path, shift_eV, name):
+    models = MODELS | {"bcc": MODELS["fcc"]}
+    use(models)
+    diagram_of(tmp_path, FCC + BCC + MELT, "temperatures_K = [1150, 1400]")
+    found = verify_transitions("phases.toml", dft(models, changed(models, bcc=lambda *_: shift_eV)))
+    stable, other = found.diagram.transitions
+    assert next(iter(found.results)) == stable.title == name
+    assert stable.verdict == other.verdict == "ok"
+    assert abs(stable.mean - 1250 + shift_eV / (stable.entropy_k * K)) < 3 * stable.sampling_error
+    assert any("fcc → melt metastable" in x for x in found.notes) == bool(shift_eV)
 
 
 @pytest.mark.slow

@@ -87,6 +87,7 @@ MODULES = {  # former name: current name, both within this package
     "sampling.moves": "swaps",
 }
 NAMES = {  # former module: names that it had, and the modules that have them now
+    "_phase_diagram.interface": {"_load_calculator": "_compat.former_adapters"},
     "analysis.transport": {"coefficient": "_compat.former_adapters"},
     "averages": {"function_of_averages": "_compat.former_adapters"},
     "averages.lammps_log": {"read_log": "_compat.former_adapters"},

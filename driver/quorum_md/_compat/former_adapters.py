@@ -76,3 +76,10 @@ def lammps_potential(model: Path, folder: Path, elements: Sequence[str], timeste
     from .._material.potential import force_field_of_model
 
     return force_field_of_model(Path(model), Path(folder), elements, timestep_fs).text.rstrip()
+
+
+def _load_calculator(model: str) -> Any:
+    """Return the calculator of a model. The pickles of searches of 0.4.0 name this function."""
+    from ..models import load_potential
+
+    return load_potential(model).calculator()

@@ -184,6 +184,8 @@ def aims_of(diagram: Landscape) -> list[Aim]:
                 continue
             allowed = _goal_of(diagram, point) * (_RIVAL_PART if goal.error_K else RESOLVED)
             goal_eV = rival.gap.sampling_error[0] * allowed / (rival.melting_error or allowed)
+        elif _is_about_melting(diagram):
+            continue
         else:  # as well known as a transition to it would have to be, or until it lies above
             goal_eV = max(_goal_of(diagram, point) * rival.slope, rival.gap.value[0] / 2.5)
         name = f"{rival.name} above {point.origin.name}"
@@ -237,6 +239,12 @@ def goal_of_temperature(diagram: Landscape, found: Result) -> float:
     return diagram.system.file.settings.goal.error_K or default_K
 
 
+def _is_about_melting(diagram: Landscape) -> bool:
+    """Return whether a diagram has a melt, and no other range than that of temperature."""
+    has_melt = any(x.is_melt for x in diagram.free_energies)
+    return has_melt and [*diagram.domain.axes] == [TEMPERATURE]
+
+
 def _goal_of_runs(diagram: Landscape, transition: Transition) -> float:
     """The goal of a transition, less the error by other crystals if the user has set that goal."""
     goal = _goal_of(diagram, transition)
@@ -254,7 +262,7 @@ def _goal_of(diagram: Landscape, transition: Transition) -> float:
         return given_GPa
     goal = given_K or _DEFAULT_PART * transition.temperature_K
     melts = {x.name for x in diagram.free_energies if x.is_melt}
-    is_aside = diagram.binary or (melts and not diagram.domain.is_plane and transition.unit == "K")
+    is_aside = diagram.binary or _is_about_melting(diagram)
     if is_aside and not given_K and melts.isdisjoint(transition.phases):
         # its free energy is then known as well as that of melting, whose entropy is about k
         goal /= np.clip(transition.entropy_k, _LEAST_ENTROPY_K, 1.0)
@@ -367,13 +375,20 @@ def _new_pressures(phase: PhaseFit, aims: list[Aim], is_limited: Any) -> list[Jo
 
 
 def _doubled(phase: PhaseFit) -> list[Job]:
-    """Jobs that double the short states of a phase. These do not show a slow relaxation, so that
-    their errors are too small."""
+    """Jobs that double the short states of a phase, and with them its shortest anchors.
+
+    These do not show a slow relaxation, so that their errors are too small.
+    """
     survey, least = phase.survey, least_steps(phase.survey.phase, "state")
-    return [
+    jobs = [
         Job(phase.name, "state", x, survey.store.next_number("state", x), (n,), n, x)
         for x, means in survey.states.items()
         if (n := whole_steps(means.steps)) < _SHORT * least
+    ]
+    return jobs and jobs + [
+        anchor_job(survey, state, survey.store.next_number("anchor", state), (x.longest_leg,) * 2)
+        for state, x in survey.anchors.items()
+        if x.n_periods < _PERIODS and not x.has_failed
     ]
 
 

@@ -288,7 +288,11 @@ class DiagramStudy:
             notes.append(f"{', '.join(others)}: has no single points, so DFT may make it stable")
         row = [] if diagram.domain.is_plane else [*results.values()]
         for low, high in zip(row, row[1:], strict=False):
-            if high.mean < low.mean and not diagram.system.axis:
+            if not getattr(low.of_model, "is_stable", True):
+                notes.append(
+                    f"DFT makes {high.origin.name} metastable, and {low.origin.name} stable"
+                )
+            elif high.mean < low.mean and not diagram.system.axis:
                 notes.append(
                     f"DFT puts {high.origin.name} below {low.origin.name}, so that the phase "
                     "between them is never stable"

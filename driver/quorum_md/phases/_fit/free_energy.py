@@ -63,8 +63,9 @@ class PhaseFit:
 
     @property
     def is_uneven(self) -> bool:
-        """True if the means of its states disagree so much that its verdict is doubtful."""
-        return any(reason.kind == Kind.UNEVEN_STATES for reason in self.free_energy.reasons)
+        """True if its states and anchors disagree so much that its verdict is doubtful."""
+        kinds = Kind.UNEVEN_STATES, Kind.OPEN_CYCLE
+        return any(reason.kind in kinds for reason in self.free_energy.reasons)
 
 
 def fit_phase(survey: Survey, masses_Da: Mapping[str, float]) -> PhaseFit | None:

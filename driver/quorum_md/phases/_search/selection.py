@@ -195,8 +195,9 @@ class Search:
         ways = {}
         for x in (x for x in self.chosen if x.height_meV):
             key = f'leave_out = ["{x.name}"]'
-            if not x.is_observed and x.height_meV <= SearchTable.above_hull_meV:
-                key = f"above_hull_meV = {math.ceil(x.height_meV) - 1}"
+            if not x.is_observed and x.height_meV <= self.file.settings.search.above_hull_meV:
+                limit_meV = SearchTable.above_hull_meV if self._is_hot(x) else math.inf
+                key = f"above_hull_meV = {math.ceil(min(x.height_meV, limit_meV)) - 1}"
             ways[x.name] = f"repeat the rounds without it, by {key} in [search]"
         return ways
 
