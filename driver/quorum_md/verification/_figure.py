@@ -44,7 +44,9 @@ def figure(verification: Verification) -> Figure:
         if np.ndim(result.mean):
             _draw_parts(ax, result, method)
         else:
-            _draw_course(ax, counts, [*(step[name] for step in earlier), result], method)
+            steps = [*earlier, results]  # another crystal may be stable only with all points
+            known = [name in step for step in steps]
+            _draw_course(ax, counts[known], [step[name] for step in steps if name in step], method)
         ax.set_ylabel(quantity(name, result.unit))
         ax.set_title("" if result.verdict == "ok" else result.verdict)
     _draw_fit(panels[-1], verification)

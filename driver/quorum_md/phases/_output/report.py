@@ -252,6 +252,8 @@ def why_none(survey: Survey) -> Reason:
     if change.kind == Kind.DISORDERS:
         advice = "let temperatures_K begin below its ordering temperature, or leave it out"
     if change.kind == Kind.BOILS and phase.is_melt:
+        advice = "give a pressure_GPa in [state] above its vapour pressure"
+        advice += "" if survey.system.finds_range else ", or lower temperatures"
         advice += "; a gas needs [state] volume_A3 in place of a pressure"
     if change.kind == Kind.FREEZES and phase.n_atoms < (least := LEAST_MELT * phase.size) / 2:
         advice = f"so small a melt can look frozen when it is not; give it atoms = {least}"
