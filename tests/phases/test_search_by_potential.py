@@ -1,5 +1,7 @@
 """The search for crystals with a LAMMPS script, against the lattice sums of Lennard-Jones."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -49,6 +51,16 @@ def test_a_check_and_a_faulty_script_write_nothing():
     with pytest.raises(QuorumError, match=r"\[potential\].*lj/cat"):
         search()
     assert not Path("phases").exists()
+
+
+@pytest.mark.parametrize(("options", "code"), [(["--check"], 0), ([], 3)])
+def test_one_of_two_ranks_searches(options, code):
+    change("in.lj", "20", "7.5")
+    change("phases.toml", "[search]", '[output]\ntime_limit = "00:00:01"\n[search]')
+    programs = Path(sys.executable).parent
+    words = [programs / "mpiexec", "-n", "2", programs / "quorum", "phases", "phases.toml"]
+    done = subprocess.run([*words, *options], capture_output=True, text=True, timeout=300)
+    assert done.returncode == code and done.stdout.count("as it is observed") == 1, done.stderr
 
 
 @pytest.mark.slow

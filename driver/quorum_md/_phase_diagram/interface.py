@@ -184,7 +184,7 @@ def _run_tables(
 def _search(tables: Tables, folder: Path, tell: Tell) -> dict[str, PhaseTable]:
     """Find the crystals of a formula with a model or a script."""
     model = tables["potential"].get("model")
-    search = {x: tables[x] for x in ("potential", "search", "state") if x in tables}
+    search: Tables = {x: tables[x] for x in ("potential", "search", "state") if x in tables}
     search["output"] = {
         "folder": f"crystals-{sha256_of(find_model(model))[:8]}" if model else "crystals"
     }

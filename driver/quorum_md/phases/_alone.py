@@ -4,6 +4,7 @@ With a further argument it makes only the search for crystals.
 """
 
 import sys
+import warnings
 from typing import Any
 
 from .._processes.mpi import run_on_all
@@ -25,6 +26,7 @@ def _work(world: Any) -> int:
 
 
 if __name__ == "__main__":
+    warnings.filterwarnings("ignore", category=FutureWarning, module="ase.parallel")
     try:
         code = run_on_all("phases", False, _work)
     except QuorumError as error:

@@ -19,5 +19,5 @@ def format_frames(frames: Sequence[Atoms]) -> str:
     from ase.io import write  # slow to import
 
     text = io.StringIO()
-    write(text, list(frames), format="extxyz")
+    write(text, list(frames), format="extxyz", parallel=False)  # one rank may be alone
     return text.getvalue()

@@ -316,10 +316,10 @@ def _compare_point(
     moved = corrected.follow_transition(point)
     if moved is not None and not (moved.is_stable or moved.fractions or corrected.domain.is_plane):
         for other in corrected.transitions:  # another crystal may have taken its place
-            before = other.of_model
-            if other.is_stable and before is not None and not before.is_stable:
+            rival = other.of_model
+            if other.is_stable and rival is not None and not rival.is_stable:
                 if other.phases[-1] == point.phases[-1] and other.verdict != "invalid":
-                    yield other.title, compare_transition(before, other)
+                    yield other.title, compare_transition(rival, other)
     if moved is not None:
         title = corrected.name_transition(replace(point, fractions=moved.fractions))
         yield (
