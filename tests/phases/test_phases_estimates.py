@@ -105,14 +105,14 @@ def test_third_phase_within_the_first_errors_is_not_missed(melting, tmp_path, le
     for seed in range(3):
         more = f"[goal]\nerror_K = 20\n[run]\natoms = 500\nseed = {seed}"
         diagram = diagram_of(tmp_path / str(seed), THREE, RANGE, more)
-        gap = diagram.difference("fcc", "bcc", 1300)
-        assert gap.sampling_error < max(3e-4, abs(gap.mean) / 2)
-        is_stable = any("bcc" in x.phases for x in diagram.transitions if x.is_stable)
-        assert (
-            is_stable
-            == (lead_eV > 0)
-            != ("bcc may be stable" in " ".join(lines(diagram._landscape)))
-        )
+        (point,) = (x for x in diagram.transitions if x.is_stable)
+        exact_K = 1300 + max(lead_eV, 0) / (point.entropy_k * K)
+        assert abs(point.mean - exact_K) < 2.5 * point.sampling_error < 2.5 * 20
+        assert "bcc" in point.phases or "fcc and bcc is not resolved" in " ".join(diagram.notes)
+        # the order itself costs steps only if it is asked for
+        more = more.replace("[goal]", "[goal]\nerror_meV = 0.3")
+        diagram = diagram_of(tmp_path / str(seed), THREE, RANGE, more)
+        assert any("bcc" in x.phases for x in diagram.transitions if x.is_stable) == (lead_eV > 0)
 
 
 def test_free_energy_has_the_momenta_and_true_errors_far_from_its_anchors(melting, tmp_path):

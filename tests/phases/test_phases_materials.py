@@ -103,9 +103,9 @@ def test_hcp_titanium_turns_into_bcc_only_with_three_free_edges(tmp_path):
     ]
     (tmp_path / "phases.toml").write_text("\n".join(lines))
     diagram = diagram_of(str(tmp_path / "phases.toml"))
-    assert diagram.phases == ("hcp", "bcc")
-    (column,) = diagram._landscape.surveys[0].columns.values()
-    assert "Bragg" in "".join(column.changes.values())
+    turned = diagram.difference("bcc", "free", 700)
+    assert abs(turned.mean) < 3 * turned.sampling_error
+    assert turned.verdict == "doubtful" and "Im-3m" in turned.reasons[0]
     gap = diagram.difference("bcc", "hcp", 700)
     assert gap.mean > 5 * gap.sampling_error  # one that had turned would have the G of bcc
 

@@ -236,11 +236,12 @@ def phases():
         return found["mean"], found["sampling_error"]
 
     def results():
-        return {path: path.stat().st_mtime_ns for path in Path().glob("verify/**/output.extxyz")}
+        return {path: path.stat().st_mtime_ns for path in Path().glob("verify/**/c*/output.extxyz")}
 
     (value, error), known = melting_K("--analyse"), results()
     quorum(*VERIFY.split(), "--json", "dft.json")
     (verified,) = json.loads(Path("dft.json").read_text())["observables"]
+    assert len([*Path().glob("verify/**/again-*/output.extxyz")]) == 1  # the test of the calculator
     n_again = sum(known.get(path) != time for path, time in results().items())
     change(Path("phases.toml"), "error_K = 5", f"error_K = {0.9 * error}")
     after, error_after = melting_K()

@@ -287,8 +287,8 @@ def test_a_folder_resumes(stored):
     """New dynamics differ from machine to machine, so results agree within their errors."""
     kind, expected = stored
     found = continued(kind)
-    if kind == "phases_dft_search":  # an unfinished search ends by today's rules, which keep bcc
-        del found["crystal bcc"]
+    if kind == "phases_dft_search":  # an unfinished search ends by today's rules, with candidates
+        del found["crystal bcc"], found["crystal omega"]
     assert found.keys() == expected["continued"].keys()
     for name, result in expected["continued"].items():
         means, errors = (

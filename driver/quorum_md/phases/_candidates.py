@@ -131,7 +131,7 @@ def _judge(diagram: Landscape, survey: Survey) -> tuple[bool, str]:
         return True, ""
     gap, error, *_ = rounded(gaps_meV[nearest], errors_meV[nearest], np.nan, 0.0)
     tie = ", which is not resolved" * bool(gaps_meV[nearest] < RESOLVED * errors_meV[nearest])
-    return False, f"it lies {gap} ± {error} meV per atom above the stable phases{tie}"
+    return False, f"G stays {gap} ± {error} meV per atom above that of the stable phases{tie}"
 
 
 def _estimate_heights_eV(diagram: Landscape, candidate: FreeEnergy, state: State) -> Array:

@@ -35,7 +35,6 @@ from ..crystals.statics import USUAL_ATOMS
 from ..input import (
     DiagramFile,
     DiagramInput,
-    SearchTable,
     check_named_crystals,
     read_diagram,
     read_search,
@@ -187,14 +186,6 @@ def notes_on(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
         notes.append(f"the values are of round {number}, as later fits gave no better result")
     if others := sorted({*diagram.phases} - {x.phase for x in verified.study.samples}):
         notes.append(f"{', '.join(others)}: is not stable for the committee, and is not verified")
-    for crystal in loop.search.relaxed:
-        above_meV = crystal.above_hull_meV or 0.0
-        is_dropped = not crystal.remark and crystal not in loop.search.chosen
-        if is_dropped and above_meV < SearchTable.above_hull_meV:
-            notes.append(
-                f"{crystal.name}: is left out by above_hull_meV, but may be stable, as it is only "
-                f"{above_meV:.2g} meV per atom above the static hull"
-            )
     notes += [*describe_crystals(diagram, verified.corrected), *loop.search.remarks]
     return [*notes, *write_notes([*verified.study.samples.values()])]
 

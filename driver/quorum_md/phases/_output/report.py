@@ -134,7 +134,10 @@ def status(diagram: Landscape) -> list[str]:
 
 def _left(diagram: Landscape) -> str:
     if not diagram.has_first_pass:
-        return "Some states or thermodynamic integrations have not run"
+        names = ", ".join(x.name for x in diagram.system.untried)
+        return "Some states or thermodynamic integrations have not run" + (
+            names and f", including those of {names}"
+        )
     if not (diagram.binary and has_spent(diagram)) and (change := other_range(diagram)):
         return f"The range is not found yet: {change[1]}"
     aims = aims_of(diagram)

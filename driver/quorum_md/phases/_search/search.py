@@ -139,8 +139,8 @@ def read_finished_search(path: str) -> Search:
     """Return the search of a run file with a potential; raises `QuorumError` before its end."""
     search = kept_search(read_phases(path))
     if search is None or search.doubts:
-        advice = f"run `quorum phases {path}`"
-        raise QuorumError(f"{path}: its search for crystals has not ended; {advice}")
+        advice = f"run `quorum phases {path}`, which keeps any finished runs"
+        raise QuorumError(f"{path}: its search for crystals has not ended for this input; {advice}")
     return search
 
 

@@ -125,7 +125,7 @@ class Search:
 
     @property
     def remarks(self) -> list[str]:
-        """Sentences on ground states that nature does not have."""
+        """Sentences on ground states that are not observed, and on crystals that are left out."""
         sentences = []
         for fraction in sorted({x.fraction for x in self.chosen if x.is_observed}):
             own = [x for x in self.chosen if x.fraction == fraction]
@@ -135,6 +135,14 @@ class Search:
                     f"at 0 K, {lowest.name} lies {own[0].height_meV:.3g} meV per atom below the "
                     f"observed {own[0].name}"
                 )
+        for x in (x for x in self.relaxed if not x.remark and x not in self.chosen):
+            if x.height_meV < SearchTable.above_hull_meV:
+                sentences.append(
+                    f"{x.name}: is left out by above_hull_meV, but may be stable, as it is only "
+                    f"{x.height_meV:.2g} meV per atom above the static hull"
+                )
+        if left_out := self.file.settings.search.leave_out:
+            sentences.append(f"leave_out has kept {few(left_out)} from being compared")
         return sentences
 
     @property
