@@ -11,6 +11,7 @@ import pytest
 from ase.build import bulk
 
 from quorum_md.cli import main
+from quorum_md.phases._input import read_phases
 from quorum_md.phases._system import read_system
 
 FOLDER = Path(__file__).parents[2] / "examples" / "12-validation"
@@ -127,8 +128,7 @@ def test_the_survey_gives_lammps_the_parameters_of_stillinger_and_weber(survey, 
     epsilon_eV = 2.1682
     exact = 1, 2.0951, 1.8, 21 * epsilon_eV, 1.2, -1 / 3, 7.049556 * epsilon_eV, 0.6022246, 4, 0, 0
     assert [*map(float, (tmp_path / "table").read_text().split()[3:])] == pytest.approx(exact)
-    phases = read_system(str(tmp_path / "phases.toml")).phases
-    assert [phase.name for phase in phases] == ["diamond", "melt"]
+    assert read_phases(str(tmp_path / "phases.toml")).settings.search.formula == "Si"
 
 
 def test_the_survey_resumes_keeps_failures_and_spares_the_reserve(survey, tmp_path, monkeypatch):
