@@ -1,4 +1,4 @@
-"""Whether a crystal is still itself, judged by its mean sites.
+"""The test of whether a crystal is still itself, by its mean sites.
 
 The mean sites may lie elsewhere in the cell than the given ones. Like atoms may change places, and
 whole layers may shift a little. A frame is freed of all three before its density waves are judged.
