@@ -23,7 +23,6 @@ from measure import HERE
 
 STORED = HERE / "survey.csv"
 MOST_MINUTES = 10  # of a job; one that needs more counts as a failure
-COLUMNS = "job attempt input code seconds transition T_K error_K verdict remark".split()
 COMPOUNDS = """SiC GaAs CdTe ZnTe ZnSe HgTe HgSe GaN AlN InN ZnO ZnS CdS CdSe TiC TiN NbC
 NiAl CoAl PdAl NiTi CoTi""".split()
 
@@ -37,6 +36,23 @@ class Job(NamedTuple):
     @property
     def name(self) -> str:
         return f"{self.potential.kind}-{self.potential.name}-{self.formula}"
+
+
+def read_rows(path: Path) -> list[dict[str, str]]:
+    """Return the rows of a CSV file."""
+    return [*csv.DictReader(path.read_text(encoding="utf-8").splitlines())]
+
+
+def append_row(path: Path, row: dict[str, Any]) -> None:
+    """Add a row to a CSV file that has its header."""
+    columns = path.read_text(encoding="utf-8").partition("\n")[0].split(",")
+    with path.open("a", encoding="utf-8") as file:
+        csv.DictWriter(file, columns, lineterminator="\n").writerow(row)
+
+
+def read_first_tries() -> dict[str, dict[str, str]]:
+    """Return the row of the first attempt of each job that has run."""
+    return {row["job"]: row for row in read_rows(STORED) if row["attempt"] == "1"}
 
 
 def hash_name(name: str) -> bytes:
@@ -118,12 +134,10 @@ def main() -> None:
     if not (jobs := list_jobs(options.root, options.reserved)):
         parser.error(f"{options.root} has no potentials; install Debian's package openkim-models")
     for job in jobs[options.first : options.end]:
-        rows = csv.DictReader(STORED.read_text(encoding="utf-8").splitlines())
+        rows = read_rows(STORED)
         if not any((x["job"], int(x["attempt"])) == (job.name, options.attempt) for x in rows):
             print(f"\n# {job.name}", flush=True)
-            row = run_job(job, options.attempt)
-            with STORED.open("a", encoding="utf-8") as file:
-                csv.DictWriter(file, COLUMNS, lineterminator="\n").writerow(row)
+            append_row(STORED, run_job(job, options.attempt))
 
 
 if __name__ == "__main__":
