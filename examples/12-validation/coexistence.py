@@ -11,9 +11,10 @@ from typing import Any, NamedTuple
 import numpy as np
 from ase import Atoms, units
 from ase.build import bulk
-from lammps import lammps
 from scipy.linalg import cho_factor, cho_solve
 from scipy.optimize import minimize
+
+from lammps import lammps
 
 EDGES = np.array([12.5, 12.5, 22.0])  # of the box, in cube roots of the volume per atom
 STEP_RADIANS = 0.2  # the time step times the rms frequency of the atoms

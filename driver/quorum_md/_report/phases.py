@@ -27,6 +27,7 @@ from .free_energies import (
 )
 from .provenance import text_of
 from .results import Titled, results_table
+from .search import describe_search, tabulate_search
 
 
 def phases_page(result: Diagram) -> Page:
@@ -37,7 +38,7 @@ def phases_page(result: Diagram) -> Page:
     return Page(
         f"Free energies and phase stability of {diagram.formula}",
         _tables(diagram),
-        [*methods_of_diagram(diagram)],
+        [*describe_search(diagram.system.search, "the potential"), *methods_of_diagram(diagram)],
         pictures=[
             Picture(make_figure(diagram), caption),
             *draw_anchored(diagram),
@@ -47,7 +48,7 @@ def phases_page(result: Diagram) -> Page:
         else [],
         shortfalls=result.shortfalls,
         notes=[*list_remarks(diagram), *result.notes],
-        evidence=evidence_of_diagram(diagram),
+        evidence=[*tabulate_search(diagram.system.search), *evidence_of_diagram(diagram)],
         inputs=text_of(diagram.system.file.path)
         | (text_of(str(diagram.system.file.place(script))) if script else {}),
         files=files_of_diagram(diagram),

@@ -10,10 +10,11 @@ from ..diagram._output.figure import make_figure
 from ..diagram._output.selection import list_remarks
 from ..learning._inner import model_of
 from ..verification._inner import shifts_in_model_errors
-from .content import Page, Picture, Row, Sentence, Table, count, listed
+from .content import Page, Picture, Row, Sentence, Table, count
 from .free_energies import evidence_of_diagram, members_of, methods_of_diagram
 from .phases import draw_anchored, draw_mixing, subject_of, tabulate_experiment, tabulate_stability
 from .provenance import files_of
+from .search import describe_search, tabulate_search
 from .single_points import (
     evidence_of_verification,
     methods_of_verification,
@@ -49,7 +50,7 @@ def verified_phases_page(loop: DiagramLoop, verified: VerifiedDiagram) -> Page:
             *tabulate_stability(verified.corrected),
         ],
         [
-            *_methods_of_search(loop, numbers["start"]),
+            *describe_search(loop.search, numbers["start"] or _reference_of(loop)),
             *_methods_of_start(loop, numbers["start"]),
             *methods_of_training(file, model, members_of(diagram), number, n_calculations),
             *methods_of_diagram(diagram, "the mean of this committee"),
@@ -67,7 +68,7 @@ def verified_phases_page(loop: DiagramLoop, verified: VerifiedDiagram) -> Page:
             *diagram_report.notes_on(loop, verified),
         ],
         evidence=[
-            _candidates(loop),
+            *tabulate_search(loop.search),
             _rounds(loop),
             evidence_of_verification(verification),
             *evidence_of_diagram(diagram),
@@ -97,43 +98,6 @@ def _methods_of_start(loop: DiagramLoop, name: str | None) -> list[Sentence]:
         f"fits with a low weight, after a linear correction to {loop.method}"
     )
     return [Sentence(text, papers_on_calculator(make_start_file(loop.file)))] if name else []
-
-
-def _methods_of_search(loop: DiagramLoop, start: str | None = None) -> list[Sentence]:
-    """A sentence on the search for crystals, if there was one."""
-    if not (relaxed := loop.search.relaxed):
-        return []
-    n_files, settings = sum(not x.prototype for x in relaxed), loop.settings
-    numbers = {"common prototype": len(relaxed) - n_files, "given structure": n_files}
-    pressures = listed([f"{x:.3g}" for x in loop.search.pressures_GPa])
-    candidates = listed([count(n, noun) for noun, n in numbers.items() if n])
-    method = start or _reference_of(loop)
-    further = [x.name for x in loop.search.chosen if x.height_meV > settings.search.above_hull_meV]
-    others = f", and {listed(further)}, which may be stable when hot" if further else ""
-    return [
-        Sentence(
-            f"The crystals were chosen from {candidates}, by relaxation with "
-            f"{method} at {pressures} GPa; those within "
-            f"{settings.search.above_hull_meV:g} meV per atom of the convex hull of the static "
-            f"enthalpies were kept{others}"
-        )
-    ]
-
-
-def _candidates(loop: DiagramLoop) -> Table:
-    rows = [
-        Row(
-            [
-                x.name,
-                x.space_group or "–",
-                "–" if x.above_hull_meV is None else f"{x.above_hull_meV:.0f}",
-                "yes" if x in loop.search.chosen else ": ".join(filter(None, ["no", x.remark])),
-            ]
-        )
-        for x in loop.search.relaxed
-    ]
-    head = ["crystal", "space group", "above the hull / (meV/atom)", "taken as a phase"]
-    return Table("Crystals that were considered", head, rows, "The enthalpies are static.")
 
 
 def _rounds(loop: DiagramLoop) -> Table:

@@ -22,6 +22,7 @@ from ._choices import BoxChoice, Choices, read_choices
 from ._input import PhasesFile
 from ._phase import Phase
 from ._search.search import add_found_phases, read_finished_search
+from ._search.selection import Search
 
 # Blocks of version 1 lack the kind of their change, and the fraction of steps outside the data.
 # Version 2 keeps no frames of its states, and has no pair potentials. Version 3 has no antisites.
@@ -40,7 +41,7 @@ class System:
     choices: Choices = Choices()  # those that apply; `file` has them as if the user had made them
     finds_range: bool = False  # the user has given no temperatures
     candidates: tuple[Phase, ...] = ()  # those that have not become phases
-    remarks: tuple[str, ...] = ()  # of the search
+    search: Search | None = None  # only in a system that is read for its results
 
     def identify(self, candidate: Phase) -> str:
         """Return a digest of all that the estimate of a candidate depends on."""
@@ -129,7 +130,7 @@ def read_system(path: str) -> System:
     """Read phases.toml and build its phases; raises `QuorumError`."""
     search = read_finished_search(path)
     system = system_with(add_found_phases(search), read_choices(search.file.folder))
-    return replace(system, remarks=tuple(search.remarks))
+    return replace(system, search=search)
 
 
 def system_with(file: PhasesFile, choices: Choices) -> System:

@@ -26,7 +26,7 @@ def describe_crystals(runs: Landscape, diagram: Equilibria) -> list[str]:
         *_describe_rivals(diagram),
         *_describe_unobserved(runs, diagram),
         *_describe_ground_state(runs, diagram),
-        *system.remarks,
+        *(system.search.remarks if system.search else ()),
         *(f"{name} is left out, as {system.choices.estimates[name].reason}" for name in dropped),
     ]
 

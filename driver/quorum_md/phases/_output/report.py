@@ -343,6 +343,7 @@ def numbers(diagram: Landscape) -> dict[str, Any]:
     of_runs["left_out"] = {
         x.name: estimates[x.name].reason for x in diagram.system.candidates if x.name in estimates
     }
+    of_runs["candidates"] = diagram.system.search.numbers() if diagram.system.search else []
     return content | {"phases": phases} | of_runs | collect_experiment(diagram)
 
 

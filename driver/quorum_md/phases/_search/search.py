@@ -205,6 +205,7 @@ def _relax(search: Search, candidates: Sequence[Candidate], method: Method) -> l
         result.lattice_A = round(float(cell.cell.lengths()[0]), 3)
         result.remark = "DFT has failed, far above the hull" if relaxation.failure else ""
         write_frames(file.folder / FOLDER / f"{result.name}.extxyz", [cell])
+    _mark_twins_of_left_out(candidates, results, table.leave_out)
     _mark_duplicates([x for x in results.values() if not x.remark])
     return sorted(
         results.values(),
@@ -258,3 +259,14 @@ def _mark_duplicates(crystals: Sequence[Relaxed]) -> None:
                 own.remark = f"the same as {other.name}"
                 other.above_hull_meV = min(distances_meV)
                 other.is_observed |= own.is_observed
+
+
+def _mark_twins_of_left_out(
+    candidates: Sequence[Candidate], results: Mapping[str, Relaxed], left_out: Sequence[str]
+) -> None:
+    """Leave out the crystals that have relaxed into the space group of one that is left out."""
+    given = {x.name: symmetry_of(x.atoms, 0.03).symbol for x in candidates if left_out}
+    for name in left_out:
+        for x in (x for x in results.values() if x.fraction == results[name].fraction):
+            if given[x.name] != x.space_group == given[name]:
+                x.remark = f"the same as {name}"

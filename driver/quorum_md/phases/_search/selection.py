@@ -23,6 +23,7 @@ FOLDER = "search"
 RULES = 4
 _N_PRESSURES = 5  # at which the crystals are relaxed, across a range
 _DIGITS = 3  # of a distance in meV
+_SHOWN_MEV = 100  # height up to which the terminal lists a crystal that is not chosen
 _OF_ONE_SITE = ("fcc", "bcc", "hcp", "diamond", "sc")  # lattices that [phases] has by name
 _TERMINAL = 0.35  # a solution that does not span the diagram reaches so far at first
 _WEAK_EV = 0.2  # enthalpy of formation up to which compounds may disorder into one solution
@@ -209,7 +210,8 @@ class Search:
             ways[x.name] = f"repeat the rounds without it, by {key} in [search]"
         return ways
 
-    def _describe_role(self, crystal: Relaxed) -> str:
+    def describe_role(self, crystal: Relaxed) -> str:
+        """Return what a crystal has become; "" if it only lies too far above the hull."""
         if crystal not in self.chosen:
             return crystal.remark
         if self.is_candidate(crystal):
@@ -217,16 +219,19 @@ class Search:
         return "a phase, as it is observed" if crystal.is_observed else "a phase"
 
     def lines(self) -> list[str]:
-        """A table of all candidates."""
+        """A table of the crystals near the hull, and of those without a result."""
+        shown = [x for x in self.relaxed if x.height_meV < _SHOWN_MEV or x in self.chosen]
         rows = [["crystal", "space group", "above the hull / meV", "verdict"]]
-        for x in self.relaxed:
+        for x in shown:
             above = "–" if x.above_hull_meV is None else f"{x.above_hull_meV:.0f}"
-            rows.append([x.name, x.space_group, above, self._describe_role(x)])
+            rows.append([x.name, x.space_group, above, self.describe_role(x)])
         if len(self.pressures_GPa) > 1:
-            column = ["near / GPa", *(f"{x.pressure_GPa:.3g}" for x in self.relaxed)]
+            column = ["near / GPa", *(f"{x.pressure_GPa:.3g}" for x in shown)]
             for row, cell in zip(rows, column, strict=True):
                 row.insert(3, cell)
         lines = aligned(rows, n_left=2)
+        if n_hidden := len(self.relaxed) - len(shown):
+            lines.append(f"and {n_hidden} more above {_SHOWN_MEV} meV")
         return [lines[0].removesuffix("verdict").rstrip(), *lines[1:], *self.remarks]
 
     def numbers(self) -> list[dict[str, Any]]:
