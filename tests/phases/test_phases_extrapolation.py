@@ -79,6 +79,22 @@ def test_a_eutectic_below_the_end_of_the_melt_is_found_and_doubted(run, tmp_path
         assert field.temperatures_K == pytest.approx((point.mean, 1050), abs=50)
 
 
+def test_an_unknown_field_is_empty_and_a_vague_point_invalid(run, tmp_path):
+    thick = replace(
+        molten(-0.25, 1350, 1280), change=lambda T, P, x: DOES_NOT_FLOW if T < 1250 else ""
+    )
+    diagram = run(CRYSTALS | {"melt": thick}, PURE + MELT, [300, 1380])
+    point = find_point(diagram, "eutectic")
+    assert point.sampling_error > 0.1 * point.mean and point.verdict == "invalid"
+    ax = diagram.plot(tmp_path / "figure.png")
+    drawn = np.vstack([line.get_xydata() for line in ax.lines])
+    assert (
+        drawn[(drawn[:, 0] > 0.01) & (drawn[:, 0] < 0.99), 1].min() > 1100
+    )  # the melt ends at 1190 K
+    assert f"{point.mean:.0f} K" not in [text.get_text() for text in ax.texts]
+    assert " ".join(str(diagram).split()).count("; add the phase that melt turns into") <= 2
+
+
 @pytest.mark.slow
 def test_the_errors_of_an_extrapolated_eutectic_over_seeds(run):
     """The melt has a heat capacity that the runs see only in part."""

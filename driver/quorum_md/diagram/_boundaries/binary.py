@@ -26,6 +26,10 @@ from .transitions import make_transition
 
 _MOST_IMBALANCE = 0.01  # of the range: a change farther from its root is the end of a phase's range
 _SAME = 1e-3  # of the range: the same point on two hulls
+_MOST_ERROR = 0.1  # relative, of an extrapolated point
+_UNDETERMINED = Reason(
+    Kind.EXTRAPOLATED, "the extrapolation is too uncertain to place this point", level="invalid"
+)
 _REMOVED = Reason(
     Kind.EXTRAPOLATED,
     "the diagram lacks this point if its phases are extrapolated beyond their sampled states",
@@ -65,6 +69,12 @@ class Binary:
     def mark_unknown(self, kelvins: Array, fractions: Array) -> Any:
         """Return True (temperatures, fractions) where the stable phases are not known."""
         return self.extrapolation.mark_unknown(kelvins, fractions)
+
+    def is_determined(self, point: Transition) -> bool:
+        """Return whether a point needs no extrapolation, and touches a field that is known."""
+        kelvins = point.mean + _SAME * np.ptp(self.hulls.kelvins) * np.array([-1, 1])
+        middle = np.mean(point.fractions, keepdims=True)
+        return not (point.is_extrapolated or self.mark_unknown(kelvins, middle).all())
 
     @cached_property
     def _member_hulls(self) -> list[Hulls]:
@@ -184,6 +194,8 @@ class Binary:
                 is_extrapolated=hulls is not self.hulls and not all(are_known),
             )
             rivals = [] if point.is_extrapolated else self._judge_rivals(numbers, states[[0, -1]])
+            if point.is_extrapolated and point.sampling_error > _MOST_ERROR * point.mean:
+                rivals = [_UNDETERMINED]
             points.append(doubted(point, *rivals))
         return points
 

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
-from scipy import ndimage
 
 from ...arrays import Array
 from ...errors import warn
@@ -22,10 +21,10 @@ from .._results import Transition
 from .assessed import read_database, trace_database
 from .canvas import Canvas
 from .labels import write_labels
-from .marks import BANDS, Mark, draw_marks, name_bands, shade_unknown
+from .marks import BANDS, Mark, draw_marks, judge_for_mark, name_bands, shade_unknown
 from .measured import read_points
 from .names import format_label, typeset
-from .regions import Region, list_boundaries, list_points, outline_bands, trace_regions
+from .regions import Region, keep_known, list_boundaries, list_points, outline_bands, trace_regions
 from .selection import list_table_temperatures_K
 from .view import View, name_components
 
@@ -33,7 +32,6 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
 
 _WIDTH_PT = 0.8  # of a boundary
-_DASHES = (0, (3, 2))
 _TIP = 0.008  # in x; a congruent or a critical point is resolved to this
 _HEADROOM = 0.2  # of the height of the boundaries: the room above them
 _MARKERS = "s^vDP*"  # of measured points; the circle is for "doubtful"
@@ -60,10 +58,11 @@ class BinaryFigure:
         self._binary = diagram.binary
         self._view = view
         self._convert = partial(view.convert, diagram.domain)
-        self._regions = trace_regions(self._binary.hulls)
-        self._extended = self._regions  # with the extrapolated phases
-        if self._binary.extrapolated is not self._binary.hulls:
-            self._extended = trace_regions(self._binary.extrapolated)
+        kelvins = np.linspace(*diagram.domain.temperatures_K, 301)
+        fractions = np.linspace(*self._binary.span, 401)
+        self._unknown = kelvins, fractions, self._binary.mark_unknown(kelvins, fractions)
+        self._regions = keep_known(trace_regions(self._binary.hulls), *self._unknown)
+        self._points = [*filter(self._binary.is_determined, diagram.transitions_in_range)]
         self._lines: list[Array] = []  # these and the markers are in the units of the axes
         self._markers: list[Array] = []
 
@@ -75,7 +74,7 @@ class BinaryFigure:
         self._draw_bands()
         for line in _list_lines(hulls, self._regions):
             self._plot(line)
-        for point in self._diagram.transitions_in_range:
+        for point in self._points:
             self._plot(list_points(point), **_style_invariant(point))
             self._markers += [*self._convert(list_points(point))] * (len(point.phases) < 3)
         marks = [*map(self._convert_mark, _list_marks(self._diagram))]
@@ -91,7 +90,8 @@ class BinaryFigure:
             hulls = computed.binary.hulls
             lines = [x.points for x in list_boundaries(hulls, trace_regions(hulls))]
             name = plain(computed.reference.method) if computed.reference else "computed"
-            for line in (*lines, *map(list_points, computed.transitions_in_range)):
+            points = filter(computed.binary.is_determined, computed.transitions_in_range)
+            for line in (*lines, *map(list_points, points)):
                 label = f"{name}, not anchored"
                 self._lines.append(self._convert(line))
                 self._ax.plot(*self._lines[-1].T, color="0.65", lw=0.5, zorder=1, label=label)
@@ -119,8 +119,10 @@ class BinaryFigure:
     def _choose_temperatures_K(self) -> tuple[float, float]:
         """Return the range of the axis. It leaves out most of what one phase fills at the top."""
         low_K, high_K = self._diagram.domain.temperatures_K
-        tops_K = [x.kelvins[-1] for x in self._extended if len(x.phases) == 2]
-        tops_K += [x.mean + x.sampling_error for x in self._diagram.transitions]
+        tops_K = [x.kelvins[-1] for x in self._regions if len(x.phases) == 2]
+        tops_K += [
+            x.mean + x.sampling_error for x in self._diagram.transitions if not x.is_extrapolated
+        ]
         tops_K += [x.temperatures_K[1] for x in self._diagram.unknown_fields]
         if measured_K := [x.temperature_K for x in self._diagram.measurements]:
             tops_K += measured_K
@@ -153,20 +155,10 @@ class BinaryFigure:
                 ax.annotate(name, (side, 0), (0, -2.1), ha="center", va="top", **place)
 
     def _draw_unknown(self) -> None:
-        """Shade the unknown fields, and draw the extrapolated boundaries within them."""
-        kelvins = np.linspace(*self._diagram.domain.temperatures_K, 301)
-        fractions = np.linspace(*self._binary.span, 401)
+        """Shade the fields in which the stable phases are not known."""
+        kelvins, fractions, is_unknown = self._unknown
         across, up = self._convert(np.stack(np.meshgrid(fractions, kelvins), -1)).transpose(2, 0, 1)
-        is_unknown = self._binary.mark_unknown(kelvins, fractions)
         shade_unknown(self._ax, across, up, is_unknown)
-        if self._extended is self._regions:
-            return
-        is_near = ndimage.maximum_filter(is_unknown, 3)
-        for line in _list_lines(self._binary.extrapolated, self._extended):
-            rows = np.searchsorted(kelvins[:-1], line[:, 1])
-            is_inside = is_near[rows, np.searchsorted(fractions[:-1], line[:, 0])]
-            if is_inside.any() and np.ptp(rows[is_inside]) > 3:
-                self._plot(line, ls=_DASHES, label="extrapolated")
 
     def _draw_bands(self) -> None:
         from matplotlib.patches import PathPatch
@@ -222,13 +214,11 @@ class BinaryFigure:
             canvas.block_line(line)
         for marker in self._markers:
             canvas.block_marker(marker)
-        write_labels(canvas, self._diagram, self._view, self._extended)
+        write_labels(canvas, self._diagram, self._view, self._regions, self._points)
 
 
 def _style_invariant(point: Transition) -> dict[str, Any]:
-    if len(point.phases) < 3:
-        return {"marker": "o", "ms": 2, "clip_on": False}
-    return {"ls": _DASHES if point.is_extrapolated else "-"}
+    return {"marker": "o", "ms": 2, "clip_on": False} if len(point.phases) < 3 else {}
 
 
 def _list_lines(hulls: Hulls, regions: list[Region]) -> Iterator[Array]:
@@ -236,7 +226,7 @@ def _list_lines(hulls: Hulls, regions: list[Region]) -> Iterator[Array]:
     yield from (boundary.points for boundary in list_boundaries(hulls, regions))
     for region in regions:
         if len(region.phases) == 1 and not hulls.phases[region.phases[0]].is_solution:
-            yield region.trace_side(0)
+            yield from (region.trace_side(0)[rows] for rows in region.list_known_rows())
 
 
 def _cut_into_triangles(polygon: Array) -> Array:
@@ -256,9 +246,10 @@ def _list_bands(diagram: Equilibria, regions: list[Region]) -> tuple[list[Array]
     assert diagram.binary
     hulls = diagram.binary.hulls
     pairs = [outline_bands(hulls, boundary) for boundary in list_boundaries(hulls, regions)]
-    for point in (x for x in diagram.transitions_in_range if x.kind != "transition"):
+    points = filter(diagram.binary.is_determined, diagram.transitions_in_range)
+    for point in (x for x in points if x.kind != "transition"):
         across = np.repeat([point.fractions[0], point.fractions[-1]], 2)
-        if len(point.phases) < 3 and not point.is_extrapolated:
+        if len(point.phases) < 3:
             # it closes the gap between the bands on its two sides
             across = across + _TIP * np.array([-1, -1, 1, 1])
         errors_K = np.nan_to_num([point.model_error, point.sampling_error])
@@ -269,19 +260,22 @@ def _list_bands(diagram: Equilibria, regions: list[Region]) -> tuple[list[Array]
 
 def _list_marks(diagram: Equilibria) -> Iterator[Mark]:
     """Yield the invariant points, and after a correction to DFT the tie lines of the table."""
-    for point in (x for x in diagram.transitions if x.compositions):
+    assert diagram.binary
+    for point in filter(
+        diagram.binary.is_determined, (x for x in diagram.transitions if x.compositions)
+    ):
         middle = point.compositions[len(point.compositions) // 2]
         errors = middle.sampling_error, point.sampling_error
-        yield Mark(middle.mean, point.mean, *errors, point.verdict)
+        yield Mark(middle.mean, point.mean, *errors, judge_for_mark(point))
     for kelvin in list_table_temperatures_K(diagram.domain) if diagram.reference else ():
         for end in (end for line in diagram.tie_lines(kelvin) for end in line.fractions):
             if end.sampling_error:
-                yield Mark(end.mean, kelvin, end.sampling_error, 0.0, end.verdict)
+                yield Mark(end.mean, kelvin, end.sampling_error, 0.0, judge_for_mark(end))
 
 
 def draw_invariants(ax: Axes, transitions: Sequence[Transition], color: Any) -> None:
     """Draw a line for each invariant point of three phases, and a dot for the others."""
-    for point in transitions:
+    for point in (x for x in transitions if not x.is_extrapolated):
         ax.plot(*list_points(point).T, color=color, lw=_WIDTH_PT, **_style_invariant(point))
 
 

@@ -29,7 +29,9 @@ class _SmallField(NamedTuple):
     middle: Array
 
 
-def write_labels(canvas: Canvas, diagram: Equilibria, view: View, regions: list[Region]) -> None:
+def write_labels(
+    canvas: Canvas, diagram: Equilibria, view: View, regions: list[Region], points: list[Transition]
+) -> None:
     """Write all labels: first those that are bound to a place."""
     assert diagram.binary
     domain = diagram.domain
@@ -38,9 +40,9 @@ def write_labels(canvas: Canvas, diagram: Equilibria, view: View, regions: list[
     if view.weight_percent:
         fractions = convert_fractions(domain, fractions / 100, to_mass=False)
     is_known = ~diagram.binary.mark_unknown(kelvins, fractions).T
-    for point in diagram.transitions_in_range:
+    for point in points:
         _write_temperature(canvas, diagram, view, point)
-    for point in (x for x in diagram.transitions_in_range if len(x.phases) == 3):
+    for point in (x for x in points if len(x.phases) == 3):
         _write_fractions(canvas, diagram, view, point)
     small = []
     for region in sorted(regions, key=lambda x: len(x.phases)):
@@ -48,7 +50,7 @@ def write_labels(canvas: Canvas, diagram: Equilibria, view: View, regions: list[
         name = " + ".join(number_twins([typeset(phase.name) for phase in phases]))
         is_compound = not phases[0].is_solution or phases[0].stoichiometry is not None
         if len(phases) == 1 and is_compound and np.ptp(region.ends) < 2 * _LINE:
-            ends = view.convert(domain, region.trace_side(0)[[0, -1]])
+            ends = view.convert(domain, region.trace_side(0)[~region.is_open][[0, -1]])
             if phases[0].name not in name_components(domain):  # which the axis names
                 forms = Form(name, "medium", is_upright=True), Form(name, is_upright=True)
                 middle = ends.mean(axis=0)
@@ -56,11 +58,11 @@ def write_labels(canvas: Canvas, diagram: Equilibria, view: View, regions: list[
                     canvas.mark_line((ends + middle) / 2), middle, *forms, Form(name)
                 )
             continue
-        mask = _mark_region(region, fractions, kelvins)
+        mask = _mark_region(region, fractions, kelvins) & is_known
         sizes = ("medium", "small")[len(phases) - 1 :]
         tried = [Form(name, size) for size in sizes]
         tried += [Form(name.replace(" + ", " +\n")), Form(name, is_upright=True)]
-        if not any(canvas.write_within(room, *tried) for room in (mask & is_known, mask)):
+        if not canvas.write_within(mask, *tried):
             if (middle := _find_middle(diagram, region)) is not None:
                 small.append(_SmallField(name, len(phases), mask, view.convert(domain, middle)))
     _name_small_fields(canvas, small)

@@ -9,7 +9,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import numpy as np
 from scipy import ndimage
 
+from ..._messages.reasons import Kind
 from ...arrays import Array
+from ...averages._result import Result
 from ...figures import BLUE, DARK, ORANGE, plain
 from ...figures._colors import MODEL_ALPHA, SAMPLING_ALPHA, model_color
 from ...figures.draw import mark_verdicts
@@ -31,6 +33,11 @@ class Mark(NamedTuple):
     error_across: float
     error_up: float
     verdict: str
+
+
+def judge_for_mark(result: Result) -> str:
+    """Return the verdict of a result, without the doubt that all anchored values share."""
+    return "ok" if {*result.reason_kinds} == {Kind.ANCHORED} else result.verdict
 
 
 def draw_marks(ax: Axes, diagram: Equilibria, marks: Sequence[Mark]) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import numpy as np
+from scipy import ndimage
 from scipy.interpolate import PchipInterpolator
 from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
@@ -28,11 +29,16 @@ class Region(NamedTuple):
     phases: tuple[int, ...]  # their numbers, with rising x
     kelvins: Array  # (n,)
     ends: Array  # (n, 2) least and largest x
-    is_open: Any  # (n,) the cut is no tie line, as a solution is not known beyond its end
+    is_open: Any  # (n,) the cut is not known, as when a solution may be stable beyond its end
 
     def trace_side(self, side: int) -> Array:
         """Return x and T (n, 2) of its left (0) or right (1) side."""
         return np.column_stack([self.ends[:, side], self.kelvins])
+
+    def list_known_rows(self) -> list[slice]:
+        """Return the stretches of two or more cuts that are not open."""
+        stretches = ndimage.find_objects(ndimage.label(~self.is_open)[0])
+        return [rows for (rows,) in stretches if rows.stop - rows.start > 1]
 
 
 class Boundary(NamedTuple):
@@ -105,13 +111,27 @@ def trace_regions(hulls: Hulls) -> list[Region]:
     return regions
 
 
+def keep_known(
+    regions: list[Region], kelvins: Array, fractions: Array, is_unknown: Any
+) -> list[Region]:
+    """Return regions whose cuts are open where a mask (temperatures, fractions) covers them."""
+    kept = []
+    for region in regions:
+        rows = np.searchsorted(kelvins[:-1], region.kelvins)
+        reaches = np.maximum(0.45 * np.diff(region.ends), np.diff(fractions).max())
+        is_beside = np.abs(fractions - region.ends.mean(axis=1, keepdims=True)) > reaches
+        is_open = region.is_open | (is_beside | is_unknown[rows]).all(axis=1)
+        if not is_open.all():
+            kept.append(region._replace(is_open=is_open))
+    return kept
+
+
 def list_boundaries(hulls: Hulls, regions: list[Region]) -> Iterator[Boundary]:
     """Yield the boundaries of the solutions, as far as their tie lines are known."""
     for region in (x for x in regions if len(x.phases) == 2):
-        for is_open, group in itertools.groupby(enumerate(region.is_open), lambda pair: pair[1]):
-            rows = [row for row, _ in group]
+        for rows in region.list_known_rows():
             for side, number in enumerate(region.phases):
-                if not is_open and len(rows) > 1 and hulls.phases[number].is_solution:
+                if hulls.phases[number].is_solution:
                     yield Boundary(region.phases, side, region.kelvins[rows], region.ends[rows])
 
 
