@@ -62,14 +62,16 @@ def correlated(generator, *shape):
     return series
 
 
-def state_block(model, bench, state, number, n_steps):
+def state_block(model, bench, state, number, n_steps, has_swaps=True):
     phase, generator, (T, P, x) = bench.store.phase, bench.generator("state", state, number), state
     n, rows = phase.n_atoms, n_steps // 10
     if change := model.change(*state) or model.change_in_box(phase, T):
         return {"change": change, "steps": 100}
     block = {"change": "", "steps": n_steps, "recorded_steps": n_steps}
     block |= {"outside": "", "outside_share": 0.0, "stiffness_eV_A2": 5.0}
-    if phase.is_solution and 0 < x < 1:
+    if not has_swaps:
+        block["fixed_fraction"] = x
+    elif phase.is_solution and 0 < x < 1:
         slope = (model.g(phase, T, P, x + 1e-6) - model.g(phase, T, P, x - 1e-6)) / 2e-6
         stiffness = 2 * KAPPA_KT + 1 / (x * (1 - x))
         block["mu_eV"] = slope + K * T * (1 - 2 * x) / (n * x * (1 - x)) * KAPPA_KT / stiffness

@@ -67,6 +67,7 @@ def open_skew_box(folder, script, crystal):
         (ALLOY, FCC),
         ("pair_style eam/fs\npair_coeff * * AlFe_mm.eam.fs Fe Al\n", FCC),
         ("pair_style eam/fs\npair_coeff * * NiAlH_jea.eam.fs Al Ni\n", FCC),
+        ("pair_style eam\npair_coeff 1 1 Ag_u3.eam\npair_coeff 2 2 Pd_u3.eam\n", FCC),
         (IONS, SALT),
         (BUCKINGHAM, SALT),
     ],

@@ -39,12 +39,12 @@ def list_parts(commands: Commands, n_types: int) -> list[Part]:
         name = [word, str(style[: place + 1].count(word))] if style.count(word) > 1 else [word]
         if own := [x for x in coefficients if [*x[3 : 3 + len(name)]] == name]:
             factor = style[place - 1] if style[0].startswith("hybrid/scaled") else "1"
-            pairs = frozenset(pair for words in own for pair in _list_pairs(words, n_types))
+            pairs = frozenset(pair for words in own for pair in list_pairs(words, n_types))
             parts.append(Part(" ".join(name), factor, pairs))
     return parts
 
 
-def _list_pairs(words: Sequence[str], n_types: int) -> list[tuple[int, int]]:
+def list_pairs(words: Sequence[str], n_types: int) -> list[tuple[int, int]]:
     """Return the pairs of atom types that a pair_coeff sets."""
     elements = words[4:][-n_types:]
     types = [k for k in range(1, n_types + 1) if "NULL" not in elements[k - 1 : k]]

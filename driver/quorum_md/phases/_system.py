@@ -26,7 +26,8 @@ from ._search.selection import Search
 
 # Blocks of version 1 lack the kind of their change, and the fraction of steps outside the data.
 # Version 2 keeps no frames of its states, and has no pair potentials. Version 3 has no antisites.
-FACTS, FORMAT = "phase.json", Format("quorum-md phases", 4)
+# Version 4 has no molten solutions without swaps.
+FACTS, FORMAT = "phase.json", Format("quorum-md phases", 5)
 _LOOSEST_A = 0.1  # tolerance that finds all symmetry which 0.2.0 found
 _RESTORE = "put it back from a copy, or give another [output] folder"
 ANY_RANGE_K = (1000.0, 1300.0)  # stands for a range until one is chosen

@@ -20,7 +20,7 @@ from ...units import EV_A3_GPA, thermal_energy_eV
 from .._grid import State
 from .._phase import Phase
 from .._runs.sites import find_new_symmetry
-from .._runs.store import Block, is_by_pairs, outside_of
+from .._runs.store import Block, has_fixed_fraction, is_by_pairs, outside_of
 from .._runs.swaps import KAPPA_KT
 from .reference import GAS, of_fluid_eV, of_springs_eV
 
@@ -116,6 +116,8 @@ def state_means(
     enthalpies_eV, volumes_A3 = (rows_of(blocks, key) / n for key in ("enthalpy_eV", "volume_A3"))
     has_strays = any(block.get("has_strays", False) for block in blocks)
     means, fractions = [], []
+    if has_fixed_fraction(blocks[0]):
+        state = planned._replace(fraction=float(blocks[0]["fixed_fraction"]))
     if "fraction" in blocks[0]:
         fractions = [rows_of(blocks, "fraction")]
         state = planned._replace(fraction=float(fractions[0].mean()))

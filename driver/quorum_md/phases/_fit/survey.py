@@ -17,7 +17,7 @@ from ...diagram._surface import FRACTION, PRESSURE
 from ...units import thermal_energy_eV
 from .._grid import State, first_columns, temperatures
 from .._runs.sites import find_layers
-from .._runs.store import CARRIED, PAIR_TRIAL, Store, unpack_frames
+from .._runs.store import CARRIED, PAIR_TRIAL, Store, has_fixed_fraction, unpack_frames
 from .._system import System
 from .fluctuations import compute_composition_term_kT
 from .measurements import Anchor, StateMeans, anchor_of, state_means
@@ -217,6 +217,11 @@ class Survey:
         return [state for state, means in self.states.items() if means.is_restrained]
 
     @property
+    def has_fixed_fractions(self) -> bool:
+        """True for a molten solution that has run without swaps at some states."""
+        return any(has_fixed_fraction(self.store.blocks("state", x)[0]) for x in self.states)
+
+    @property
     def n_held_layers(self) -> int:
         """The number of layers of a crystal, if its runs had to keep them from sliding; else 0."""
         jobs = itertools.product(("state", "anchor"), self.states)
@@ -285,7 +290,9 @@ class Survey:
             return []
         corners = [(columns[0], 0), (columns[-1], -1)]
         if self.phase.is_solution:
-            chosen = columns[0], columns[len(columns) // 2], columns[-1]
+            chosen = [columns[0], columns[len(columns) // 2], columns[-1]]
+            if self.has_fixed_fractions:  # its slopes along x are missing or poor
+                chosen = columns
             corners = [*((column, -1) for column in chosen), (columns[0], 0)]
         every = []
         for column, end in corners:

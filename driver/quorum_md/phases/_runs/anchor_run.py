@@ -7,7 +7,10 @@ stable time step: Mol. Phys. 111, 983 (2013), doi:10.1080/00268976.2012.760055.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
@@ -15,6 +18,7 @@ from ase import Atoms
 from ase.neighborlist import neighbor_list
 
 from ..._material.box import Frame
+from ..._material.potential import ForceField
 from ..._material.stability import LEAVES_SITES, PhaseChanged, Watch, change_by
 from ..._messages.reasons import Kind, Reason, kind_of
 from ...arrays import Array
@@ -25,6 +29,7 @@ from .._fit.reference import FLUID_REACH, FLUID_STRENGTH, fluid_sigma_A
 from .._grid import State
 from .._molecular.watch import watch_of
 from .box import Bench, Box, seed_of
+from .mixing import relies_on_mixing, write_out_mixing
 from .potential import COUPLING, REST, scaled_commands
 from .sites import MOST_REPEATS
 from .store import Block
@@ -42,20 +47,34 @@ STICKS = Reason(
 AGAINST_STICKING = "take `quorum pin`, or fit the model to disordered melts too"
 
 
-def scaled_box(bench: Bench, label: str, log: object, frame: Frame, kelvin: float) -> Box:
-    """A box whose potential is scaled by λ; that of a melt has the reference fluid too."""
+@contextmanager
+def scaled_box(bench: Bench, label: str, log: object, frame: Frame, kelvin: float) -> Iterator[Box]:
+    """Open a box whose potential is scaled by λ; that of a melt has the reference fluid too."""
+    potential = bench.potential
+    with ExitStack() as stack:
+        if bench.store.phase.is_melt and relies_on_mixing(potential):
+            folder = stack.enter_context(TemporaryDirectory(prefix="quorum-"))
+            with Box(bench, label, log, frame) as plain:
+                potential = write_out_mixing(plain, Path(folder, "mixed"))
+        commands = _list_scaled_commands(bench, potential, frame, kelvin)
+        yield stack.enter_context(Box(bench, label, log, frame, commands))
+
+
+def _list_scaled_commands(
+    bench: Bench, potential: ForceField, frame: Frame, kelvin: float
+) -> list[str]:
     commands = [f"variable {COUPLING} equal 1", f"variable {REST} equal 1-v_{COUPLING}"]
     if not bench.store.phase.is_melt:
-        return Box(bench, label, log, frame, [*commands, *scaled_commands(bench.potential)])
+        return [*commands, *scaled_commands(potential)]
     sigma_A = fluid_sigma_A(float(np.linalg.det(frame.cell_A)) / len(frame.types))
     unit_eV = bench.system.energy_unit_eV
-    commands += scaled_commands(bench.potential, f"ufm {FLUID_REACH * sigma_A!r}")
+    commands += scaled_commands(potential, f"ufm {FLUID_REACH * sigma_A!r}")
     strength = FLUID_STRENGTH * thermal_energy_eV(kelvin) / unit_eV
     commands += [
         f"pair_coeff * * ufm {strength!r} {sigma_A!r}",
         "compute quorum_fluid all pair ufm",
     ]
-    return Box(bench, label, log, frame, commands)
+    return commands
 
 
 def energy_at(box: Box, coupling: float) -> float:
@@ -77,6 +96,7 @@ def anchor_start(bench: Bench, state: State, blocks: Sequence[Block]) -> dict[st
 
     cell_A, volumes_A3 = mean("mean_cell_A"), np.concatenate([x["volume_A3"] for x in blocks])
     volume_A3 = volumes_A3.mean()
+    state = state._replace(fraction=float(blocks[-1].get("fixed_fraction", state.fraction)))
     if "fraction" in blocks[-1]:  # take the volume of the composition of this frame
         fractions = np.concatenate([block["fraction"] for block in blocks])
         line = np.polynomial.Polynomial.fit(fractions, volumes_A3, 1)

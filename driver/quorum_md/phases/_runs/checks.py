@@ -251,6 +251,5 @@ def _check_scaling(bench: Bench, log: Path, frame: Frame, state: State) -> None:
     if np.abs(gaps_eV).max() > _SCALING_EV * box.n_atoms:
         raise QuorumError(
             f"{name}: has {energy_eV:.6g} eV, but {whole_eV:.6g} eV under hybrid/scaled, or "
-            "does not scale with it; give pair_coeff once for every pair of types, without mixing "
-            "(for pair_style eam: one file of eam/alloy)"
+            "does not scale with it; give pair_coeff once for every pair of types, without mixing"
         )

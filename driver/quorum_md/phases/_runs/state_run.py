@@ -21,8 +21,8 @@ from .antisites import Occupancies
 from .box import Bench, Box
 from .restraint import OrderRestraint, may_restrain
 from .start import ANGLE, ideal_frame, relax_volume, square_forces, stiffness_of, warm_up
-from .store import Block, pack_frames
-from .swaps import EVERY, NO_SWAPS, Exchanges, Swaps, changes_eV
+from .store import Block, has_fixed_fraction, pack_frames
+from .swaps import EVERY, NO_SWAPS, Exchanges, Swaps, changes_eV, mark_types
 
 ROW_STEPS = EVERY  # steps between two rows
 _LOOK_ROWS = 10  # rows between two looks at the density waves
@@ -52,15 +52,24 @@ def run_state(bench: Bench, state: State, number: int, n_steps: int, start: Bloc
     """
     phase = bench.store.phase
     is_restrained = bool(start and start.get("is_restrained"))
-    block = _attempt(bench, state, number, n_steps, start, is_restrained=is_restrained)
+    is_fixed = bool(start and has_fixed_fraction(start))
+    block = _attempt(
+        bench, state, number, n_steps, start, is_restrained=is_restrained, is_fixed=is_fixed
+    )
     if kind_of(block["change"]) == Kind.ORDERS and not is_restrained and may_restrain(bench, state):
         again = _attempt(bench, state, number, n_steps, start, is_restrained=True)
         block = {**again, "steps": block["steps"] + again["steps"]}
+    scale = 1.0
     can_loosen = start is None and phase.is_melt and phase.freedom != "fixed" and not phase.molecule
     if can_loosen and kind_of(block["change"]) in (Kind.FREEZES, Kind.RUN_FAILS, Kind.BOILS):
         # A salt expands by a third on melting. At the volume of its crystal it freezes again, or is
         # heated to pressures that its model has not seen, or overshoots when it is released.
-        again = _attempt(bench, state, number, n_steps, None, _LOOSER)
+        scale = _LOOSER
+        again = _attempt(bench, state, number, n_steps, None, scale)
+        block = {**again, "steps": block["steps"] + again["steps"]}
+    if phase.is_melt and kind_of(block["change"]) == Kind.NO_SWAPS:
+        # a new box, as rare swaps may have left the old one far from its composition
+        again = _attempt(bench, state, number, n_steps, None, scale, is_fixed=True)
         block = {**again, "steps": block["steps"] + again["steps"]}
     if block["change"] and start is None and phase.is_melt:
         return {**block, "may_repeat": True}
@@ -107,8 +116,12 @@ def _attempt(
     scale: float = 1.0,
     kind: str = "state",
     is_restrained: bool = False,
+    is_fixed: bool = False,
 ) -> Block:
-    """Run a block. Without `start`, the lengths of the box at rest are multiplied by `scale`."""
+    """Run a block. Without `start`, the lengths of the box at rest are multiplied by `scale`.
+
+    A solution that `is_fixed` makes no swaps.
+    """
     phase, generator = bench.store.phase, bench.generator(kind, state, number)
     frame = ideal_frame(bench, state, generator) if start is None else Frame.last_of(start)
     is_first = kind == "state" and not number
@@ -120,7 +133,7 @@ def _attempt(
             relax_volume(box, state)
         if scale != 1:
             box.scale(scale)
-        run = _Run(box, state, generator, start)
+        run = _Run(box, state, generator, start, is_fixed)
         try:
             run.begin(start)
             if is_restrained and run.swaps:
@@ -131,7 +144,8 @@ def _attempt(
                 run.settle("mu_eV" not in start)
             elif start and start.get("is_shared"):
                 run.settle(False)
-            block = run.record(n_steps)
+            # the first block of a melt decides on its swaps, and later ones keep to that
+            block = run.record(n_steps, is_first or kind != "state" or not phase.is_melt)
             if is_first and not phase.molecule and (phase.is_melt or not run.has_swaps):
                 block |= pack_frames(run.frames[:: -(-len(run.frames) // _PACKED_FRAMES)])
             block |= box.outside(box.step - block["recorded_steps"])
@@ -163,7 +177,12 @@ class _Run:
     """The dynamics of a block."""
 
     def __init__(
-        self, box: Box, state: State, generator: np.random.Generator, start: Block | None
+        self,
+        box: Box,
+        state: State,
+        generator: np.random.Generator,
+        start: Block | None,
+        is_fixed: bool,
     ) -> None:
         self.box, self.state, self.generator = box, state, generator
         self.phase, self.is_settled = box.bench.store.phase, False
@@ -171,7 +190,8 @@ class _Run:
         self.occupancies: Occupancies | None = None
         self.restraint: OrderRestraint | None = None
         self.guess: dict[str, float] = {}  # of μ, as keys of a block
-        if self.phase.has_swaps_at(state.fraction):
+        self._fixed_types = box.bench.types_of(self.phase.axis) if is_fixed else None
+        if self.phase.has_swaps_at(state.fraction) and not is_fixed:
             self._add_swaps()
         elif start and "targets" in start:
             targets = dict(zip(sorted(self.phase.counts), start["targets"], strict=True))
@@ -257,6 +277,8 @@ class _Run:
         change = change or self.watch.of_bonds(frame.scaled, frame.cell_A)
         if not change and (number + 1) % _LOOK_ROWS == 0:
             marks = self.swaps.marks(frame.types) if self.swaps and not self.restraint else None
+            if self._fixed_types is not None:
+                marks = mark_types(self._fixed_types, frame.types)
             if self.occupancies and marks is not None:
                 marks = self.occupancies.split_marks(marks)
             if self.exchanges and self.phase.alloy:
@@ -278,7 +300,7 @@ class _Run:
             return self.box.look()
         return frame, forces
 
-    def record(self, n_steps: int) -> dict[str, Any]:
+    def record(self, n_steps: int, needs_swaps: bool) -> dict[str, Any]:
         """Run the rows of the block, and return its content; raises `PhaseChanged`."""
         box, phase, swaps = self.box, self.phase, self.swaps
         rows: dict[str, list[Any]] = defaultdict(list)
@@ -329,13 +351,15 @@ class _Run:
                 break
         n_steps = len(rows["volume_A3"]) * ROW_STEPS
         block: dict[str, Any] = {key: np.array(values) for key, values in rows.items()}
-        self._check_end(block, moved, last)
+        self._check_end(block, moved, last, needs_swaps)
         block["mean_cell_A"] = block.pop("cells_A").mean(axis=0)
         block["pressures_GPa"] = block.pop("pressures").mean(axis=0) * box.units.pressure_GPa
         kelvin, squares = self.state.temperature_K, block["square_forces"].mean(axis=0)
         block["stiffness_eV_A2"] = stiffness_of(squares, last.types, kelvin)
         if swaps:
             block["mu_eV"] = swaps.mu_eV
+        if self._fixed_types is not None:
+            block["fixed_fraction"] = np.nanmean(mark_types(self._fixed_types, last.types)[1])
         if self.restraint:
             block["is_restrained"] = True
         if swaps and phase.axis:  # it keeps those of its second element alone
@@ -348,7 +372,7 @@ class _Run:
             block["virial_eV"] += 3 * (phase.n_atoms - 1) * thermal_energy_eV(kelvin)
         return block | self.guess | last._asdict() | {"change": "", "recorded_steps": n_steps}
 
-    def _check_end(self, block: Block, moved: np.ndarray, last: Frame) -> None:
+    def _check_end(self, block: Block, moved: np.ndarray, last: Frame, needs_swaps: bool) -> None:
         change = self.watch.of_mean_density()
         if self.phase.is_melt:
             change = self.watch.of_drift(block["volume_A3"]) or self.watch.of_flow(
@@ -357,7 +381,12 @@ class _Run:
         if self.restraint:
             change = change or self.restraint.judge(len(block["volume_A3"]))
         is_line = self.occupancies and not self.phase.is_solution  # the guess of μ serves its test
-        if self.swaps and not is_line and not has_swapped(block["fractions"][:, 1:]):
+        if (
+            self.swaps
+            and needs_swaps
+            and not is_line
+            and not has_swapped(block["fractions"][:, 1:])
+        ):
             change = change or NO_SWAPS
         if self.exchanges and not self.exchanges.has_forgotten(last.types):
             change = change or NO_SWAPS

@@ -172,3 +172,8 @@ def outside_of(blocks: Sequence[Block]) -> Outside:
     """How the recorded steps of some blocks left the data of the model."""
     parts = [Outside(str(x["outside"]), float(x["outside_share"])) for x in blocks]
     return Outside.joined(parts, [int(x["recorded_steps"]) for x in blocks])
+
+
+def has_fixed_fraction(block: Block) -> bool:
+    """Return whether a block is of a molten solution that has run without swaps."""
+    return "fixed_fraction" in block

@@ -11,14 +11,17 @@ from typing import NamedTuple
 
 import numpy as np
 from ase.calculators.eam import EAM
+from ase.units import Bohr, Hartree
 from scipy.interpolate import CubicSpline
 
 from ...arrays import Array
+from ...lammps._hybrid import list_pairs
 from ...lammps.scripts import _find, path_word
 from .box import Box
 
 _N_DISTANCES = 4096
 _N_DENSITIES = 65536
+_FUNCFL_EV_A = 27.2 * 0.529  # hartree times bohr, as rounded in that format
 _EAM = re.compile(r"eam/(alloy|fs)(/opt)?")
 _RIGID_IONS = re.compile(r"(born|buck)/coul/long")  # others lack pair_write
 _N_WORDS = {"born": 8, "buck": 6}  # of a pair_coeff without a cutoff of its own
@@ -51,7 +54,7 @@ def tabulate_potential(box: Box) -> SwapTables | None:
     match = _RIGID_IONS.fullmatch(styles[0])
     if match and all(len(words) == _N_WORDS[match[1]] for words in coefficients):
         return _tabulate_pairs(box)
-    return None
+    return tabulate_funcfl(box)
 
 
 @lru_cache(1)
@@ -74,6 +77,36 @@ def _read_eam(path: Path, _time_ns: int, form: str, elements: tuple[str, ...]) -
     grid = np.linspace(0, eam.rho[-1], _N_DENSITIES)
     embedding_eV = np.array([CubicSpline(eam.rho, eam.embedded_data[k])(grid) for k in kinds])
     return SwapTables(eam.cutoff, grid[1], radial, embedding_eV)
+
+
+def tabulate_funcfl(box: Box) -> SwapTables | None:
+    """Mix the files of pair_style eam as LAMMPS does; None for other styles, or if ASE fails."""
+    lines = box.potential_words
+    if [x[1].partition("/opt")[0] for x in lines if x[0] == "pair_style"] != ["eam"]:
+        return None
+    n_types = len(box.masses_Da)
+    names = {pair: x[3] for x in lines if x[0] == "pair_coeff" for pair in list_pairs(x, n_types)}
+    place = box.bench.system.file.place
+    paths = [x for (i, j), name in sorted(names.items()) if i == j and (x := _find(place, name))]
+    if len(paths) < n_types:
+        return None
+    try:
+        texts = (io.StringIO(path.read_text(errors="replace")) for path in paths)
+        eams = [EAM(potential=text, form="eam") for text in texts]
+    except (ValueError, IndexError):
+        return None
+    distances_A = np.linspace(0, max(x.cutoff for x in eams), _N_DISTANCES)
+    grid = np.linspace(0, min(x.rho[-1] for x in eams), _N_DENSITIES)
+    radial = np.ones((_N_DISTANCES, len(eams), len(eams), 2))
+    for k, eam in enumerate(eams):
+        inside_A = np.minimum(distances_A, eam.r[-1])
+        charges = CubicSpline(eam.r, np.sqrt(eam.rphi_data[0, 0] / (Bohr * Hartree)))(inside_A)
+        radial[:, k, :, 0] *= charges[:, None]
+        radial[:, :, k, 0] *= charges[:, None]
+        radial[:, k, :, 1] = CubicSpline(eam.r, eam.density_data[0])(inside_A)[:, None]
+    radial[..., 0] *= _FUNCFL_EV_A / np.maximum(distances_A, distances_A[1])[:, None, None]
+    embedding_eV = np.array([CubicSpline(x.rho, x.embedded_data[0])(grid) for x in eams])
+    return SwapTables(distances_A[-1], grid[1], radial, embedding_eV)
 
 
 def _tabulate_pairs(box: Box) -> SwapTables:

@@ -76,6 +76,11 @@ def changes_eV(box: Box, old: int, new: int, n_atoms: int, among: Integers | Non
     return np.array(found)
 
 
+def mark_types(mixing: Integers, types: Integers) -> Array:
+    """Return (mixing types, N): 1 for the atoms of each, 0 for the others that mix, else NaN."""
+    return np.where(np.isin(types, mixing), mixing[:, None] == types, np.nan)
+
+
 class Exchanges:
     """Exchanges of unlike atoms within each sublattice of an alloy."""
 
@@ -204,8 +209,8 @@ class Swaps:
         )
 
     def marks(self, types: Integers) -> Array:
-        """(elements, N) 1 for the atoms of each element, 0 for others that swap, else NaN."""
-        return np.where(np.isin(types, self._types), self._types[:, None] == types, np.nan)
+        """Return `mark_types` for the elements that swap."""
+        return mark_types(self._types, types)
 
     def count(self, types: Integers) -> Array:
         """Return (elements,) the fractions among the atoms that swap."""

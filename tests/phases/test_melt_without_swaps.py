@@ -1,0 +1,96 @@
+"""Molten solutions at fixed compositions, and potentials whose unlike pairs LAMMPS mixes."""
+
+import made_up_phases
+import numpy as np
+import pytest
+from test_local_swaps import make_bench
+from test_phases_lammps import diagram_of
+
+from quorum_md.phases import _workflow
+from quorum_md.phases._fit.measurements import state_means
+from quorum_md.phases._grid import State
+from quorum_md.phases._runs.anchor_run import anchor_start, energy_at, scaled_box
+from quorum_md.phases._runs.checks import checked_facts
+from quorum_md.phases._runs.start import ideal_frame
+from quorum_md.phases._runs.state_run import run_state
+
+KOB_ANDERSEN = """pair_style lj/cut 5.5
+pair_coeff 1 1 0.10 2.2 5.5
+pair_coeff 1 2 0.15 1.76 4.4
+pair_coeff 2 2 0.05 1.936 4.84
+pair_modify shift yes
+"""
+MELT = 'melt = "CuNi"'
+
+
+def test_a_melt_whose_swaps_fail_keeps_its_state(tmp_path):
+    bench = make_bench(tmp_path, KOB_ANDERSEN.replace("1.76", "1.5"), MELT)
+    phase = bench.store.phase
+    state = State(1800, 15.0, 0.1)
+    first = run_state(bench, state, 0, 300, None)
+    blocks = [first, run_state(bench, state, 1, 300, first)]
+    exact = round(0.1 * phase.n_atoms) / phase.n_atoms
+    assert [np.mean(x["types"] == 2) for x in blocks] == [exact, exact] != [0.1, 0.1]
+    means = state_means(phase, state, blocks, False)
+    assert [x.kind for x in means.means] == ["enthalpy"]
+    assert means.state.fraction == anchor_start(bench, state, blocks)["state"][2] == exact
+
+
+def test_the_error_covers_an_excess_of_unknown_degree(monkeypatch, tmp_path):
+    """The excess has a dip near one composition, as that of a melt with associates."""
+    model = made_up_phases.Model(
+        lambda T, P, x: -3.5 - x * (1 - x) * (0.5 + 0.2 * np.exp(-(((x - 0.4) / 0.3) ** 2)))
+    )
+
+    def run_fixed(bench, state, number, n_steps, _):
+        return made_up_phases.state_block(model, bench, state, number, n_steps, has_swaps=False)
+
+    made_up_phases.use_in_memory(monkeypatch, {"melt": model})
+    monkeypatch.setattr(_workflow, "run_state", run_fixed)
+    scores = []
+    for seed in range(5):
+        melt = 'melt = { melt = "CuAg", fractions = [0, 1] }'
+        diagram = made_up_phases.diagram_of(
+            tmp_path / str(seed), melt, "temperatures_K = [1100, 1280]", f"[run]\nseed = {seed}"
+        )
+        fit = diagram._landscape.fits[0]
+        for x in (0.15, 0.28, 0.42, 0.58, 0.72):  # between the columns
+            found = diagram.gibbs("melt", 1200, fraction=x)
+            state = np.array([1200, 0, x])
+            analytic = fit.free_energy.analytic
+            of_momenta_eV = analytic(state) - analytic.compute_configurational_eV(state)
+            exact_eV = model.g(fit.survey.phase, *state) + of_momenta_eV
+            assert found.verdict == "ok" and found.sampling_error < 0.002
+            scores.append((found.mean - exact_eV) / found.sampling_error)
+    assert 0.5 < made_up_phases.rms(scores) < 1.4
+
+
+@pytest.mark.slow
+def test_the_liquidus_of_kob_and_andersen(tmp_path):
+    """Pedersen et al., Phys. Rev. Lett. 120, 165501, have x = 0.2 at T* = 1.028 and P* = 10.19."""
+    phases = 'fcc = { structure = "fcc", formula = "Ni" }\n'
+    phases += 'melt = { melt = "NiP", fractions = [0.05, 0.35] }'
+    state = "pressure_GPa = 15.3326\ntemperatures_K = [1190, 1380]"
+    diagram = diagram_of(tmp_path, KOB_ANDERSEN, state, phases, potential='elements = ["Ni", "P"]')
+    assert diagram._landscape.get_survey("melt").has_fixed_fractions
+    (line,) = diagram.tie_lines(1193)
+    liquidus = line.fractions[1]
+    assert abs(liquidus.mean - 0.2) < 2.5 * liquidus.sampling_error < 0.03
+    assert liquidus.verdict == "ok"
+
+
+def test_mixed_pairs_have_the_reference_fluid_too(tmp_path):
+    script = "pair_style lj/cut 5\npair_coeff 1 1 0.1 2.2\npair_coeff 2 2 0.4 2.2\n"
+    found = []
+    for unlike in ("", "pair_coeff 1 2 0.2 2.2\n"):
+        bench = make_bench(tmp_path, script + unlike, MELT)
+        frame = ideal_frame(bench, State(800, 0, 0.5), np.random.default_rng(0))
+        with scaled_box(bench, "box", tmp_path / "log", frame, 800) as box:
+            box.do("thermo_style custom step pe c_quorum_fluid")
+            found.append(np.r_[energy_at(box, 0.5), box.energy_eV(), box.look()[1].ravel()])
+    assert found[0] == pytest.approx(found[1], abs=1e-9)
+
+
+def test_an_eam_of_one_file_for_each_element_is_accepted(tmp_path):
+    script = "pair_style eam\npair_coeff 1 1 Cu_u3.eam\npair_coeff 2 2 Ni_u3.eam\n"
+    assert 10 < checked_facts(make_bench(tmp_path, script, MELT))["volume_at_rest_A3"] < 15
