@@ -35,6 +35,12 @@ def own_cache():
 
 
 @pytest.fixture(scope="session", autouse=True)
+def one_automatic_rank():
+    """Results depend on the number of ranks, which must not depend on the machine."""
+    os.environ["QUORUM_CORES"] = "1"
+
+
+@pytest.fixture(scope="session", autouse=True)
 def waiting_ranks_sleep():
     """Ranks of MPI that wait leave their core to other tests, which makes these several times
     faster; MPICH keeps the core otherwise. Collectives through shared memory never let go of it:

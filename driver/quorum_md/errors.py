@@ -5,6 +5,7 @@ shows its traceback. Any other exception is a bug.
 """
 
 import errno
+import os
 import sys
 import warnings
 from collections.abc import Iterable
@@ -48,6 +49,7 @@ def as_sentence(error: BaseException) -> QuorumError | None:
     return None
 
 
+_LAUNCHED_FROM = "QUORUM_LAUNCHED_FROM"  # variable of the ranks that a command has started
 _LINE_S = 60.0  # seconds between two progress lines in a log
 
 
@@ -62,13 +64,29 @@ class _Log:
         sys.stderr.flush()
 
 
+def _has_terminal() -> bool:
+    """Return whether standard error reaches a terminal, also through a launcher of our own."""
+    is_relayed = os.environ.get(_LAUNCHED_FROM) == "terminal"
+    return is_relayed or (sys.stderr is not None and sys.stderr.isatty())
+
+
+def _progress_in_time(what: str) -> Any:
+    """Return a `progress` that counts seconds, and whose total the caller keeps estimating."""
+    bar = progress(1, what, "s")
+    share = "{percentage:3.0f}%|{bar}|" if _has_terminal() else "{percentage:.0f} %"
+    bar.bar_format = "{desc}: " + share + " after {elapsed}, about {remaining} left"
+    bar.miniters = 0
+    bar.dynamic_miniters = False
+    return bar
+
+
 def progress(total: float | None, what: str, unit: str, done: int = 0, hidden: bool = False) -> Any:
     """A `tqdm`: a bar on a terminal, a line a minute in the log of a batch job."""
     from tqdm import tqdm
 
     kwargs: dict[str, Any] = {"total": total, "desc": what, "unit": unit, "initial": done}
     kwargs |= {"disable": hidden, "leave": False, "unit_scale": True}
-    if sys.stderr is not None and sys.stderr.isatty():
+    if _has_terminal():
         return tqdm(**kwargs, delay=1)
     form = "{desc}: {n} of {total} {unit} after {elapsed}, {remaining} left{postfix}"
     if not total:

@@ -30,7 +30,7 @@ from quorum_md._dft.reference import Reference
 from quorum_md._from_dft.committee.fits import judges
 from quorum_md._from_dft.committee.fitter import Fitter
 from quorum_md._from_dft.crystals.statics import Static
-from quorum_md._from_dft.input import RanksTable, read_diagram
+from quorum_md._from_dft.input import RunTable, read_diagram
 from quorum_md._from_dft.output import report
 from quorum_md._from_dft.result.free_energies import FreeEnergies, NoDiagram
 from quorum_md._from_dft.result.steps import Step, choose_step
@@ -40,6 +40,7 @@ from quorum_md._from_dft.state import ENDED, NEEDS_DATA, READY, DiagramRounds, F
 from quorum_md._io.files import read_json, write_json
 from quorum_md._messages.reasons import Kind, Reason
 from quorum_md._report import phases_from_dft, training
+from quorum_md._report.search import describe_search, tabulate_search
 from quorum_md._report.training import calculator_of
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
@@ -158,7 +159,7 @@ def calculator(atoms):
 
 def test_a_new_key_does_not_set_aside_the_rounds_of_a_release(prepare):
     @dataclass(frozen=True)
-    class LaterRunTable(RanksTable):
+    class LaterRunTable(RunTable):
         later: int = 0
 
     prepare(DFT + COPPER)
@@ -347,11 +348,15 @@ def test_a_search_relaxes_prototypes_and_files_once(prepare, monkeypatch):
     change("phases.toml", "= 5", "= 50")
     assert [*search.kept_search(read_diagram("phases.toml")).phases] == ["mine", "bcc", "melt"]
     loop = loop_of()
-    (sentence,) = phases_from_dft._methods_of_search(loop)
+    (sentence,) = describe_search(loop.search, phases_from_dft._reference_of(loop))
     assert "2 common prototypes and 1 given structure" in sentence.text
     assert "within 50 meV" in sentence.text and "the calculator EMT at 0 GPa" in sentence.text
-    taken = {x.cells[0]: x.cells[-1] for x in phases_from_dft._candidates(loop).rows}
-    assert taken == {"mine": "yes", "fcc": "no: the same as mine", "bcc": "yes"}
+    taken = {x.cells[0]: x.cells[-1] for x in tabulate_search(loop.search)[0].rows}
+    assert taken == {
+        "mine": "a phase, as it is observed",
+        "fcc": "the same as mine",
+        "bcc": "a candidate",
+    }
     ((name, advice),) = loop.search.ways_to_omit.items()
     change("phases.toml", "above_hull_meV = 50", re.search(r"above_hull_meV = \d+", advice)[0])
     assert name == "bcc" and [*loop_of().search.phases] == ["mine", "melt"]

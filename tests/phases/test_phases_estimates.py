@@ -228,7 +228,7 @@ def test_crystal_whose_atoms_diffuse_is_anchored_colder(melting, tmp_path):
     assert "its thermodynamic integration fails" in sentence
 
 
-def test_only_the_first_failed_integration_says_what_to_do(melting, tmp_path, monkeypatch):
+def test_failed_integrations_are_only_logged(melting, tmp_path, monkeypatch):
     said, run_anchor, blocks = [], _workflow.run_anchor, 2 * [{"change": FREEZES, "steps": 100}]
 
     def failing(bench, *job):
@@ -237,9 +237,8 @@ def test_only_the_first_failed_integration_says_what_to_do(melting, tmp_path, mo
     monkeypatch.setattr(_workflow, "run_anchor", failing)
     path = write(tmp_path, TWO, "temperatures_K = [1000, 1500]", "[goal]\nerror_K = 60")
     assert run(path, Alone(), report=said.append) == 0 and not shortfalls(analyse(path)._landscape)
-    failures = [k for k, x in enumerate(said) if "fails in the thermodynamic integration" in x]
-    assert len(failures) > 1
-    assert [k for k, x in enumerate(said) if "no action is needed" in x] == [failures[0] + 1]
+    assert (tmp_path / "phases" / "events.log").read_text().count("fails in the thermo") == 2
+    assert not any("fails" in line for line in said)
 
 
 @pytest.mark.slow

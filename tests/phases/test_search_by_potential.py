@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from ase.build import bulk
 from dft_tools import change
 from mpi4py import MPI
 
@@ -42,6 +43,16 @@ def test_the_crystals_have_their_exact_energies():
     assert found["fcc"].is_observed and analyse("phases.toml").shortfalls
     change("in.lj", "0.01", "0.02")
     assert search()["fcc"].enthalpy_eV == pytest.approx(2 * found["fcc"].enthalpy_eV, rel=0.003)
+
+
+def test_a_cell_that_relaxes_into_a_left_out_crystal_is_left_out():
+    Path("in.lj").write_text("pair_style eam/fs\npair_coeff * * Al_mm.eam.fs Al\n")
+    strained = bulk("Al", cubic=True)
+    strained.set_cell([4.0, 4.0, 4.3], scale_atoms=True)
+    strained.write("strained.extxyz")
+    change("phases.toml", '"Ar"', '"Al"\nfiles = ["strained.extxyz"]')
+    change("phases.toml", "'diamond'", "'diamond', 'fcc'")
+    assert search()["strained"].remark == "the same as fcc"
 
 
 def test_a_check_and_a_faulty_script_write_nothing():

@@ -31,7 +31,7 @@ def check_mpi(file: InputFile[Any]) -> None:
 
 def check_engine_and_folder(file: InputFile[Any], needs_lammps: bool) -> None:
     """Raise `QuorumError` if LAMMPS or MPI is needed and missing, or the folder is of no use."""
-    needed = {"lmp": needs_lammps, "mpiexec": file.settings.run.ranks > 1}
+    needed = {"lmp": needs_lammps, "mpiexec": file.settings.run.ranks not in (1, "auto")}
     for program in (name for name, is_needed in needed.items() if is_needed):
         if not shutil.which(program, path=search_path()):
             raise file.error("run", f"{program} is not installed; {how_to_install_lammps()}")

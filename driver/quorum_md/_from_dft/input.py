@@ -121,18 +121,6 @@ class StartTable:
 
 
 @dataclass(frozen=True)
-class RanksTable(RunTable):
-    """Size and noise of the runs, and the ranks that share them."""
-
-    ranks: int = 1  # MPI ranks of the free energies, which the command starts by itself
-
-    def __post_init__(self) -> None:
-        super().__post_init__()
-        at_least("ranks", self.ranks)
-        at_most("ranks", self.ranks, limits.WORKERS)
-
-
-@dataclass(frozen=True)
 class ChoosingCommitteeTable(CommitteeTable):
     """The potential that is fitted."""
 
@@ -153,7 +141,7 @@ class DiagramInput:
     committee: ChoosingCommitteeTable = field(default_factory=ChoosingCommitteeTable)
     state: StateTable = field(default_factory=StateTable)
     goal: GoalTable = field(default_factory=GoalTable)
-    run: RanksTable = field(default_factory=RanksTable)
+    run: RunTable = field(default_factory=RunTable)
     output: OutputTable = field(default_factory=OutputTable)
     measured: dict[str, MeasuredTable] = field(default_factory=dict)
 

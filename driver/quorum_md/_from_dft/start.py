@@ -12,7 +12,7 @@ from .._dft.labeller import NeedsPerson, OutOfTime, Submitted
 from .._dft.reference import describe_spin
 from .._io.files import CONTINUE, STOPPED, lock, write_atomically, writing
 from ..errors import QuorumError, few
-from ..phases._inner import elements_in, searched
+from ..phases._inner import describe_idle_cores, elements_in, searched
 from .crystals.moments import read_file_moments
 from .input import check_named_crystals, make_start_file, read_diagram, read_search
 from .programs import check_programs
@@ -65,6 +65,8 @@ def run_loop(
     for_search = read_file_moments(file).add_to(
         reference if start is file else make_reference(start)
     )
+    if sentence := describe_idle_cores(file):
+        tell(sentence)
     with writing(file.folder, CONTINUE):
         file.folder.mkdir(parents=True, exist_ok=True)
     end = end_of(file)

@@ -6,7 +6,7 @@ import os
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from ase import Atoms
 
@@ -21,8 +21,7 @@ from .._from_dft._inner import (
 )
 from .._io.files import CONTINUE, STOPPED, lock, sha256_of, write_atomically, writing
 from .._io.tables import PathLike
-from .._messages import limits
-from .._messages.checks import at_least, expect
+from .._messages.checks import expect
 from .._parsing.toml_input import _check_all_keys, _has_teacher
 from ..diagram import Diagram
 from ..errors import QuorumError, UnfinishedError, warn
@@ -33,10 +32,13 @@ from ..phases._inner import (
     OUTPUT,
     PhasesInput,
     PhaseTable,
+    Ranks,
+    describe_idle_cores,
     prepare_search,
     read_finished_search,
     read_landscape,
     read_phases,
+    read_ranks,
     run_as_child,
 )
 from .arguments import Tables, convert_phases, merge_tables, write_run_file
@@ -63,7 +65,7 @@ def phase_diagram(
     pressure_GPa: float | Sequence[float] | None = None,
     error_K: float | None = None,
     folder: PathLike | None = None,
-    ranks: int | None = None,
+    ranks: int | Literal["auto"] | None = None,
     settings: Mapping[str, Mapping[str, Any]] | None = None,
     tell: Callable[[str], None] | None = _print_progress,
 ) -> Diagram:
@@ -88,7 +90,7 @@ def phase_diagram(
         pressure_GPa: one pressure, by default 0, or the lowest and the highest one.
         error_K: the error that transition temperatures are to have.
         folder: place of the generated phases.toml and of all runs; by default "phase_diagram".
-        ranks: MPI ranks of the runs, which the function starts by itself.
+        ranks: MPI ranks that the function starts; "auto" takes as many as are useful and allowed.
         settings: further keys of phases.toml by table, as in ``{"dft": {"at_once": 4}}``.
         tell: takes each line on the progress, which is printed by default; None discards it.
 
@@ -101,8 +103,7 @@ def phase_diagram(
     """
     tell = tell or (lambda _: None)
     if ranks is not None:
-        at_least("ranks", ranks)
-        limits.at_most("ranks", ranks, limits.WORKERS)
+        ranks = read_ranks("ranks", ranks)
     if run_file is not None:
         is_path = isinstance(run_file, str | os.PathLike)
         expect(is_path, "run_file", type(run_file).__name__, "a path; name the other arguments")
@@ -111,7 +112,7 @@ def phase_diagram(
             raise QuorumError("run_file: takes no arguments but ranks and tell; put them into it")
         if ranks is not None and _has_teacher(str(run_file)):
             raise QuorumError(f"ranks: {run_file} has [dft]; give ranks in its table [run]")
-        return _run_file(str(run_file), ranks or 1, tell)
+        return _run_file(str(run_file), ranks, tell)
     phase_tables, files = _list_phases(formula, structure, phases, melt)
     given: Tables = {
         "dft": {"calculator": None if calculator is None else f"{SCRIPT}:calculator"},
@@ -131,7 +132,7 @@ def phase_diagram(
         tables = merge_tables(tables, {"run": {"ranks": ranks}})
     if calculator is not None:
         files |= write_calculator(calculator)
-    return _run_tables(tables, files, Path(folder or "phase_diagram"), ranks or 1, tell)
+    return _run_tables(tables, files, Path(folder or "phase_diagram"), ranks, tell)
 
 
 def _list_phases(
@@ -154,7 +155,7 @@ def _list_phases(
 
 
 def _run_tables(
-    tables: Tables, files: Mapping[str, bytes], folder: Path, ranks: int, tell: Tell
+    tables: Tables, files: Mapping[str, bytes], folder: Path, ranks: Ranks | None, tell: Tell
 ) -> Diagram:
     """Write a run file into a folder, and run it."""
     with writing(folder, CONTINUE):
@@ -194,7 +195,7 @@ def _search(tables: Tables, folder: Path, tell: Tell) -> dict[str, PhaseTable]:
     return read_finished_search(str(path)).phases
 
 
-def _run_file(path: str, ranks: int, tell: Tell) -> Diagram:
+def _run_file(path: str, ranks: Ranks | None, tell: Tell) -> Diagram:
     has_reference = _has_teacher(path)
     _check_all_keys(path, DiagramInput if has_reference else PhasesInput)
     diagram = _run_with_reference(path, tell) if has_reference else _run_model(path, ranks, tell)
@@ -214,13 +215,15 @@ def _run_with_reference(path: str, tell: Tell) -> Diagram:
     return diagram
 
 
-def _run_child(path: str, ranks: int, tell: Tell, only_searches: bool = False) -> int:
+def _run_child(path: str, ranks: Ranks | None, tell: Tell, only_searches: bool = False) -> int:
     """Run a file with a potential, and return 0 or `STOPPED`; raises `QuorumError`."""
     file = read_phases(path)
     # both raise for bad input, and the second for a folder of other input
     source = prepare_search(file) if file.settings.search.formula else read_landscape(path)
     if source.potential.has_model:
         build_plugin(tell)
+    if ranks is None and (sentence := describe_idle_cores(file)):
+        tell(sentence)
     output = file.folder.resolve() / OUTPUT
     with writing(output.parent, CONTINUE):
         output.parent.mkdir(parents=True, exist_ok=True)
@@ -231,7 +234,7 @@ def _run_child(path: str, ranks: int, tell: Tell, only_searches: bool = False) -
     return code
 
 
-def _run_model(path: str, ranks: int, tell: Tell) -> Diagram:
+def _run_model(path: str, ranks: Ranks | None, tell: Tell) -> Diagram:
     """Run the free energies of a potential in processes of their own, as LAMMPS may crash."""
     code = _run_child(path, ranks, tell)
     diagram = analyse(path)

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import os
+import shutil
 import socket
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from ..errors import QuorumError, as_sentence, warn
-from .programs import how_to_install_lammps
+from ..errors import _LAUNCHED_FROM, QuorumError, _has_terminal, as_sentence, warn
+from .programs import ProcessGroup, environment, how_to_install_lammps, list_cores, search_path
 
 # environment variables in which launchers give the number of processes, and the number of a process
 # on its machine
@@ -62,7 +64,7 @@ def run_on_all(command: str, debug: bool, work: Callable[[Any], int]) -> int:
         if not local_ranks:
             choose_gpu(machine.rank)
         if machine.size > 1:
-            cores = machine.allgather(_own_cores())
+            cores = machine.allgather(list_cores())
             if machine.rank == 0:
                 _warn_of_shared_cores(cores)
         return work(world)
@@ -91,11 +93,22 @@ def _n_started() -> int:
     return max((int(count) for count in counts if count.isdecimal()), default=1)
 
 
-def _own_cores() -> frozenset[int]:
-    """Cores that this process may use; all of the machine where the system binds no processes."""
-    if hasattr(os, "sched_getaffinity"):
-        return frozenset(os.sched_getaffinity(0))
-    return frozenset(range(os.cpu_count() or 1))
+def has_launcher() -> bool:
+    """Return whether mpiexec or srun has started this process as a rank."""
+    return _n_started() > 1 or any(name in os.environ for name in (*_LAUNCHED, _LAUNCHED_FROM))
+
+
+def launch_command(words: Sequence[str], n_ranks: int) -> int:
+    """Run `quorum WORDS` on some ranks and return its exit code. They end with this process."""
+    if not shutil.which("mpiexec", path=search_path()):
+        raise QuorumError(f"ranks: mpiexec is not installed; {how_to_install_lammps()}")
+    variables = environment() | {_LAUNCHED_FROM: "terminal" if _has_terminal() else "log"}
+    command = ["mpiexec", "-n", str(n_ranks), sys.executable, "-P", "-m", "quorum_md.cli", *words]
+    ranks = ProcessGroup(command, env=variables, stdin=subprocess.DEVNULL)
+    try:
+        return ranks.wait()
+    finally:
+        ranks.end()
 
 
 def _warn_of_shared_cores(cores_of_ranks: Sequence[frozenset[int]]) -> None:

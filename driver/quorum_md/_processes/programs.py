@@ -25,11 +25,16 @@ def environment() -> dict[str, str]:
     return {"OMP_NUM_THREADS": "1", **os.environ, "PATH": search_path()}
 
 
-def n_cores() -> int:
-    """Number of cores that this process may use; all of them where the system does not tell."""
+def list_cores() -> frozenset[int]:
+    """Return the cores that this process may use; all of them where the system does not tell."""
     if hasattr(os, "sched_getaffinity"):
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1
+        return frozenset(os.sched_getaffinity(0))
+    return frozenset(range(os.cpu_count() or 1))
+
+
+def n_cores() -> int:
+    """Number of cores that this process may use."""
+    return len(list_cores())
 
 
 def how_to_install_lammps() -> str:

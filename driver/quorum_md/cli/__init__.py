@@ -164,7 +164,7 @@ class _Parser(argparse.ArgumentParser):
         found, rest = super().parse_known_args(words, namespace)
         if report is not None:
             found.json = report
-        if asks_for_page(found):
+        if asks_for_page(found) or hasattr(found, "ranks"):  # new ranks repeat the command
             found.command_line = shlex.join([*self.prog.split(), *given])
         for action in self._get_positional_actions():
             is_missing = action.nargs == "?" and getattr(found, action.dest) is action.default

@@ -1,12 +1,17 @@
 """``quorum phases``: free energies and phase diagrams."""
 
 import argparse
+import shlex
 import time
+import warnings
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
+from .._io import early_signal
 from .._io.files import STOPPED
 from .._parsing.toml_input import _has_teacher
-from .._processes.mpi import run_on_all
+from .._processes.mpi import has_launcher, launch_command, run_on_all
 from .._report.phases import phases_page
 from ..diagram._output.binary_figure import check_view
 from ..diagram._output.files import write_anchored_tables, write_tables
@@ -14,17 +19,21 @@ from ..diagram._output.view import View
 from ..errors import QuorumError, warn
 from ..phases import analyse, run
 from ..phases._inner import (
+    choose_ranks,
+    describe_idle_cores,
     describe_input,
     find_phases,
-    lines,
     numbers,
     read_landscape,
     read_phases,
+    read_ranks,
     status,
+    write_results,
 )
 from . import write_report
 from ._page_option import asks_for_page, write_page
 from ._view_option import NAMES, collect_view_options
+from .learn import _signals_as_ctrl_c
 from .simulations import tell
 
 
@@ -49,17 +58,26 @@ def run_phases(args: argparse.Namespace) -> int:
         option = "--dft" if args.dft else "--submit"
         raise QuorumError(f"{option}: is for a run file with [dft], which {path} lacks; remove it")
 
+    ranks = None if args.ranks is None else read_ranks("--ranks", args.ranks)
+    news = tell if args.json != "-" else lambda _: None
+
     def look(world: Any) -> int:
         for line in describe_input(path, world):
             print(line)
         return 0
 
     def work(world: Any) -> int:
-        news = tell if args.json != "-" else lambda _: None
         if view_options:
             find_phases(read_phases(path), world, news)
             check_view(View.from_options(**view_options), read_landscape(path).domain)
-        code = run(path, world, only=args.only, report=news, began=began)
+        code = run(
+            path,
+            world,
+            only=args.only,
+            report=news,
+            began=began,
+            after_pass=partial(_keep_so_far, args),
+        )
         if world.rank == 0 and code == STOPPED:
             news("stopped; resume with the same command")
         elif world.rank == 0 and args.only is None:
@@ -71,7 +89,29 @@ def run_phases(args: argparse.Namespace) -> int:
         return 0
     if args.analyse:
         return _show(args)
+    if not (args.check or has_launcher()):
+        if (n_ranks := choose_ranks(path, ranks)) > 1:
+            news(f"starting {n_ranks} MPI ranks")
+            return _launch(args, n_ranks)
+        if not (ranks or args.only) and (sentence := describe_idle_cores(read_phases(path))):
+            news(sentence)
     return run_on_all("phases", args.debug, look if args.check else work)
+
+
+def _launch(args: argparse.Namespace, n_ranks: int) -> int:
+    with suppress(KeyboardInterrupt), _signals_as_ctrl_c():
+        if not early_signal.noted:
+            return launch_command(shlex.split(args.command_line)[1:], n_ranks)
+    return STOPPED
+
+
+def _keep_so_far(args: argparse.Namespace) -> None:
+    """Write table and figure of an unfinished run. Their faults are reported at its end."""
+    with suppress(QuorumError), warnings.catch_warnings(action="ignore"):
+        diagram = analyse(args.input)
+        write_results(diagram._landscape)
+        if args.plot is not None:
+            diagram._shown.plot(args.plot, **collect_view_options(args))
 
 
 def _show(args: argparse.Namespace) -> int:
@@ -80,8 +120,9 @@ def _show(args: argparse.Namespace) -> int:
     check_view(View.from_options(**collect_view_options(args)), runs.domain)
     write_tables(runs, runs.system.file.folder)
     write_anchored_tables(runs, runs.system.file.folder)
+    text = write_results(runs)
     if not (args.json and write_report(args.json, numbers(runs) | diagram._pack(args.json))):
-        print(*lines(runs), sep="\n", flush=True)
+        print(text, flush=True)
     if args.plot is not None and diagram.phases:
         diagram._shown.plot(args.plot, **collect_view_options(args))
     elif args.plot is not None:

@@ -21,8 +21,8 @@ from .simulations import tell
 def run_from_dft(args: argparse.Namespace) -> int:
     """Check, run or analyse it; the exit codes are those of `quorum learn`, and 1 as without."""
     path = args.input
-    if args.only is not None:
-        raise QuorumError("--only: is not for a run file with [dft]; give ranks in [run]")
+    for option in (x for x in ("only", "ranks") if getattr(args, x) is not None):
+        raise QuorumError(f"--{option}: is not for a run file with [dft]; give ranks in [run]")
     if collect_view_options(args) and not args.analyse:
         raise QuorumError(
             f"{NAMES}: with [dft] they need the phases of the run; give --analyse too"

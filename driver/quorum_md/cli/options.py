@@ -537,7 +537,7 @@ def _add_phases(parser: Parser, add: Add) -> None:
     model, and thermodynamic perturbation corrects its diagram; start that without mpiexec.
     Examples:
       quorum phases phases.toml --check
-      mpiexec -n 4 quorum phases phases.toml --plot phases.png --json phases.json
+      quorum phases phases.toml --ranks auto --plot phases.png --json phases.json
     """
     parser.add_argument(
         "input", metavar="phases.toml", help="potential or DFT, phases, range and error"
@@ -550,6 +550,7 @@ def _add_phases(parser: Parser, add: Add) -> None:
         "--only", "--job", metavar="PHASE", help="run the first jobs of this phase (name or number)"
     )
     one("--submit", action="store_true", help="with [dft]: exit once a batch of jobs is queued")
+    add("--ranks", metavar="N", help="MPI ranks to start, or auto; by default those of [run]")
     add("--dft", action="store_true", help="with --check: time one calculation, estimate the cost")
     add("--json", **_SHARED["--json"], nargs="?", const="-")
     add_figure(add, "draw the free energies or the diagram: .png, .pdf or .svg")

@@ -10,7 +10,8 @@ from typing import Any
 
 from .._parsing.toml_input import InputFile
 from ..lammps._running import start, watch
-from ._input import PhaseTable
+from ._input import PhaseTable, Ranks
+from ._ranks import choose_ranks
 
 _ALONE = f"{__package__}._alone"  # the module that runs a phases.toml without showing its results
 OUTPUT = "output.txt"  # of that process
@@ -51,7 +52,7 @@ def text_of(
 
 def run_as_child(
     path: Path,
-    ranks: int,
+    ranks: Ranks | None,
     tell: Callable[[str], None],
     output: Path | None = None,
     only_searches: bool = False,
@@ -72,6 +73,8 @@ def run_as_child(
         return 0
 
     words = [sys.executable, "-m", _ALONE, path.name, *["search"] * only_searches]
-    process = start(words, path.parent, str(output), ranks)
+    if (n_ranks := choose_ranks(str(path), ranks)) > 1:
+        tell(f"    starting {n_ranks} MPI ranks")
+    process = start(words, path.parent, str(output), n_ranks)
     code = watch(process, None, "free energies", "s", relay, is_hidden=True)
     return code or relay()

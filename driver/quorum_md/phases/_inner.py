@@ -14,17 +14,20 @@ from ._input import (
     OutputTable,
     PhasesInput,
     PhaseTable,
+    Ranks,
     RunTable,
     SearchTable,
     StateTable,
     read_phases,
+    read_ranks,
 )
 from ._landscape import Landscape, read_landscape
 from ._output.alloys import describe_compositions
 from ._output.crystals import describe_crystals
-from ._output.report import lines, missing_phases, numbers, status, why_none
+from ._output.report import lines, missing_phases, numbers, status, why_none, write_results
 from ._pairs.switches import PAIR_ANGLE as ANGLE_OF_PAIRS
 from ._phase import Phase
+from ._ranks import choose_ranks, describe_idle_cores
 from ._runs.anchor_run import ANGLE as ANGLE_OF_SWITCHES
 from ._runs.box import common_mass_Da, timestep_fs
 from ._runs.start import ANGLE as ANGLE_OF_STATES
@@ -51,6 +54,7 @@ __all__ = [
     "Phase",
     "PhaseTable",
     "PhasesInput",
+    "Ranks",
     "Relaxed",
     "RunTable",
     "SEARCH_FOLDER",
@@ -64,9 +68,11 @@ __all__ = [
     "begin_search_at",
     "candidates_of",
     "carry_free_energies",
+    "choose_ranks",
     "common_mass_Da",
     "describe_compositions",
     "describe_crystals",
+    "describe_idle_cores",
     "describe_input",
     "elements_in",
     "entries_of",
@@ -86,6 +92,7 @@ __all__ = [
     "read_finished_search",
     "read_landscape",
     "read_phases",
+    "read_ranks",
     "run_as_child",
     "searched",
     "status",
@@ -94,4 +101,5 @@ __all__ = [
     "tight_box",
     "timestep_fs",
     "why_none",
+    "write_results",
 ]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 from dataclasses import dataclass, field
-from typing import Annotated
+from typing import Annotated, Literal
 
 from .._io.text import _spell_in_ascii
 from .._material.cells import COMPOUNDS, PHASE_NAME
@@ -16,7 +16,7 @@ from .._messages.checks import at_least, duration_s, expect, one_of
 from .._messages.limits import at_most
 from .._parsing.elements import _counts_of, formula
 from .._parsing.toml_input import InputFile, _has_teacher, read_file
-from .._parsing.values import FilePath, either
+from .._parsing.values import FilePath, convert, either
 from ..diagram._measurements import MeasuredTable
 from ..errors import QuorumError
 from ._alloy.formula import is_plain, sites_in
@@ -27,6 +27,19 @@ ICES = {"ice-ih": "Ih", "ice-ic": "Ic"}
 ORDERS = ("random", "equilibrium")
 _ATOMS = 200
 NUCLEI = ("classical", "first-order", "path-integrals")
+Ranks = int | Literal["auto"]
+
+
+def read_ranks(name: str, value: object) -> Ranks:
+    """Return a number of ranks or "auto"; raises `QuorumError` with the name of the option."""
+    try:
+        ranks: Ranks = convert(Ranks, value)
+    except QuorumError as error:
+        raise QuorumError(f"{name}: {error}") from None
+    if ranks != "auto":
+        at_least(name, ranks)
+        at_most(name, ranks, limits.WORKERS)
+    return ranks
 
 
 @dataclass(frozen=True)
@@ -259,14 +272,17 @@ class GoalTable:
 
 @dataclass(frozen=True)
 class RunTable:
-    """Size and noise of the runs."""
+    """Size and noise of the runs, and the ranks that share them."""
 
     # minimum number of atoms of a phase; by default 200, and more if that box is unstable
     atoms: int | None = None
     seed: int = 1  # seed of all random numbers
     timestep_factor: float = 1.0  # scales the time steps, which follow from the forces
+    # MPI ranks that the command starts by itself; "auto" takes as many as are useful and allowed
+    ranks: Ranks = 1
 
     def __post_init__(self) -> None:
+        read_ranks("ranks", self.ranks)
         at_least("atoms", self.least_atoms, 2)
         at_most("atoms", self.least_atoms, limits.PHASE_ATOMS)
         at_least("seed", self.seed, 0)

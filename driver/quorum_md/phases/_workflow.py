@@ -17,15 +17,15 @@ from typing import Any
 from .._io.files import STOPPED, sha256_of
 from .._material.potential import ForceField
 from .._messages.checks import _duration_words, nearest
-from .._messages.reasons import Kind, kind_of
 from .._parsing.toml_input import _check_all_keys
 from .._processes.groups import Groups, dealt
 from ..diagram._output.files import write_tables
-from ..errors import QuorumError, progress
-from ._additions import failure, first_additions, further_additions, has_spent, runner, start_of
+from ..errors import QuorumError
+from ._additions import first_additions, further_additions, has_spent, runner, start_of
 from ._advice import early_range, estimated_range, first_range, next_change
 from ._candidates import is_time_for_candidates, judge_candidates, plan_candidate
 from ._choices import Choices, read_choices, write_choices
+from ._events import Events
 from ._first_estimate import estimate_melting_K, needs_estimate, plan_estimate
 from ._fit.survey import Survey
 from ._input import PhasesFile, PhasesInput, read_phases
@@ -36,6 +36,7 @@ from ._output.report import describe, first_pass, standing
 from ._pairs.cycle import run_pair_cycle
 from ._pairs.trial import add_frames, make_trial_start, run_trial
 from ._plan import Job, aims_of, first_jobs, further_jobs
+from ._progress import PassProgress, list_later_work, measure_work
 from ._runs.anchor_run import anchor_start, run_anchor
 from ._runs.box import Bench, StoppedError
 from ._runs.checks import checked_facts
@@ -48,14 +49,7 @@ from ._spread import cost_of, spread
 from ._system import System, system_with
 
 Tell = Callable[[str], None]
-_TELLING_S = 60.0  # least time between two lines on the first pass
 _CLOCK_STEPS = 50  # between two looks at the clock
-_FAILURES = {"state": "is unstable", "anchor": "fails in the thermodynamic integration"}
-_AGAINST_BOILING = (
-    "further such states are not listed; if the diagram needs them, give pressure_GPa in [state] "
-    "above the vapour pressure, such as {:g}"
-)
-_NO_ACTION = "no action is needed yet: one state is enough, and the results say if all have failed"
 
 
 class _Workflow(Groups):
@@ -69,6 +63,7 @@ class _Workflow(Groups):
         world: Any,
         tell: Tell,
         began: float | None,
+        after_pass: Callable[[], None],
     ) -> None:
         self.system, self.potential, self.facts, self.tell = system, potential, facts, tell
         file, name = system.file, Path(system.file.path).name
@@ -79,10 +74,12 @@ class _Workflow(Groups):
         }
         super().__init__(file, world, potential.files | own, began)
         self._since, self._unseen = time.monotonic(), 0
-        self._told = self._since  # when the first pass was last reported
+        self._progress = PassProgress()
+        self._events = Events(system, tell)
+        self._after_pass = after_pass
+        self._is_first_pass = True
+        self._has_news = False  # the last plan has found new results
         self._pace = 0, 0.0  # steps of the finished jobs, and their seconds
-        self._has_reassured = False  # after the first failure of a thermodynamic integration
-        self._boiling: set[str] = set()  # phases of which that has been said
         self._candidates: list[Survey] = []  # once their estimates have begun
         self.choices: Choices | None = None  # other ones, for which the run has ended
 
@@ -90,6 +87,7 @@ class _Workflow(Groups):
         names = [x.name for x in self.system.phases if only in (None, x.name)]
         with contextlib.ExitStack() as stack:
             stack.enter_context(self.stop)
+            stack.callback(self._progress.end_pass)
             surveys = []
             if self.world.rank == 0:
                 for name in names:
@@ -114,15 +112,24 @@ class _Workflow(Groups):
 
     def _deal(self, surveys: list[Survey], only: str | None) -> list[list[Job]]:
         """The jobs of the next round for each group."""
+        self._has_news = False
         jobs = self._plan(surveys, only)
         by_name = {survey.phase.name: survey for survey in (*surveys, *self._candidates)}
         jobs = spread(jobs, by_name, self.n_groups)
-        return dealt(jobs, lambda job: cost_of(job, by_name[job.phase]), self.n_groups)
+        hands = dealt(jobs, lambda job: cost_of(job, by_name[job.phase]), self.n_groups)
+        if self._has_news and (jobs or self.choices):
+            self._after_pass()
+        if jobs:
+            self._progress.begin_round(
+                first_pass(surveys) if self._is_first_pass else "further runs",
+                [measure_work(job, by_name[job.phase]) for job in hands[0]],
+                [work for survey in surveys for work in list_later_work(survey, jobs)],
+                self.n_groups,
+            )
+        return hands
 
     def _run_round(self, hands: list[list[Job]]) -> bool:
-        total = sum(job.steps for job in hands[0])
-        with progress(total, "phases", "steps", hidden=self.world.rank > 0) as self._bar:
-            return self._run_own(hands[self.number], self._run_job)
+        return self._run_own(hands[self.number], self._run_job)
 
     def _plan(self, surveys: list[Survey], only: str | None) -> list[Job]:
         for survey in surveys:
@@ -138,11 +145,11 @@ class _Workflow(Groups):
         jobs = [job for survey in surveys for job in first_jobs(survey)]
         for survey in () if jobs else surveys:
             jobs += first_additions(Nuclei(survey, self.facts[survey.phase.name]["masses_Da"]))
-        if jobs and time.monotonic() - self._told > _TELLING_S:
-            self._told = time.monotonic()
-            self.tell(first_pass(surveys))
         if jobs or only:
             return jobs
+        self._is_first_pass = False
+        self._has_news = not self._candidates
+        self._progress.end_pass()
         diagram = Landscape(self.system, self.potential, surveys, is_rough=True)
         write_tables(diagram, self.system.file.folder)
         if self.system.untried and (has_spent(diagram) or is_time_for_candidates(diagram)):
@@ -201,28 +208,12 @@ class _Workflow(Groups):
                 return False
             if self.root:
                 store.write(job.kind, job.state, number, block)
+                self._events.note(store.phase, job, block)
             if block["change"]:
-                if self.root and not job.is_by_pairs:  # the potential then goes the whole way
-                    self._tell_failure(job, block["change"])
                 break
             start = start if job.kind == "anchor" else block
+        self._progress.finish_job()
         return True
-
-    def _tell_failure(self, job: Job, change: str) -> None:
-        if any(x.name == job.phase for x in self.system.candidates):
-            return
-        words = job.state.words(self.benches[job.phase].store.phase, self.system)
-        what = _FAILURES.get(job.kind) or failure(job.kind)
-        if kind_of(change) == Kind.BOILS:
-            if job.phase in self._boiling:
-                return
-            self._boiling.add(job.phase)
-            higher_GPa = max(0.1, 3 * job.state.pressure_GPa)
-            change = f"{change}; {_AGAINST_BOILING.format(higher_GPa)}"
-        self.tell(f"{job.phase} {what} at {words}: {change}")
-        if job.kind == "anchor" and not self._has_reassured:
-            self._has_reassured = True
-            self.tell(f"  {_NO_ACTION}")
 
     def _start(self, bench: Bench, job: Job) -> Any:
         if job.kind == "state":
@@ -246,8 +237,7 @@ class _Workflow(Groups):
         return begin(bench, job.state, bench.store.blocks("state", job.state))
 
     def _after_steps(self, n: int) -> None:
-        self._bar.total = max(self._bar.total, self._bar.n + n)  # a slow melt takes more steps
-        self._bar.update(n)
+        self._progress.advance(n)
         self._unseen += n
         if self._unseen >= _CLOCK_STEPS or not n:  # steps of a pair potential do not count
             if self._must_stop(self._since):
@@ -262,6 +252,7 @@ def run(
     only: str | None = None,
     report: Tell = lambda _: None,
     began: float | None = None,
+    after_pass: Callable[[], None] = lambda: None,
 ) -> int:
     """Run phases.toml until its goals are met, as `quorum phases` does; `analyse` has the results.
 
@@ -271,6 +262,7 @@ def run(
         only: name or number of one phase, whose states and anchors are run once.
         report: called with a sentence whenever there is news.
         began: start of the batch job, by time.monotonic; by default now.
+        after_pass: called on the first rank if `analyse` has new results and more runs follow.
 
     Returns:
         0 if nothing is left to run, 3 if a signal or the time limit came first.
@@ -287,6 +279,12 @@ def run(
         only = names[int(only)]
     choices: Choices | None = world.bcast(read_choices(file.folder) if world.rank == 0 else None)
     names_files = world.rank == 0
+    home = Path.cwd()
+
+    def after_pass_at_home() -> None:
+        with contextlib.chdir(home):
+            after_pass()
+
     while choices is not None:
         system, potential, facts = checked(file, choices, world)
         for line in potential.describe_files() if names_files else ():
@@ -295,7 +293,7 @@ def run(
         if system.choices.middles_K != choices.middles_K and world.rank == 0:
             report("beginning from {:g} to {:g} K".format(*system.temperatures_K))
         with contextlib.chdir(file.root):  # paths in scripts are relative to phases.toml
-            workflow = _Workflow(system, potential, facts, world, report, began)
+            workflow = _Workflow(system, potential, facts, world, report, began, after_pass_at_home)
             if code := workflow.run(only):
                 return code
         choices = workflow.choices

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import numpy as np
 
+from ..._messages.reasons import Problem, full_reasons
 from ..._messages.text_table import aligned
 from ...averages._result import Result
 from ...averages._rounding import rounded
@@ -27,7 +28,7 @@ from .selection import (
     rank_phases,
 )
 
-Table = tuple[list[list[str]], list[list[str]]]  # rows with their head, and the reasons of each
+Table = tuple[list[list[str]], Sequence[Sequence[str]]]  # rows with their head, and their reasons
 _EXACT_K = 0.05  # in an anchored diagram, only a target has a smaller error
 _ERRORS = "± sampling", "± model"
 
@@ -41,11 +42,13 @@ def format_result(result: Result, factor: float = 1.0) -> list[str]:
 
 
 def format_diagram(
-    diagram: Equilibria, notes: Iterable[str], further: Sequence[Table] = ()
+    diagram: Equilibria,
+    notes: Iterable[str],
+    further: Sequence[Table] = (),
+    gives_advice: bool = True,
 ) -> list[str]:
     """Return the lines of all tables that have rows, with `further` ones, and then the notes."""
     tables = [
-        _tabulate_phases(diagram),
         _tabulate_transitions(diagram, TEMPERATURE),
         _tabulate_transitions(diagram, PRESSURE),
         _tabulate_compositions(diagram),
@@ -54,10 +57,11 @@ def format_diagram(
         tabulate_tie_lines(diagram),
         _tabulate_metastable_phases(diagram),
         *(table for x in diagram.melting_ranges for table in _tabulate_melting_range(x)),
+        _tabulate_phases(diagram),
         *further,
         _tabulate_vacancies(diagram),
     ]
-    return _format_tables(diagram, tables, notes)[1:]
+    return _format_tables(diagram, tables, notes, gives_advice)[1:]
 
 
 def format_boundaries(diagram: Equilibria) -> list[str]:
@@ -66,16 +70,32 @@ def format_boundaries(diagram: Equilibria) -> list[str]:
     return _format_tables(diagram, [points, tabulate_tie_lines(diagram)], ())
 
 
-def _format_tables(diagram: Equilibria, tables: list[Table], notes: Iterable[str]) -> list[str]:
+def _format_tables(
+    diagram: Equilibria, tables: list[Table], notes: Iterable[str], gives_advice: bool = True
+) -> list[str]:
     if diagram.computed.reference:
         tables = [(_keep_total_errors(rows), reasons) for rows, reasons in tables]
     if diagram.computed is not diagram:  # all rows have this reason
         tables = [(rows, [[x for x in own if x != ANCHORED] for own in y]) for rows, y in tables]
         notes = [f"no anchored value is ok, as {ANCHORED}", *notes]
+    tables = [*_drop_repeated_advice(tables, gives_advice)]
+    remarks = list_remarks(diagram) if gives_advice else []
     blocks = [aligned(rows, reasons) for rows, reasons in tables if reasons]
     wrapper = textwrap.TextWrapper(98, subsequent_indent="  ", break_on_hyphens=False)
-    blocks.append([*map(wrapper.fill, [*list_remarks(diagram), *notes])])
+    blocks.append([*map(wrapper.fill, [*remarks, *notes])])
     return [line for block in blocks if block for line in ("", *block)]
+
+
+def _drop_repeated_advice(tables: Sequence[Table], gives_advice: bool) -> Iterator[Table]:
+    """Yield tables in which only the first reason with a piece of advice has it."""
+    given = set()
+    for rows, reasons in tables:
+        shown: dict[str, str] = {}
+        for reason in (x for own in reasons for x in own if isinstance(x, Problem)):
+            is_new = gives_advice and reason.advice not in given
+            shown.setdefault(reason, reason if is_new else reason.fact)
+            given.add(reason.advice)
+        yield rows, [[shown.get(reason, reason) for reason in own] for own in reasons]
 
 
 def _keep_total_errors(rows: list[list[str]]) -> list[list[str]]:
@@ -100,7 +120,7 @@ def _tabulate_phases(diagram: Equilibria) -> Table:
         rows.append(
             [phase.name, str(phase.n_atoms), *where, *format_result(result), result.verdict]
         )
-        reasons.append(result.reasons)
+        reasons.append(full_reasons(result))
     return rows, reasons
 
 
@@ -126,13 +146,13 @@ def _tabulate_transitions(diagram: Equilibria, axis: int) -> Table:
         "members": any(len(point.members) for point in points),
     }
     are_shown = [optional.get(heading, True) for heading in rows[0]]
-    return _select_columns(rows, are_shown), [point.reasons for point in points]
+    return _select_columns(rows, are_shown), [full_reasons(point) for point in points]
 
 
 def _tabulate_compositions(diagram: Equilibria) -> Table:
     named = [pair for x in diagram.transitions for pair in name_compositions(x, x.compositions)]
     rows = [[name, *_format_fraction(result), result.verdict] for name, result in named]
-    return [["composition", "x", *_ERRORS, "verdict"], *rows], [x.reasons for _, x in named]
+    return [["composition", "x", *_ERRORS, "verdict"], *rows], [full_reasons(x) for _, x in named]
 
 
 def _tabulate_triple_points(diagram: Equilibria) -> Table:
@@ -140,7 +160,7 @@ def _tabulate_triple_points(diagram: Equilibria) -> Table:
     for point in diagram.triple_points:
         cells = [*format_result(point.temperature), *format_result(point.pressure)]
         rows.append([" + ".join(point.phases), *cells, point.temperature.verdict])
-    return rows, [point.temperature.reasons for point in diagram.triple_points]
+    return rows, [full_reasons(point.temperature) for point in diagram.triple_points]
 
 
 def _tabulate_ranking(diagram: Equilibria) -> Table:
@@ -153,7 +173,7 @@ def _tabulate_ranking(diagram: Equilibria) -> Table:
         at = f"{pressure_GPa:.4g} GPa" if PRESSURE in diagram.domain.axes else f"{kelvin:.4g} K"
         votes = ", ".join(f"{name} {share:.0%}" for name, share in (shares or {}).items() if share)
         rows.append([at, *phases[:2], *format_result(lead, 1e3), votes or "–"])
-    return rows, [ranking.lead.reasons for ranking in rankings]
+    return rows, [full_reasons(ranking.lead) for ranking in rankings]
 
 
 def _tabulate_metastable_phases(diagram: Equilibria) -> Table:
@@ -161,7 +181,7 @@ def _tabulate_metastable_phases(diagram: Equilibria) -> Table:
     for x in diagram.metastable_phases:
         where = diagram.phase(x.phase).describe([x.temperature_K, 0, x.fraction])
         rows.append([x.phase, where, *format_result(x.distance, 1e3), x.distance.verdict])
-    return rows, [x.distance.reasons for x in diagram.metastable_phases]
+    return rows, [full_reasons(x.distance) for x in diagram.metastable_phases]
 
 
 def tabulate_tie_lines(diagram: Equilibria) -> Table:
@@ -178,7 +198,7 @@ def tabulate_tie_lines(diagram: Equilibria) -> Table:
         limits_K = dict.fromkeys(f"{lines[k].temperature_K:.4g}" for k in (0, -1))
         rows.append([f"{' … '.join(limits_K)} K", *row])
         results = (end for line in lines for end in line.fractions)
-        reasons.append([*dict.fromkeys(reason for end in results for reason in end.reasons)])
+        reasons.append([*dict.fromkeys(reason for end in results for reason in full_reasons(end))])
     return rows, reasons
 
 
@@ -194,7 +214,7 @@ def _tabulate_melting_range(melting: MeltingRange) -> Iterator[Table]:
     ends = name_melting_range(melting)
     rows = [[name, *format_result(end), end.verdict] for name, end in ends.items()]
     head = [f"melting range of {melting.phases[0]}", "T / K", *_ERRORS, "verdict"]
-    yield [head, *rows], [end.reasons for end in ends.values()]
+    yield [head, *rows], [full_reasons(end) for end in ends.values()]
     both = melting.partition_at_solidus, melting.partition_at_liquidus
     verdict = worst(*(x.verdict for x in both if np.isfinite(x.mean).all()))
     rows = [
@@ -216,7 +236,7 @@ def _tabulate_vacancies(diagram: Equilibria) -> Table:
             powers = map(_format_exponential, (-result.mean / kT_eV, error_eV / kT_eV))
             where = diagram.domain.describe(state)
             rows.append([name, where, *format_result(result), *powers, result.verdict])
-            reasons.append(result.reasons)
+            reasons.append(full_reasons(result))
     return rows, reasons
 
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 
+from ..._io.files import write_atomically
 from ..._io.model_notes import notes_on_tuning
 from ..._material.symmetry import symmetry_of
 from ..._messages.reasons import Kind, Reason
@@ -95,12 +96,12 @@ def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str
 
 
 def first_pass(surveys: Sequence[Survey]) -> str:
-    """A line on the states and anchors that have run once."""
+    """Return the title of the progress bar of the first pass."""
     columns = [column for survey in surveys for column in survey.columns.values()]
+    if not any(column.lacking for column in columns):
+        return "first pass, reference free energies"
     n_run = sum(len(column.held) + len(column.changes) for column in columns)
-    n_states, n_anchors = sum(len(x.states) for x in columns), sum(len(x.anchors) for x in surveys)
-    integrations = f"{n_anchors} thermodynamic integrations"
-    return f"first pass: {n_run} of at most {n_states} states have run, and {integrations}"
+    return f"first pass, {n_run} of {sum(len(x.states) for x in columns)} states"
 
 
 def standing(diagram: Landscape, aims: Sequence[Aim], steps: int) -> str:
@@ -139,7 +140,7 @@ def _left(diagram: Landscape) -> str:
             names and f", including those of {names}"
         )
     if not (diagram.binary and has_spent(diagram)) and (change := other_range(diagram)):
-        return f"The range is not found yet: {change[1]}"
+        return f"Further states are needed, as {change[1]}"
     aims = aims_of(diagram)
     if left := left_to_add(diagram, aims):
         return left
@@ -149,9 +150,17 @@ def _left(diagram: Landscape) -> str:
 
 def shortfalls(diagram: Landscape) -> list[str]:
     """Sentences on what the run file asks for and has not got."""
+    return _describe_unfinished(diagram) or _list_final_shortfalls(diagram)
+
+
+def _describe_unfinished(diagram: Landscape) -> list[str]:
+    advice = f"resume with `quorum phases {diagram.system.file.path}`"
+    left = _left(diagram)
+    return [f"not finished ({left[0].lower()}{left[1:]}); {advice}"] if left else []
+
+
+def _list_final_shortfalls(diagram: Landscape) -> list[str]:
     path = diagram.system.file.path
-    if left := _left(diagram):
-        return [f"not finished ({left[0].lower()}{left[1:]}); resume with `quorum phases {path}`"]
     sentences = [*missing_phases(diagram), *added_shortfalls(diagram), *alloy_shortfalls(diagram)]
     if diagram.system.finds_range and not sentences and not diagram.transitions:
         sentences.append("no transition was found; give temperatures_K in [state]")
@@ -327,8 +336,21 @@ def notes_on(diagram: Landscape) -> list[str]:
 
 def lines(diagram: Landscape) -> list[str]:
     """The results as tables, with notes."""
-    remarks = [*notes_on(diagram), *shortfalls(diagram)]
-    return format_diagram(diagram, remarks, [nuclei_table(diagram)]) + format_experiment(diagram)
+    further = [nuclei_table(diagram)]
+    if unfinished := _describe_unfinished(diagram):  # the only advice is then to go on
+        tables = [*unfinished, "", *format_diagram(diagram, notes_on(diagram), further, False)]
+    else:
+        remarks = [*notes_on(diagram), *_list_final_shortfalls(diagram)]
+        tables = format_diagram(diagram, remarks, further)
+    return tables + format_experiment(diagram)
+
+
+def write_results(diagram: Landscape) -> str:
+    """Return the text of the results, and keep it in the output folder if there are any."""
+    text = "\n".join(lines(diagram))
+    if diagram.phases:
+        write_atomically(diagram.system.file.folder / "results.txt", f"{text}\n")
+    return text
 
 
 def numbers(diagram: Landscape) -> dict[str, Any]:
