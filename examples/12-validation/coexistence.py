@@ -104,8 +104,9 @@ def heat_crystal(engine: Any, kelvin: float, mass_amu: float) -> None:
 
 def melt_half(engine: Any, mass_amu: float) -> None:
     """Melt half of the box, cool it, and begin to record the temperature without a thermostat."""
-    # The configurations of Verlet's method have the temperature of its half-step velocities.
-    half_step = PS**2 / (12 * mass_amu * units.kB)
+    # Verlet's method conserves a shadow Hamiltonian, whose free energy is shifted almost equally in
+    # both phases. Its temperature exceeds the kinetic one by the fraction (ω Δt)²/6.
+    shadow = PS**2 / (18 * mass_amu * units.kB)
     engine.commands_string(f"""
         region half block INF INF INF INF $(0.47*zlo+0.53*zhi) INF units box
         group half region half
@@ -123,7 +124,7 @@ def melt_half(engine: Any, mass_amu: float) -> None:
         unfix bath
         variable force atom fx^2+fy^2+fz^2
         compute force all reduce ave v_force
-        variable kelvin equal temp+{half_step}*dt^2*c_force
+        variable kelvin equal temp+{shadow}*dt^2*c_force
         reset_timestep 0
         fix mean all ave/time 5 {BLOCK_STEPS // 5} {BLOCK_STEPS} v_kelvin
     """)
