@@ -20,6 +20,7 @@ EDGES = np.array([12.5, 12.5, 22.0])  # of the box, in cube roots of the volume 
 STEP_RADIANS = 0.2  # the time step times the rms frequency of the atoms
 BLOCK_STEPS = 200
 LEAST_BLOCKS = 50
+SETTLING_BLOCKS = 5  # a quenched melt still gives off heat, which would pass for a fast interface
 HEAT_CAPACITY_KB = 3.8  # per atom, of a hot crystal or a melt; it only enters the error
 PS = 1000 * units.fs
 
@@ -161,7 +162,7 @@ def run_coexistence(element: str, lattice: str, start_K: float, goal: float) -> 
         if not 0.15 < fraction < 0.8:
             raise SystemExit(f"{fraction:.0%} of the box is crystalline, so no two phases coexist")
         if len(rows) >= LEAST_BLOCKS and len(rows) % 10 == 0:
-            kelvin, error_K = estimate_limit(np.array(rows)[:, 0], spread_K)
+            kelvin, error_K = estimate_limit(np.array(rows)[SETTLING_BLOCKS:, 0], spread_K)
             print(f"{len(rows) * BLOCK_STEPS} steps: {kelvin:.1f} ± {error_K:.1f} K", flush=True)
     time_ps = len(rows) * BLOCK_STEPS * engine.extract_global("dt")
     engine.close()

@@ -23,6 +23,7 @@ from measure import HERE
 
 STORED = HERE / "survey.csv"
 MOST_MINUTES = 10  # of a job; one that needs more counts as a failure
+REMARKS = {2: "refused", 3: "stopped by the time limit"}  # by exit code
 COMPOUNDS = """SiC GaAs CdTe ZnTe ZnSe HgTe HgSe GaN AlN InN ZnO ZnS CdS CdSe TiC TiN NbC
 NiAl CoAl PdAl NiTi CoTi""".split()
 
@@ -115,7 +116,7 @@ def run_job(job: Job, attempt: int) -> dict[str, Any]:
     }
     path = work / "numbers.json"
     numbers = json.loads(path.read_text()) if path.exists() else {}
-    row["remark"] = "; ".join(numbers.get("shortfalls", [])[:1])
+    row["remark"] = "; ".join(numbers.get("shortfalls", [])[:1]) or REMARKS.get(code, "")
     stable = (x for x in numbers.get("transitions", []) if x["is_stable"])
     if found := next((x for x in stable if x["phases"][1] == "melt"), None):
         row |= {"transition": found["name"], "verdict": found["verdict"]}

@@ -27,14 +27,19 @@ from .._runs.anchor_run import AGAINST_STICKING, STICKS
 from .._runs.store import CARRIED
 from .measurements import Cumulant, error_of
 from .ordered import fit_ordered, fit_ordered_values
-from .reference import LAYER_ERROR_KT, PAIR_TIMESTEP_PART, SIZE_ERROR_KT, TIMESTEP_ERROR_KT
+from .reference import (
+    LAYER_ERROR_KT,
+    LEAST_MELT,
+    PAIR_TIMESTEP_PART,
+    SIZE_ERROR_KT,
+    TIMESTEP_ERROR_KT,
+)
 from .solutes import measure_solutes
 from .survey import Survey
 
 _FLAT_EV = 1e4  # expected size of what the data alone decide
 MISFIT_DOUBTFUL = 3.0  # χ² per degree of freedom
 _OPEN_LOOP = 4.0  # largest difference of an anchor from all the rest, in errors
-LEAST_MELT = 200  # atoms, or molecules
 _SHEAR_GPA = 0.3
 
 
@@ -334,8 +339,9 @@ def _make_systematic_errors(survey: Survey) -> dict[str, Surface]:
     is_derived = phase.is_melt and len(phase.counts) == phase.size == 1 and phase.freedom != "fixed"
     part = np.mean([PAIR_TIMESTEP_PART if x.step_ratio else 1.0 for x in survey.anchors.values()])
     of_box_kT = SIZE_ERROR_KT + LAYER_ERROR_KT * survey.n_held_layers
+    of_shells_kT = np.mean([abs(survey.measure_shell_term_kT(x)) for x in survey.anchors]) / 2
     errors_kT = {
-        SIZE: 0.0 if is_derived else of_box_kT / phase.n_atoms,
+        SIZE: of_shells_kT if is_derived else of_box_kT / phase.n_atoms,
         TIMESTEP: part * TIMESTEP_ERROR_KT * factor**2,
     }
     return {

@@ -12,6 +12,7 @@ SPRINGS, FLUID, GAS = "springs", "fluid", "gas"  # the reference systems of a pa
 # Paula Leite et al., J. Chem. Phys. 145, 194101 (2016), doi:10.1063/1.4967775.
 FLUID_STRENGTH, FLUID_REACH = 50.0, 4.0  # p, and the cutoff in σ
 _FLUID_X, _FLUID_EXCESS_KT, _FLUID_STRUCTURE_FACTOR = 0.75, 20.2436, 0.0118
+LEAST_MELT = 200  # atoms, or molecules; the terms in 1/N do not describe a smaller one
 SIZE_ERROR_KT = 0.5  # of a whole box: what the terms in 1/N leave
 LAYER_ERROR_KT = 2.0  # of a layer that is kept from sliding: kT for each of its two modes
 TIMESTEP_ERROR_KT = 0.0013  # of an atom: what the usual time step leaves

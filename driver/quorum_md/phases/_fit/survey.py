@@ -17,15 +17,18 @@ from ...diagram._surface import FRACTION, PRESSURE
 from ...units import thermal_energy_eV
 from .._grid import State, first_columns, temperatures
 from .._runs.sites import find_layers
-from .._runs.store import CARRIED, PAIR_TRIAL, Store, has_fixed_fraction, unpack_frames
+from .._runs.store import CARRIED, PAIR_TRIAL, Store, has_fixed_fraction, has_frames, unpack_frames
 from .._system import System
 from .fluctuations import compute_composition_term_kT
 from .measurements import Anchor, StateMeans, anchor_of, state_means
+from .reference import LEAST_MELT
+from .shells import compute_shell_term_kT
 
 _COMPRESSION = 1.07  # largest ratio of the volumes at two neighbouring pressures
 _MOST_HALVINGS = 3
 USUAL_RANGE = 0.7  # the lowest state over the upper end, in a range that a run chooses at first
 _NEAR_TEMPERATURE = 0.35  # in ln T: states with about the same structure factors
+_LARGE_MELT = 2000  # atoms, whose shells of neighbours have faded within the box
 TOO_HOT = (Kind.BOILS, Kind.BREAKS_MOLECULE, Kind.RUN_FAILS)
 _ODD = (Kind.ORDERS, Kind.NO_SWAPS, Kind.RUN_FAILS)  # may befall one state of a solution by chance
 _NARROWEST = 1 / 8  # gap between two pressures, over their range, that is not halved for a goal
@@ -77,6 +80,7 @@ class Survey:
         self.system, self.store, self.phase = system, store, store.phase
         self._means: dict[tuple[State, int], StateMeans] = {}
         self._composition_terms_kT: dict[tuple[State, ...], float] = {}
+        self._shell_terms_kT: dict[State, float] = {}
         self.update()
 
     def update(self) -> None:
@@ -110,7 +114,16 @@ class Survey:
             periods = self.store.read_cycles(state)
             if anchor := anchor_of(self.phase, state, periods, self.scatter_eV):
                 value_eV = anchor.value_eV + self._compute_composition_term_eV(state)
+                value_eV += thermal_energy_eV(state[0]) * self.measure_shell_term_kT(state)
                 self.anchors[state] = replace(anchor, value_eV=value_eV)
+
+    def measure_shell_term_kT(self, state: State) -> float:
+        """Return the finite-size term from the main peak of S(k), for a melt with kept frames."""
+        first = self.store.blocks("state", state)[0]
+        is_needed = self.phase.is_melt and LEAST_MELT <= self.phase.n_atoms < _LARGE_MELT
+        if is_needed and has_frames(first) and state not in self._shell_terms_kT:
+            self._shell_terms_kT[state] = compute_shell_term_kT(unpack_frames(first))
+        return self._shell_terms_kT.get(state, 0.0)
 
     def _compute_composition_term_eV(self, state: State) -> float:
         """Return the finite-size term of a mixed melt, from a state and those near it."""

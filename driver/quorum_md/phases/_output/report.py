@@ -27,7 +27,7 @@ from ...diagram._output.text import format_diagram
 from .._additions import has_spent
 from .._advice import chosen_notes, other_range
 from .._alloy.terms import BIAS, ROUNDING
-from .._fit.free_energy import LEAST_MELT
+from .._fit.reference import LEAST_MELT
 from .._fit.survey import Survey
 from .._grid import first_columns
 from .._landscape import Landscape
