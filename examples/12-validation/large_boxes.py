@@ -1,13 +1,14 @@
 """Checks of the survey's melting points by coexistence of about 3500 atoms.
 
 They are its first five bcc metals and its first ten other elements. MEAM potentials are
-passed over, as each would take about an hour. A job with a row in large_boxes.csv is not repeated.
+passed over, for their cost. A job with a row in large_boxes.csv is not repeated.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
+import json
 import time
 from pathlib import Path
 
@@ -30,6 +31,16 @@ def draw_checks(jobs: list[Job]) -> list[Job]:
     return [x for x in jobs if x in bcc[:5] + others[:10]]
 
 
+def read_own_result(name: str, lattice: str) -> dict[str, str]:
+    """Return the melting point of a lattice in the last attempt of a job, even if metastable."""
+    paths = sorted(HERE.glob(f"run/survey-*/{name}/numbers.json"))
+    if not paths:
+        raise SystemExit(f"{name} has no folder; run it by survey.py with a new --attempt")
+    transitions = json.loads(paths[-1].read_text())["transitions"]
+    (found,) = (x for x in transitions if x["phases"] == [lattice, "melt"])
+    return {"ours_K": f"{found['mean']:.1f}", "ours_error_K": f"{found['sampling_error']:.1f}"}
+
+
 def check_job(job: Job) -> dict[str, str]:
     """Run the coexistence of the crystal that melts in the survey, and return its row."""
     found = read_first_tries()[job.name]
@@ -37,11 +48,14 @@ def check_job(job: Job) -> dict[str, str]:
     work.mkdir(parents=True, exist_ok=True)
     job.potential.write(work, [job.formula])
     lattice = found["transition"].split()[0]
+    own = read_own_result(job.name, lattice)
     began_s = time.process_time()
     with contextlib.chdir(work):
         result = run_coexistence(job.formula, lattice, float(found["T_K"]), GOAL)
     return {
         "job": job.name,
+        "lattice": lattice,
+        **own,
         "T_K": f"{result.kelvin:.1f}",
         "error_K": f"{result.error_K:.1f}",
         "atoms": f"{result.n_atoms}",

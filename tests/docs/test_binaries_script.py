@@ -117,7 +117,7 @@ def survey(binaries, tmp_path, monkeypatch):
         folder = tmp_path / "lib/kim-api/portable-models" / f"SW_{name}__MO_1"
         folder.mkdir(parents=True)
         (folder / library.name).symlink_to(library)
-    (tmp_path / "survey.csv").write_text(",".join(survey.COLUMNS) + "\n")
+    (tmp_path / "survey.csv").write_text(survey.STORED.read_text().splitlines()[0] + "\n")
     monkeypatch.setattr(survey, "HERE", tmp_path)
     monkeypatch.setattr(survey, "STORED", tmp_path / "survey.csv")
     return survey

@@ -10,10 +10,12 @@ import sys
 import tomllib
 from pathlib import Path
 
+import numpy as np
 import pytest
 from ase.build import bulk
 from ase.calculators.eam import EAM
 from PIL import Image
+from scipy.signal import lfilter
 
 from quorum_md.pinning.input import read_pin
 
@@ -49,6 +51,25 @@ def test_the_readme_has_the_figures_of_the_table(script):
     readme = (ROOT / "README.md").read_text()
     assert f"[{len(misses)} of {len(rows)} melting points]" in readme
     assert f"within {100 * max(misses):.1f} % of" in readme
+
+
+def test_the_page_has_the_numbers_of_the_survey(script, tmp_path):
+    survey = runpy.run_path(str(FOLDER / "survey_page.py"))
+    page = script["PAGE"].read_text()
+    assert survey["fill_page"](page) == page and "<!-- checks -->" in page
+    survey["draw_survey"](tmp_path / "survey.png")
+    assert (tmp_path / "survey.png").exists()
+
+
+def test_a_coexistence_has_true_errors_whatever_its_start():
+    """The series relax to 0 from two standard deviations, within ten values."""
+    estimate_limit = runpy.run_path(str(FOLDER / "coexistence.py"))["estimate_limit"]
+    kicks, noise = np.random.default_rng(0).normal(size=(2, 80, 45))
+    kicks *= np.sqrt(1 - 0.9**2)
+    kicks[:, 0] = 2
+    series = lfilter([1], [1, -0.9], kicks) + 0.2 * noise
+    limits, errors = np.transpose([estimate_limit(x, 1.0) for x in series])
+    assert abs(limits.mean()) < 0.25 and 0.8 < np.sqrt(np.mean((limits / errors) ** 2)) < 1.25
 
 
 def test_the_page_states_the_measured_time(script):

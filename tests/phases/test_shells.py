@@ -12,8 +12,15 @@ from quorum_md.phases._pairs.kernel import PairDynamics
 
 
 def compute_factors(lengths):
-    """Return an S(k) with the main peak of a molten metal."""
-    return 1 / (1 - 0.68 * np.exp(-(((lengths - 7.03) / 0.9) ** 2)))
+    """Return S(k) of hard spheres near freezing, by Percus and Yevick, around its main peak."""
+    packing = 0.48
+    x = np.linspace(0, 1, 200)
+    direct = 6 * packing * (1 + packing / 2) ** 2 * x - (1 + 2 * packing) ** 2 * (
+        1 + packing * x**3 / 2
+    )
+    waves = np.sinc(np.outer(lengths, x) * np.cbrt(6 * packing / np.pi) / np.pi)
+    inverse = 1 - 24 * packing / (1 - packing) ** 4 * trapezoid(waves * direct * x**2, x)
+    return inverse ** -np.exp(-(((lengths - 7) / 4) ** 4))
 
 
 @pytest.mark.parametrize("n_atoms", [200, 310])

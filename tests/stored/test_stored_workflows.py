@@ -176,8 +176,14 @@ def continued(kind):
     return found
 
 
-def judge_by_forces(monkeypatch):
-    """Verify as releases up to 0.4.0 did, whose errors and limits followed the forces alone."""
+def analyse_as_0_4_0(monkeypatch):
+    """Analyse as releases up to 0.4.0 did.
+
+    The errors and limits of a verification followed the forces alone, and a melt lacked the
+    finite-size term of its shells of neighbours. Only very fast switches had a bias in their error.
+    """
+    monkeypatch.setattr(measurements, "_estimate_biases_kT", lambda x: (x**2 - 0.04).clip(0) / 10)
+    monkeypatch.setattr(Survey, "measure_shell_term_kT", lambda *_: 0.0)
     monkeypatch.setattr(Difference, "distance", property(lambda self: self.force_error))
     monkeypatch.setattr(_shifts, "_ORDER_AFTER", 0.0)
     monkeypatch.setattr(_results, "MOST_DISTANCE", 0.2)
@@ -203,7 +209,7 @@ def undo_corrections(monkeypatch):
 )
 def stored(request, tmp_path, monkeypatch):
     """The kind of a folder, which becomes the working one, and its expected results."""
-    judge_by_forces(monkeypatch)
+    analyse_as_0_4_0(monkeypatch)
     if request.param.parents[1].name in BEFORE_CORRECTIONS:
         undo_corrections(monkeypatch)
     monkeypatch.chdir(unpacked(request.param, tmp_path))
@@ -236,7 +242,7 @@ def test_a_molecular_melt_has_the_bias_of_its_switches_in_its_error(tmp_path, mo
 def test_cells_without_a_supercell_get_a_wider_error_and_no_run(tmp_path, monkeypatch, capsys):
     archive = Path(__file__).parent / "0.3.0/workflows/phases_dft.tar.xz"
     monkeypatch.chdir(unpacked(archive, tmp_path))
-    judge_by_forces(monkeypatch)
+    analyse_as_0_4_0(monkeypatch)
     name = f"{PHASES[0]}: 0: /transitions/0/dft"
     before = json.loads(archive.with_name("phases_dft.json").read_text())["opened"][name]
     now = results_of(PHASES[0])[name]

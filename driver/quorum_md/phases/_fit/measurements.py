@@ -28,9 +28,9 @@ _SHORTEST_LEG = 0.2  # of the periods that count, over the longest: their bias i
 _POOLED = 30.0  # weight of a phase's mean inefficiency against a state's own, in independent rows
 _SCATTER_CHANCE, _JUMP_CHANCE = 0.05, 1e-3
 _WIDEST_SCATTER = 9.0  # variance of a hot random alloy over that at rest, beyond which it jumps
-# The mean of two legs that dissipate d is biased by about this part of d²/kT, as in molten MgO.
+# The mean of two legs that dissipate d is too low by about this part of d, as in molten silicon.
 _BIAS, MOST_DISSIPATED_KT = 0.1, 0.3
-_HARMLESS_KT = 0.2  # up to this d, the bias is far below the noise
+_HARMLESS_KT = 0.05  # up to this d, the bias is far below the noise
 # Of the switches to a pair potential: degrees of freedom that the trial's friction counts for, and
 # the bias over their dissipation, which may be that of a structure too slow to follow.
 _TRIAL_FREEDOM, _SLOW_BIAS = 3, 0.15
@@ -287,8 +287,7 @@ def anchor_of(
     chi2 = weights @ (works - work_eV) ** 2
     chance = chdtrc(len(legs) - 1, chi2)
     factor = chi2 / (len(legs) - 1) if chance < _SCATTER_CHANCE else 1.0
-    squares = np.maximum((friction / legs / kT_eV) ** 2 - _HARMLESS_KT**2, 0.0)
-    bias_eV = _BIAS * kT_eV * np.average(squares, weights=weights)
+    bias_eV = kT_eV * np.average(_estimate_biases_kT(friction / legs / kT_eV), weights=weights)
     outer_eV = np.average(outer / legs, weights=weights)
     bias_eV += _SLOW_BIAS * outer_eV + _SKEW_BIAS * max(outer_eV - QUICK_LOSS_KT * kT_eV, 0.0)
     if phase.molecule and phase.is_melt:
@@ -315,6 +314,10 @@ def anchor_of(
         int(good[0].get("step_ratio", 0)),
         good[0].get("reference") == GAS,
     )
+
+
+def _estimate_biases_kT(dissipated_kT: Array) -> Array:
+    return _BIAS * np.maximum(dissipated_kT - _HARMLESS_KT, 0.0)
 
 
 def _fit_friction(

@@ -1,0 +1,91 @@
+"""The tables and the figure of the survey in the manual, from survey.csv and large_boxes.csv."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import large_boxes
+import numpy as np
+import survey
+
+from quorum_md import figures
+
+PAGE = survey.HERE.parents[1] / "docs" / "validation.md"
+KINDS = {"eam": "EAM", "meam": "MEAM", "tersoff": "Tersoff", "sw": "Stillinger–Weber"}
+N_LAST = 40
+
+
+def is_ok(row: dict[str, str]) -> bool:
+    """Return whether a job has ended with an *ok* melting point and no shortfall."""
+    return row["code"] == "0" and row["verdict"] == "ok"
+
+
+def read_deviations() -> tuple[list[str], np.ndarray, np.ndarray]:
+    """Return the name of each check, and our deviation from it with its error, in per cent."""
+    rows = survey.read_rows(large_boxes.STORED)
+    keys = "ours_K", "ours_error_K", "T_K", "error_K"
+    ours_K, ours_errors_K, kelvins, errors_K = (
+        np.array([float(x[key]) for x in rows]) for key in keys
+    )
+    names = []
+    for row in rows:
+        author, year, element = re.findall(r"-([A-Z][a-z]+).*?(\d{4}).*-(\w+)", row["job"])[0]
+        names.append(f"{row['lattice']} {element}, {author} {year}")
+    return names, 100 * (ours_K / kelvins - 1), 100 * np.hypot(ours_errors_K, errors_K) / kelvins
+
+
+def fill_page(page: str) -> str:
+    """Return the page with the present numbers between its marks."""
+    rows = [*survey.read_first_tries().values()]
+    groups = {name: [x for x in rows if x["job"].startswith(kind)] for kind, name in KINDS.items()}
+    lines = ["", "", "| potentials | jobs | *ok* | median processor seconds |", "|---|---|---|---|"]
+    for name, own in (groups | {"all": rows, f"the last {N_LAST}": rows[-N_LAST:]}).items():
+        seconds = np.median([float(x["seconds"]) for x in own])
+        lines.append(f"| {name} | {len(own)} | {sum(map(is_ok, own))} | {seconds:.0f} |")
+    _, deviations, errors = read_deviations()
+    mean = f"{deviations.mean():+.2f} ± {deviations.std(ddof=1) / np.sqrt(len(errors)):.2f} %"
+    score = np.sqrt(np.mean((deviations / errors) ** 2))
+    texts = {
+        "survey": "\n".join([*lines, "", ""]),
+        "checks": f"{mean.replace('-', '−')} on average, with an rms z of {score:.2f}",
+    }
+    return re.sub(
+        r"(?s)(<!-- (survey|checks) -->).*?(?=<!-- end)", lambda x: x[1] + texts[x[2]], page
+    )
+
+
+def draw_survey(path: Path) -> None:
+    """Draw time and outcome of each first try, beside the deviations from coexistence."""
+    rows = [*survey.read_first_tries().values()]
+    seconds = np.array([float(x["seconds"]) for x in rows])
+    names, deviations, errors = read_deviations()
+    with figures.style():
+        figure = figures.new_figure(2.3 * figures.COLUMN_IN, 3.3)
+        tries, checks = figure.subplots(1, 2, width_ratios=[2.2, 1])
+        for (kind, name), marker in zip(KINDS.items(), "os^D", strict=True):
+            own = [k for k, x in enumerate(rows) if x["job"].startswith(kind)]
+            tries.plot(own, seconds[own], marker, ms=3, label=name)
+        failed = [k for k, x in enumerate(rows) if not is_ok(x)]
+        tries.plot(
+            failed, seconds[failed], "o", ms=8, mfc="none", color=figures.DARK, label="not ok"
+        )
+        tries.set(xlabel="job", ylabel="processor time of the first try / s", yscale="log")
+        order = deviations.argsort()
+        checks.errorbar(
+            deviations[order],
+            np.array(names)[order],
+            xerr=errors[order],
+            fmt="o",
+            ms=3,
+            color=figures.DARK,
+        )
+        checks.axvline(0, color=figures.DARK, lw=0.6)
+        checks.set(xlabel="ours − coexistence / %")
+        figures.legend(figure, [tries])
+    figures.save(figure, path)
+
+
+if __name__ == "__main__":
+    PAGE.write_text(fill_page(PAGE.read_text()))
+    draw_survey(PAGE.with_name("survey.png"))
