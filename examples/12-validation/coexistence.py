@@ -79,10 +79,10 @@ def measure_order(engine: Any, n_planes: int) -> float:
     return abs(np.exp(2j * np.pi * n_planes * positions_A / (high[0] - low[0])).mean())
 
 
-def heat_crystal(engine: Any, kelvin: float, mass_amu: float) -> None:
+def heat_crystal(engine: Any, kelvin: float, mass_amu: float, seed: int) -> None:
     """Choose the time step, and give the box the mean edges of the crystal at zero pressure."""
     engine.commands_string(f"""
-        velocity all create {2 * kelvin} 1 mom yes
+        velocity all create {2 * kelvin} {seed} mom yes
         timestep {0.015 * np.sqrt(mass_amu / kelvin)}
         fix move all npt temp {kelvin} {kelvin} $(30*dt) iso 0 0 $(200*dt) drag 1
         run 400
@@ -103,7 +103,7 @@ def heat_crystal(engine: Any, kelvin: float, mass_amu: float) -> None:
     """)
 
 
-def melt_half(engine: Any, mass_amu: float) -> None:
+def melt_half(engine: Any, mass_amu: float, seed: int) -> None:
     """Melt half of the box, cool it, and begin to record the temperature without a thermostat."""
     # Verlet's method conserves a shadow Hamiltonian, whose free energy is shifted almost equally in
     # both phases. Its temperature exceeds the kinetic one by the fraction (ω Δt)²/6.
@@ -113,13 +113,13 @@ def melt_half(engine: Any, mass_amu: float) -> None:
         group half region half
         timestep $(dt/2)
         fix move half nve
-        fix bath half langevin $(5*v_bath) $(2*v_bath) $(30*dt) 2 zero yes
+        fix bath half langevin $(5*v_bath) $(2*v_bath) $(30*dt) {seed + 1} zero yes
         run 600
         unfix move
         unfix bath
         timestep $(2*dt)
         fix move all nph z 0 0 $(300*dt) ptemp ${{bath}} pchain 0
-        fix bath all langevin ${{bath}} ${{bath}} $(30*dt) 3 zero yes
+        fix bath all langevin ${{bath}} ${{bath}} $(30*dt) {seed + 2} zero yes
         run 700
         variable energy equal $(etotal)
         unfix bath
@@ -131,7 +131,9 @@ def melt_half(engine: Any, mass_amu: float) -> None:
     """)
 
 
-def run_coexistence(element: str, lattice: str, start_K: float, goal: float) -> Coexistence:
+def run_coexistence(
+    element: str, lattice: str, start_K: float, goal: float, seed: int
+) -> Coexistence:
     """Run `in.potential` of the current folder until the relative error is below `goal`."""
     box = build_box(element, lattice)
     box.write("coexistence.data", "lammps-data", masses=True)
@@ -146,9 +148,9 @@ def run_coexistence(element: str, lattice: str, start_K: float, goal: float) -> 
         neighbor 1.0 bin
         neigh_modify delay 0
     """)
-    heat_crystal(engine, start_K, mass_amu)
+    heat_crystal(engine, start_K, mass_amu, seed)
     full_order = measure_order(engine, n_planes)
-    melt_half(engine, mass_amu)
+    melt_half(engine, mass_amu, seed)
     spread_K = start_K / np.sqrt(HEAT_CAPACITY_KB * len(box))
     rows = []
     kelvin, error_K = start_K, np.inf

@@ -41,19 +41,20 @@ def read_own_result(name: str, lattice: str) -> dict[str, str]:
     return {"ours_K": f"{found['mean']:.1f}", "ours_error_K": f"{found['sampling_error']:.1f}"}
 
 
-def check_job(job: Job) -> dict[str, str]:
+def check_job(job: Job, seed: int) -> dict[str, str]:
     """Run the coexistence of the crystal that melts in the survey, and return its row."""
     found = read_first_tries()[job.name]
-    work = HERE / "run" / "large-boxes" / job.name
+    work = HERE / "run" / f"large-boxes-{seed}" / job.name
     work.mkdir(parents=True, exist_ok=True)
     job.potential.write(work, [job.formula])
     lattice = found["transition"].split()[0]
     own = read_own_result(job.name, lattice)
     began_s = time.process_time()
     with contextlib.chdir(work):
-        result = run_coexistence(job.formula, lattice, float(found["T_K"]), GOAL)
+        result = run_coexistence(job.formula, lattice, float(found["T_K"]), GOAL, seed)
     return {
         "job": job.name,
+        "seed": f"{seed}",
         "lattice": lattice,
         **own,
         "T_K": f"{result.kelvin:.1f}",
@@ -70,13 +71,16 @@ def main() -> None:
     parser.add_argument("first", type=int, help="number of the first check, from 0")
     parser.add_argument("end", type=int, help="number after the last check")
     parser.add_argument("--root", type=Path, default="/usr/lib", help="of openkim-models")
+    parser.add_argument("--seed", type=int, default=1, help="another one adds a further run")
     options = parser.parse_args()
     if not (jobs := list_jobs(options.root)):
         parser.error(f"{options.root} has no potentials; install Debian's package openkim-models")
     for job in draw_checks(jobs)[options.first : options.end]:
-        if all(row["job"] != job.name for row in read_rows(STORED)):
+        if all(
+            (row["job"], int(row["seed"])) != (job.name, options.seed) for row in read_rows(STORED)
+        ):
             print(f"\n# {job.name}", flush=True)
-            append_row(STORED, check_job(job))
+            append_row(STORED, check_job(job, options.seed))
 
 
 if __name__ == "__main__":

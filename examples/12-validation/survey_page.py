@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from pathlib import Path
 
 import large_boxes
@@ -23,16 +24,16 @@ def is_ok(row: dict[str, str]) -> bool:
 
 def read_deviations() -> tuple[list[str], np.ndarray, np.ndarray]:
     """Return the name of each check, and our deviation from it with its error, in per cent."""
-    rows = survey.read_rows(large_boxes.STORED)
-    keys = "ours_K", "ours_error_K", "T_K", "error_K"
-    ours_K, ours_errors_K, kelvins, errors_K = (
-        np.array([float(x[key]) for x in rows]) for key in keys
-    )
-    names = []
-    for row in rows:
+    runs = defaultdict(list)
+    for row in survey.read_rows(large_boxes.STORED):
         author, year, element = re.findall(r"-([A-Z][a-z]+).*?(\d{4}).*-(\w+)", row["job"])[0]
-        names.append(f"{row['lattice']} {element}, {author} {year}")
-    return names, 100 * (ours_K / kelvins - 1), 100 * np.hypot(ours_errors_K, errors_K) / kelvins
+        numbers = [float(row[key]) for key in ("ours_K", "ours_error_K", "T_K", "error_K")]
+        runs[f"{row['lattice']} {element}, {author} {year}"].append(numbers)
+    ours_K, ours_errors_K, kelvins, errors_K = np.transpose(
+        [np.mean(x, axis=0) for x in runs.values()]
+    )
+    errors_K /= np.sqrt([*map(len, runs.values())])
+    return [*runs], 100 * (ours_K / kelvins - 1), 100 * np.hypot(ours_errors_K, errors_K) / kelvins
 
 
 def fill_page(page: str) -> str:

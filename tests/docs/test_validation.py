@@ -64,7 +64,7 @@ def test_the_page_has_the_numbers_of_the_survey(script, tmp_path):
 def test_a_coexistence_has_true_errors_whatever_its_start():
     """The series relax to 0 from two standard deviations, within ten values."""
     estimate_limit = runpy.run_path(str(FOLDER / "coexistence.py"))["estimate_limit"]
-    kicks, noise = np.random.default_rng(0).normal(size=(2, 80, 45))
+    kicks, noise = np.random.default_rng(0).normal(size=(2, 300, 45))
     kicks *= np.sqrt(1 - 0.9**2)
     kicks[:, 0] = 2
     series = lfilter([1], [1, -0.9], kicks) + 0.2 * noise

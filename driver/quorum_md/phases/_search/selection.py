@@ -132,8 +132,9 @@ class Search:
             own = [x for x in self.chosen if x.fraction == fraction]
             lowest = min(own, key=lambda x: x.height_meV)
             if not lowest.is_observed:
+                height_meV = float(f"{own[0].height_meV:.3g}")
                 sentences.append(
-                    f"at 0 K, {lowest.name} lies {own[0].height_meV:.3g} meV per atom below the "
+                    f"at 0 K, {lowest.name} lies {height_meV:g} meV per atom below the "
                     f"observed {own[0].name}"
                 )
         for x in (x for x in self.relaxed if not x.remark and x not in self.chosen):
