@@ -76,7 +76,8 @@ def test_the_liquidus_of_kob_and_andersen(tmp_path):
     (line,) = diagram.tie_lines(1193)
     liquidus = line.fractions[1]
     assert abs(liquidus.mean - 0.2) < 2.5 * liquidus.sampling_error < 0.03
-    assert liquidus.verdict == "ok"
+    # they take the crystal as pure, whose solubility our swaps cannot bound
+    assert {*liquidus.reason_kinds} <= {"homogeneity_range"}
 
 
 def test_mixed_pairs_have_the_reference_fluid_too(tmp_path):

@@ -16,7 +16,7 @@ from typing import Any
 
 from .._io.files import STOPPED, sha256_of
 from .._material.potential import ForceField
-from .._messages.checks import _duration_words, nearest
+from .._messages.checks import nearest
 from .._parsing.toml_input import _check_all_keys
 from .._processes.groups import Groups, dealt
 from ..diagram._output.files import write_tables
@@ -79,7 +79,6 @@ class _Workflow(Groups):
         self._after_pass = after_pass
         self._is_first_pass = True
         self._has_news = False  # the last plan has found new results
-        self._pace = 0, 0.0  # steps of the finished jobs, and their seconds
         self._candidates: list[Survey] = []  # once their estimates have begun
         self.choices: Choices | None = None  # other ones, for which the run has ended
 
@@ -102,11 +101,8 @@ class _Workflow(Groups):
                         self.system.fixed(self.potential, store.phase) | self.facts[name]
                     )
             while any(hands := self.world.bcast(self._deal(surveys, only) if surveys else None)):
-                began = time.monotonic()
                 if not self._run_round(hands):
                     return STOPPED
-                n_steps = sum(job.steps for hand in hands for job in hand)
-                self._pace = self._pace[0] + n_steps, self._pace[1] + time.monotonic() - began
         self.choices = self.world.bcast(self.choices)
         return 0
 
@@ -163,7 +159,7 @@ class _Workflow(Groups):
             return jobs
         jobs, steps = further_jobs(diagram, aims)
         if jobs:
-            self.tell(standing(diagram, aims, steps) + self._time_for(steps))
+            self.tell(standing(diagram, aims, steps))
         return jobs
 
     def _plan_candidates(self, diagram: Landscape) -> list[Job]:
@@ -179,11 +175,6 @@ class _Workflow(Groups):
         self._candidates = [Survey(self.system, store) for store in stores]
         jobs = [job for survey in self._candidates for job in plan_candidate(diagram, survey)]
         return jobs or self._end_for(*judge_candidates(diagram, self._candidates))
-
-    def _time_for(self, steps: int) -> str:
-        """A clause on the time of so many steps, by the pace so far; "" if nothing has run."""
-        n_steps, seconds = self._pace
-        return f", in {_duration_words(steps * seconds / n_steps)}" if n_steps else ""
 
     def _end_for(self, choices: Choices, why: str) -> list[Job]:
         """Plan no more jobs, so that the run begins again with other choices."""

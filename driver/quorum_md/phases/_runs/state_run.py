@@ -145,7 +145,8 @@ def _attempt(
             elif start and start.get("is_shared"):
                 run.settle(False)
             # the first block of a melt decides on its swaps, and later ones keep to that
-            block = run.record(n_steps, is_first or kind != "state" or not phase.is_melt)
+            run.needs_swaps = is_first or kind != "state" or not phase.is_melt
+            block = run.record(n_steps)
             if is_first and not phase.molecule and (phase.is_melt or not run.has_swaps):
                 block |= pack_frames(run.frames[:: -(-len(run.frames) // _PACKED_FRAMES)])
             block |= box.outside(box.step - block["recorded_steps"])
@@ -187,6 +188,7 @@ class _Run:
         self.box, self.state, self.generator = box, state, generator
         self.phase, self.is_settled = box.bench.store.phase, False
         self.swaps: Swaps | None = None
+        self.needs_swaps = True  # too few accepted swaps end the block
         self.occupancies: Occupancies | None = None
         self.restraint: OrderRestraint | None = None
         self.guess: dict[str, float] = {}  # of μ, as keys of a block
@@ -300,7 +302,7 @@ class _Run:
             return self.box.look()
         return frame, forces
 
-    def record(self, n_steps: int, needs_swaps: bool) -> dict[str, Any]:
+    def record(self, n_steps: int) -> dict[str, Any]:
         """Run the rows of the block, and return its content; raises `PhaseChanged`."""
         box, phase, swaps = self.box, self.phase, self.swaps
         rows: dict[str, list[Any]] = defaultdict(list)
@@ -351,7 +353,7 @@ class _Run:
                 break
         n_steps = len(rows["volume_A3"]) * ROW_STEPS
         block: dict[str, Any] = {key: np.array(values) for key, values in rows.items()}
-        self._check_end(block, moved, last, needs_swaps)
+        self._check_end(block, moved, last)
         block["mean_cell_A"] = block.pop("cells_A").mean(axis=0)
         block["pressures_GPa"] = block.pop("pressures").mean(axis=0) * box.units.pressure_GPa
         kelvin, squares = self.state.temperature_K, block["square_forces"].mean(axis=0)
@@ -372,7 +374,7 @@ class _Run:
             block["virial_eV"] += 3 * (phase.n_atoms - 1) * thermal_energy_eV(kelvin)
         return block | self.guess | last._asdict() | {"change": "", "recorded_steps": n_steps}
 
-    def _check_end(self, block: Block, moved: np.ndarray, last: Frame, needs_swaps: bool) -> None:
+    def _check_end(self, block: Block, moved: np.ndarray, last: Frame) -> None:
         change = self.watch.of_mean_density()
         if self.phase.is_melt:
             change = self.watch.of_drift(block["volume_A3"]) or self.watch.of_flow(
