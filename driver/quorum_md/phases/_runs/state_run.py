@@ -385,7 +385,7 @@ class _Run:
         is_line = self.occupancies and not self.phase.is_solution  # the guess of μ serves its test
         if (
             self.swaps
-            and needs_swaps
+            and self.needs_swaps
             and not is_line
             and not has_swapped(block["fractions"][:, 1:])
         ):
