@@ -41,7 +41,7 @@ def list_later_work(survey: Survey, running: Sequence[Job]) -> Iterator[Work]:
                 yield measure_work(first_state_job(survey, state, None), survey)
     n_anchors = sum(("anchor", state) not in own for state in survey.lacking_anchors)
     if survey.lacking_states:
-        n_anchors = (3 if survey.phase.is_solution else 2) - len(survey.anchors)
+        n_anchors = (4 if survey.phase.is_solution else 2) - len(survey.anchors)
     pure = column.states[0]._replace(fraction=survey.phase.reference_fractions[0])
     work = measure_work(first_state_job(survey, pure, None), survey)
     yield from [work._replace(cost=_STATES_OF_ANCHOR * work.cost)] * n_anchors
