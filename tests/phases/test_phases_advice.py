@@ -9,7 +9,7 @@ from made_up_phases import Alone, K, Model, diagram_of, rms, state_block, use, w
 from matplotlib.collections import PolyCollection
 from test_phases_estimates import FCC, MELT, RANGE, THREE, TWO, score
 
-from quorum_md._material.stability import BOILS, FREEZES, MELTS, SHEARS
+from quorum_md._material.stability import BOILS, DOES_NOT_FLOW, FREEZES, MELTS, SHEARS
 from quorum_md.diagram._output.figure import make_figure
 from quorum_md.errors import QuorumError
 from quorum_md.phases import _workflow, analyse, run
@@ -209,3 +209,13 @@ def test_states_that_have_boiled_get_no_boundary(tmp_path, monkeypatch):
     drawn = make_figure(diagram._landscape)
     assert all(np.isnan(x.get_xdata()).all() for x in drawn.axes[0].lines)
     assert "not determined" in [x.get_text() for x in drawn.legends[0].texts]
+
+
+def test_the_search_ends_where_the_melt_becomes_a_glass(tmp_path, monkeypatch):
+    viscous = replace(MELT, change=lambda T, P, x: DOES_NOT_FLOW if T < 1900 else "")
+    use(monkeypatch, {"fcc": replace(FCC, change=lambda *_: ""), "melt": viscous})
+    diagram = diagram_of(tmp_path, TWO, "")
+    (sentence,) = diagram.shortfalls
+    assert "would cross near 1" in sentence and "melt does not flow at 1890 K" in sentence
+    choices = diagram._landscape.system.choices
+    assert len(choices.middles_K) < 4 and not choices.boxes

@@ -11,15 +11,16 @@ import numpy as np
 
 from .._io.files import CONTINUE, writing
 from .._messages import limits
-from .._messages.reasons import Kind
+from .._messages.reasons import Kind, kind_of
 from ..diagram._boundaries.missed import (
     extrapolate_crossing,
     find_cut_off_phases,
     find_unseen_transitions,
 )
+from ..diagram._domain import RUNG
 from ._choices import BoxChoice, Choices, read_choices, write_choices
 from ._fit.survey import TOO_HOT, Survey
-from ._grid import nearest_rung_K
+from ._grid import nearest_rung_K, temperatures
 from ._guess import guess_of_melting_K
 from ._landscape import Landscape
 from ._system import System, is_open
@@ -71,6 +72,8 @@ def _around(choices: Choices, *kelvins: float) -> Choices:
 
 def next_change(diagram: Landscape) -> Change | None:
     """The change that a run makes once all states and anchors of its range have run, if any."""
+    if describe_glass(diagram):  # no larger box makes it flow
+        return None
     lacking = [x for x in diagram.surveys if not (x.states or x.phase.table.optional)]
     changes = [_other_box(x) for x in lacking if set(_kinds(x)) <= set(_OF_SHAPE)]
     if change := next(filter(None, changes), None) or other_range(diagram):
@@ -91,7 +94,7 @@ def other_range(diagram: Landscape) -> Change | None:
     system, (low_K, high_K) = diagram.system, diagram.system.temperatures_K
     if system.axis:
         return _extend_binary(diagram)
-    if not _may_move(system):
+    if not _may_move(system) or describe_glass(diagram):
         return None
     crystals = [x for x in diagram.surveys if not x.phase.is_melt]
     failing = [x for x in crystals if x.states and not x.anchors]
@@ -102,6 +105,29 @@ def other_range(diagram: Landscape) -> Change | None:
     if change is None and failing and high_K < low_K * _FARTHEST**2:  # twice at most
         return _colder(failing[0])
     return change
+
+
+def describe_glass(diagram: Landscape) -> str:
+    """Return a sentence if the melt stops flowing well above the melting point sought; else ""."""
+    system = diagram.system
+    melts = {x.name for x in diagram.competing if x.is_melt}
+    has_melting = any(melts & {*x.phases} for x in diagram.transitions if x.is_stable)
+    if system.axis or not system.finds_range or len(melts) != 1 or has_melting:
+        return ""
+    crossing = extrapolate_crossing(diagram.domain, diagram.competing, melts)
+    survey = diagram.get_survey(*melts)
+    coldest = min(survey.states)
+    if crossing is None or not 0 < RUNG * crossing.place < coldest.temperature_K:
+        return ""
+    for kelvin in reversed(temperatures(crossing.place, coldest.temperature_K)):
+        blocks = survey.store.blocks("state", coldest._replace(temperature_K=kelvin))
+        is_stuck = any(kind_of(x["change"]) == Kind.DOES_NOT_FLOW for x in blocks)
+        if is_stuck and kelvin > RUNG * crossing.place:  # a former range may have run it
+            return (
+                f"{crossing.words}, but {survey.phase.name} does not flow at {kelvin:g} K, as it "
+                "forms a glass or another solid; add that crystal, or try a higher pressure_GPa"
+            )
+    return ""
 
 
 def _extend_binary(diagram: Landscape) -> Change | None:

@@ -25,7 +25,7 @@ from ...diagram._output.experiment import collect_experiment, format_experiment
 from ...diagram._output.selection import collect_numbers
 from ...diagram._output.text import format_diagram
 from .._additions import has_spent
-from .._advice import chosen_notes, other_range
+from .._advice import chosen_notes, describe_glass, other_range
 from .._alloy.terms import BIAS, ROUNDING
 from .._fit.reference import LEAST_MELT
 from .._fit.survey import Survey
@@ -212,6 +212,8 @@ def _advice_on_allowances(aim: Aim, system: System) -> str:
 
 def _unseen(diagram: Landscape) -> list[str]:
     """Sentences on transitions that lie where a phase has not held."""
+    if sentence := describe_glass(diagram):
+        return [sentence]
     if names := [*dict.fromkeys(x.origin.name for x in diagram.transitions if x.is_extrapolated)]:
         ends = [
             f"at {state.words(x.phase, diagram.system)}, {x.phase.name} ends as {change}"
