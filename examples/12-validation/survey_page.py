@@ -71,7 +71,7 @@ def draw_survey(path: Path) -> None:
         tries.plot(
             failed, seconds[failed], "o", ms=8, mfc="none", color=figures.DARK, label="not ok"
         )
-        tries.set(xlabel="job", ylabel="processor time of the first try / s", yscale="log")
+        tries.set(xlabel="job", ylabel="processor time of the first try / s", ylim=(0, None))
         order = deviations.argsort()
         checks.errorbar(
             deviations[order],
