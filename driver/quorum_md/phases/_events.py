@@ -1,4 +1,4 @@
-"""What happens to single jobs. All of it is logged, and only what is unexpected is printed."""
+"""The events of single jobs. All are logged, and only unexpected ones are printed."""
 
 from __future__ import annotations
 
