@@ -224,8 +224,9 @@ def test_exchange_by_i_pi_itself(tmp_path):
     assert (tmp_path / "simulation.remd_idx").stat().st_size > 0
     for prefix, kelvin in (("a", 300), ("b", 400)):
         members = tmp_path / f"{prefix}_simulation.committee_pot_0"
+        # i-PI's threads share their random numbers, so an automatic discard differs between runs
         plain, told = (
-            load_run(tmp_path / f"{prefix}_simulation.{end}", members, input_path=path)
+            load_run(tmp_path / f"{prefix}_simulation.{end}", members, input_path=path, discard=0)
             for end in ("plain", "out")
         )
         assert plain.steps.tolist() == told.steps.tolist() == list(range(0, 301, 10))
@@ -234,7 +235,10 @@ def test_exchange_by_i_pi_itself(tmp_path):
         np.testing.assert_allclose(stated, kelvin, rtol=1e-6)
         # a RESTART has the temperatures that the systems were exchanged for
         restart = load_run(
-            tmp_path / f"{prefix}_simulation.plain", members, input_path=tmp_path / "RESTART"
+            tmp_path / f"{prefix}_simulation.plain",
+            members,
+            input_path=tmp_path / "RESTART",
+            discard=0,
         )
         np.testing.assert_array_equal(restart.energies_eV, plain.energies_eV)
         assert restart.temperature_K == pytest.approx(kelvin, rel=1e-6)
