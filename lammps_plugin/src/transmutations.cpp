@@ -157,8 +157,11 @@ class EmbeddedAtoms {
 }    // namespace quorum
 
 // Makes so many trials for each atom that may change, and returns the change of the potential energy in eV.
+// `rates` (2,) may be null. For two kinds, it gets the sum over the atoms of each kind of the Fermi function of
+// the cost of changing one, after the trials.
 extern "C" double quorum_transmute(const quorum::EmbeddedTables *tables, const quorum::PeriodicAtoms *atoms,
-                                   const quorum::Constraint *constraint, double trials_per_atom, uint64_t seed)
+                                   const quorum::Constraint *constraint, double trials_per_atom, uint64_t seed,
+                                   double *rates)
 {
   quorum::EmbeddedAtoms state(*tables, *atoms);
   quorum::learned::Random random{seed};
@@ -174,17 +177,26 @@ extern "C" double quorum_transmute(const quorum::EmbeddedTables *tables, const q
   const auto slope_eV = [&](int k, double count) {
     return constraint->kappa_eV * (count / n - constraint->targets[k]) - constraint->mu_eV[k];
   };
+  const auto bias_eV = [&](int from, int to) {
+    return slope_eV(to, counts[to] + 0.5) - slope_eV(from, counts[from] - 0.5);
+  };
   double total_eV = 0.0;
   for (int trial = 0; trial < trials_per_atom * n; trial++) {
     const int i = movable[random.below(n)], from = places[atoms->kinds[i]];
     const int to = (from + 1 + random.below(n_kinds - 1)) % n_kinds;
     const double change_eV = state.propose(i, constraint->kinds[to]);
-    const double cost_eV = change_eV + slope_eV(to, counts[to] + 0.5) - slope_eV(from, counts[from] - 0.5);
+    const double cost_eV = change_eV + bias_eV(from, to);
     if (!(random.uniform() < std::exp(-cost_eV / constraint->kT_eV))) continue;
     state.accept(i, constraint->kinds[to]);
     counts[from]--;
     counts[to]++;
     total_eV += change_eV;
   }
+  if (rates && n_kinds == 2)
+    for (const int i : movable) {
+      const int from = places[atoms->kinds[i]];
+      const double cost_eV = state.propose(i, constraint->kinds[1 - from]) + bias_eV(from, 1 - from);
+      rates[from] += 1.0 / (1.0 + std::exp(cost_eV / constraint->kT_eV));
+    }
   return total_eV;
 }

@@ -88,7 +88,7 @@ def state_block(model, bench, state, number, n_steps, has_swaps=True):
         "volume_A3": n * volume * (1 + swelling),
         "enthalpy_eV": n * (enthalpy + heat + swelling),
     }
-    offsets = model.offsets(*state)
+    offsets = model.offsets(T, P, np.mean(x))
     noise = correlated(generator, rows, len(offsets))
     noise = (1 - model.skew) * noise + model.skew * (noise**2 - 1)
     block["gaps_eV"] = n * offsets + model.spread_eV * n**0.5 * noise

@@ -138,7 +138,8 @@ def test_a_melt_that_changes_far_below_its_liquidus(monkeypatch, tmp_path, heat_
 
     use_in_memory(monkeypatch, {"Ag": regular(0.0), "melt": replace(plain, excess=excess)})
     phases = SOLUTIONS.split("\n")[1] + '\nAg = { structure = "fcc", formula = "Ag" }'
-    diagram = diagram_of(tmp_path, phases, "temperatures_K = [600, 1400]", "[goal]\nerror_K = 20")
+    more = '[goal]\nerror_K = 20\n[run]\nstates = "all"'
+    diagram = diagram_of(tmp_path, phases, "temperatures_K = [600, 1400]", more)
     assert bool(diagram._landscape.get_survey("melt").left_out) == bool(heat_eV)
     for kelvin in (800, 1000, 1200):
         end = diagram.tie_lines(kelvin)[0].fractions[0]

@@ -387,7 +387,10 @@ def test_swaps_of_any_pair_style_give_the_ideal_solution(tmp_path):
     )
     gaps_kT, errors_kT = [], []
     for state in (x for x in diagram._landscape.surveys[0].states.values() if x.state.fraction):
-        (slope,), (kelvin, _, x) = (m for m in state.means if m.kind == "slope"), state.state
+        (slope,), (kelvin, _, x) = (
+            (m for m in state.means if m.kind.startswith("slope")),
+            state.state,
+        )
         gaps_kT.append(slope.value_eV / (K * kelvin) - np.log(x / (1 - x)))
         errors_kT.append(
             (slope.variance_eV2 * slope.inefficiency / slope.n_rows) ** 0.5 / (K * kelvin)

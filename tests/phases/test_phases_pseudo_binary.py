@@ -141,7 +141,7 @@ def test_swaps_of_a_model_give_the_ideal_solution_on_one_sublattice(tmp_path, mo
 @pytest.mark.slow
 def test_one_salt_under_two_names_mixes_ideally_as_crystal_and_melt(tmp_path):
     """The melt has a reference state at x = 0.5 too, whose entropy of mixing is then tested."""
-    more = "[goal]\nmost_steps = 1000\n[run]\natoms = 64"
+    more = '[goal]\nmost_steps = 1000\n[run]\natoms = 64\nstates = "all"'
     path = write(tmp_path, SALT + MELT + more, "temperatures_K = [1020, 1100]")
     assert run(path, MPI.COMM_WORLD) == 0
     landscape, x, scores = analyse(path)._landscape, np.array([0.1, 0.5, 0.8]), []

@@ -181,7 +181,10 @@ def analyse_as_0_4_0(monkeypatch):
 
     The errors and limits of a verification followed the forces alone, and a melt lacked the
     finite-size term of its shells of neighbours. Only very fast switches had a bias in their error.
+    Short states of a melt had smaller errors.
     """
+    monkeypatch.setattr(measurements, "_mean_of_melt", measurements.mean_of)
+    monkeypatch.setattr(free_energy, "_find_widenings", lambda *_: {})
     monkeypatch.setattr(measurements, "_estimate_biases_kT", lambda x: (x**2 - 0.04).clip(0) / 10)
     monkeypatch.setattr(Survey, "measure_shell_term_kT", lambda *_: 0.0)
     monkeypatch.setattr(Difference, "distance", property(lambda self: self.force_error))

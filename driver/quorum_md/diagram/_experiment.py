@@ -50,7 +50,7 @@ def list_measurements(diagram: Equilibria) -> list[Measurement]:
         if crystal.is_solution and 0 < fraction < 1:
             continue
         amounts = {k: float(x) for k, x in crystal.analytic.composition(np.array(fraction)).items()}
-        name = _name_substance(amounts)
+        name = name_substance(amounts)
         entry = look_up(amounts) if is_ambient(computed.domain) else None
         entry = entry or Measurement(name, MELTING, math.nan, fraction, "")
         name = name if computed.domain.elements else computed.formula
@@ -58,7 +58,7 @@ def list_measurements(diagram: Equilibria) -> list[Measurement]:
     return found
 
 
-def _name_substance(fractions: dict[str, float]) -> str:
+def name_substance(fractions: dict[str, float]) -> str:
     """Return the shortest formula with these fractions of the elements."""
     counts = np.outer(np.arange(1, 100), [*fractions.values()])
     best = counts[np.abs(counts - counts.round()).max(axis=1).round(6).argmin()].round()

@@ -19,7 +19,8 @@ from ..diagram._boundaries.missed import (
 )
 from ..diagram._domain import RUNG
 from ._choices import BoxChoice, Choices, read_choices, write_choices
-from ._fit.survey import TOO_HOT, Survey
+from ._fit.columns import TOO_HOT
+from ._fit.survey import Survey
 from ._grid import nearest_rung_K, temperatures
 from ._guess import guess_of_melting_K
 from ._landscape import Landscape
@@ -34,6 +35,7 @@ _ROOM = 1.05  # the same in a new range
 _LIMITS = {Kind.MELTS: 1.2, Kind.FREEZES: 0.7}
 _FARTHEST, _MOST_MOVES = 1.6, 6  # factor on the middle in a blind move; its square in any
 _LOWEST_K = 2.0
+_BELOW_ENDS = 0.9  # a first guess of the solidus, over the lowest melting point
 _LARGER = 1.7  # least factor on the atoms; the next cube has about twice as many
 _OF_SHAPE = (Kind.TRANSFORMS,)
 _OF_POTENTIAL = (Kind.RUN_FAILS, Kind.STICKS)  # failures of an anchor
@@ -135,6 +137,10 @@ def _extend_binary(diagram: Landscape) -> Change | None:
     choices = diagram.system.choices
     if _may_move(diagram.system) and (kelvins := estimate_melting_limits_K(diagram, _FARTHEST)):
         new = _around(choices, *kelvins)
+        if diagram.system.is_near_hull and diagram.binary:  # a new end needs new states
+            cut = diagram.binary.find_cut_ends() or (0, 1)
+            ends_K = [(new if end in cut else choices).temperatures_K[end] for end in (0, 1)]
+            new = replace(new, temperatures_K=(min(ends_K), max(ends_K)))
         if new.temperatures_K != choices.temperatures_K:
             return _going_on(new, "the melting reaches beyond the range")
     if not (wider := widen_fractions(diagram)):
@@ -161,6 +167,17 @@ def estimated_range(system: System, kelvin: float | None) -> Change | None:
     if kelvin is None:
         return None
     return _moved(system, [kelvin], f"the melting point should lie near {kelvin:.0f} K")
+
+
+def range_of_ends(system: System, kelvins: list[float]) -> Change | None:
+    """Return a range around the melting points of a T–x diagram, in place of a poor first guess."""
+    if not (kelvins and system.finds_range and len(system.choices.middles_K) == 1):
+        return None
+    new = _around(system.choices, _BELOW_ENDS * min(kelvins), max(kelvins))
+    low_K, high_K = system.temperatures_K
+    if low_K < _BELOW_ENDS * min(kelvins) and _MARGIN < high_K / max(kelvins) < _WIDTH * RUNG:
+        return None
+    return _going_on(new, "the range follows from these melting points")
 
 
 def early_range(system: System, surveys: list[Survey]) -> Change | None:

@@ -22,8 +22,9 @@ from ..diagram._free_energy import FreeEnergy
 from ..diagram._surface import FRACTION, TEMPERATURE, make_states
 from ._advice import Change, other_range
 from ._choices import Estimate
+from ._fit.columns import Column
 from ._fit.free_energy import fit_phase
-from ._fit.survey import USUAL_RANGE, Column, Survey
+from ._fit.survey import USUAL_RANGE, Survey
 from ._grid import State
 from ._landscape import Landscape
 from ._plan import Job, first_anchor_job, first_state_job

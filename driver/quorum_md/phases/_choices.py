@@ -11,7 +11,7 @@ from .._parsing.toml_input import from_table
 from ..errors import QuorumError
 from ._input import PhaseTable
 
-# Version 1 has no fractions, and version 2 no estimates.
+# Version 1 has no fractions, and version 2 neither estimates nor is_near_hull.
 FILE, FORMAT = "choices.json", Format("quorum-md phases choices", 3)
 _ADVICE = "put it back from a copy, or remove it"
 
@@ -49,6 +49,7 @@ class Choices:
     boxes: dict[str, BoxChoice] = field(default_factory=dict)  # by the name of the phase
     fractions: dict[str, tuple[float, ...]] = field(default_factory=dict)  # of widened solutions
     estimates: dict[str, Estimate] = field(default_factory=dict)  # by the name of the candidate
+    is_near_hull: bool = False  # the folder has begun with only the states near the hull
 
     def widen(self, name: str, table: PhaseTable) -> PhaseTable:
         """Return the table of a phase with the fractions that the run has reached, if it may."""

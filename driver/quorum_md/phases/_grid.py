@@ -16,6 +16,7 @@ from ._system import System
 
 _FRACTIONS = (0.0, 0.03, 0.1, 0.2, 0.35, 0.5, 0.65, 0.8, 0.9, 0.97, 1.0)
 _EXCESSES = (0.03, 0.06, 0.1, 0.15, 0.21, 0.28, 0.36)  # of an ordered phase, on either side
+_STATES_OF_COLUMN = 2.3  # near the hull; an end has one more
 
 
 class State(NamedTuple):
@@ -44,13 +45,24 @@ def nearest_rung_K(kelvin: float) -> float:
     return _rung_K(round(math.log(kelvin, RUNG)))
 
 
+def _enclose(low_K: float, high_K: float) -> tuple[int, int]:
+    """Return the numbers of the first and the last of at least three rungs around a range."""
+    first, last = (round(math.log(kelvin, RUNG)) for kelvin in (low_K, high_K))
+    last += _rung_K(last) < high_K
+    return min(first - (_rung_K(first) > low_K), last - 2), last
+
+
+def list_rungs_K(low_K: float, high_K: float) -> list[float]:
+    """Return all rungs that enclose a range."""
+    first, last = _enclose(low_K, high_K)
+    return [_rung_K(n) for n in range(first, last + 1)]
+
+
 def temperatures(low_K: float, high_K: float) -> list[float]:
     """At least three rungs that enclose a range; far below its top, only some of them."""
     if low_K == high_K:
         return [low_K]
-    first, last = (round(math.log(kelvin, RUNG)) for kelvin in (low_K, high_K))
-    last += _rung_K(last) < high_K
-    first = min(first - (_rung_K(first) > low_K), last - 2)
+    first, last = _enclose(low_K, high_K)
     strides = {n: 2 ** min(3, (last - n) // 9) for n in range(first, last + 1)}
     return [_rung_K(n) for n, stride in strides.items() if n == first or n % stride == 0]
 
@@ -104,3 +116,24 @@ def first_columns(phase: Phase, system: System) -> dict[tuple[float, float], lis
             some = {kelvins[0], *kelvins[k % 2 :: 2], kelvins[-1]}
             columns[pressure, x] = sorted(some)
     return dict(sorted(columns.items()))
+
+
+def list_end_fractions(phase: Phase, system: System) -> list[float]:
+    """Return the x of the columns with which a phase of a T–x diagram begins.
+
+    A crystal has no swaps there. A melt has its own ends, and the columns nearest to the crystals.
+    """
+    places = [x for _, x in first_columns(phase, system)]
+    if not phase.is_melt:
+        return [x for x in places if not phase.has_swaps_at(x)]
+    ends = [x for other in system.phases for x in other.reference_fractions]
+    return sorted({min(places, key=lambda x: abs(x - end)) for end in ends})
+
+
+def expect_n_states(phase: Phase, system: System) -> int:
+    """Return the number of states of a first pass; near the hull, this is a usual one."""
+    columns = first_columns(phase, system)
+    if not system.is_near_hull:
+        return sum(map(len, columns.values()))
+    n_ends = len(list_end_fractions(phase, system))
+    return round(_STATES_OF_COLUMN * len(columns) + n_ends)

@@ -280,8 +280,11 @@ class RunTable:
     timestep_factor: float = 1.0  # scales the time steps, which follow from the forces
     # MPI ranks that the command starts by itself; "auto" takes as many as are useful and allowed
     ranks: Ranks = 1
+    # "all" also samples the phases of a T–x diagram where they are far from stable
+    states: str = "near-hull"
 
     def __post_init__(self) -> None:
+        expect(self.states in ("near-hull", "all"), "states", self.states, '"near-hull" or "all"')
         read_ranks("ranks", self.ranks)
         at_least("atoms", self.least_atoms, 2)
         at_most("atoms", self.least_atoms, limits.PHASE_ATOMS)

@@ -18,6 +18,7 @@ from ._fit.composition import Expansion
 from ._fit.free_energy import PhaseFit, fit_phase
 from ._fit.supercooled import without_changed_melts
 from ._fit.survey import Survey
+from ._near_hull import list_steps_near_hull
 from ._nuclei.term import make_nuclei_correction
 from ._runs.potential import read_potential
 from ._runs.store import Store
@@ -35,7 +36,8 @@ class Landscape(Equilibria):
         self.system = system
         self.potential = potential
         self.surveys = surveys
-        self.fits = without_changed_melts(system, _fit_phases(system, potential, surveys))
+        self._whole_fits = fit_phases(system, potential, surveys)
+        self.fits = without_changed_melts(system, self._whole_fits)
         vacancies = (Vacancy(fit) for fit in self.fits if fit.survey.phase.table.vacancy)
         self.vacancies = {vacancy.name: vacancy for vacancy in vacancies if vacancy.removals}
         corrections = []
@@ -65,11 +67,13 @@ class Landscape(Equilibria):
         file = self.system.file
         return str(file.root.resolve() / Path(file.path).name)
 
-    @property
+    @cached_property
     def has_first_pass(self) -> bool:
         """True if all states and thermodynamic integrations have run once."""
         is_lacking = any(x.lacking_states or x.lacking_anchors for x in self.surveys)
-        return not (is_lacking or self.system.untried)
+        if is_lacking or self.system.untried:
+            return False
+        return not list_steps_near_hull(self.surveys, self._whole_fits)
 
     def get_survey(self, phase: str) -> Survey:
         """Return the runs that the free energy of a phase is fitted to."""
@@ -102,7 +106,7 @@ def _is_missing(survey: Survey) -> bool:
     return not (survey.anchors or is_unstable or survey.is_dispensable)
 
 
-def _fit_phases(system: System, potential: ForceField, surveys: list[Survey]) -> list[PhaseFit]:
+def fit_phases(system: System, potential: ForceField, surveys: list[Survey]) -> list[PhaseFit]:
     """Fit the phases that have a free energy; raises `QuorumError` for runs with other masses."""
     fits = []
     for survey in surveys:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -385,11 +387,23 @@ def _doubled(phase: PhaseFit) -> list[Job]:
         for x, means in survey.states.items()
         if (n := whole_steps(means.steps)) < _SHORT * least
     ]
-    return jobs and jobs + [
-        anchor_job(survey, state, survey.store.next_number("anchor", state), (x.longest_leg,) * 2)
-        for state, x in survey.anchors.items()
+    return jobs and jobs + _repeat_anchors(survey, survey.anchors.values())
+
+
+def _repeat_anchors(survey: Survey, anchors: Iterable[Anchor]) -> list[Job]:
+    """Return two more periods for each of some anchors that has only a few."""
+    number_of = partial(survey.store.next_number, "anchor")
+    return [
+        anchor_job(survey, x.planned, number_of(x.planned), (x.longest_leg,) * 2)
+        for x in anchors
         if x.n_periods < _PERIODS and not x.has_failed
     ]
+
+
+def _confirm_doubts(phase: PhaseFit) -> list[Job]:
+    """Return jobs that tell whether the doubts on a phase come from short runs, or by chance."""
+    jumped = (x for x in phase.survey.anchors.values() if x.has_jumped)
+    return (phase.is_uneven and _doubled(phase)) or _repeat_anchors(phase.survey, jumped)
 
 
 def further_jobs(diagram: Landscape, aims: list[Aim]) -> tuple[list[Job], int]:
@@ -410,7 +424,7 @@ def further_jobs(diagram: Landscape, aims: list[Aim]) -> tuple[list[Job], int]:
             )
     allowed = np.maximum(wanted, sum(floors))
     if (sum(share.variances for share in shares) <= allowed).all():
-        jobs = [job for phase in diagram.fits if phase.is_uneven for job in _doubled(phase)]
+        jobs = [job for phase in diagram.fits for job in _confirm_doubts(phase)]
         steps = sum(job.steps for job in jobs)
         return (jobs, steps) if steps <= most else ([], 0)
     total, of_round = 0.0, [share.added.copy() for share in shares]

@@ -10,11 +10,14 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from ..errors import _progress_in_time
+from ._fit.columns import Column
 from ._fit.survey import Survey
+from ._grid import State, expect_n_states
 from ._plan import Job, first_state_job
 from ._spread import cost_of
 
 _STATES_OF_ANCHOR = 2.5  # time of the first periods of an anchor, over that of a state
+_CHANCE_OF_GROWTH = 0.1  # of a column that has its usual number of states
 
 
 class Work(NamedTuple):
@@ -35,6 +38,9 @@ def list_later_work(survey: Survey, running: Sequence[Job]) -> Iterator[Work]:
     """Yield the states and anchors that the first pass of a phase still needs after some jobs."""
     own = {(job.kind, job.state) for job in running if job.phase == survey.phase.name}
     for column in survey.columns.values():
+        if survey.is_near_hull:
+            yield _expect_growth(survey, column, [state for kind, state in own if kind == "state"])
+            continue
         for first, _ in (*column.lacking, *column.retries):
             cooled = [x for x in column.states if x < first] if survey.phase.is_melt else []
             for state in (x for x in (first, *cooled) if ("state", x) not in own):
@@ -45,6 +51,14 @@ def list_later_work(survey: Survey, running: Sequence[Job]) -> Iterator[Work]:
     pure = column.states[0]._replace(fraction=survey.phase.reference_fractions[0])
     work = measure_work(first_state_job(survey, pure, None), survey)
     yield from [work._replace(cost=_STATES_OF_ANCHOR * work.cost)] * n_anchors
+
+
+def _expect_growth(survey: Survey, column: Column, running: Sequence[State]) -> Work:
+    """Return the work that a column near the hull usually has left after some states."""
+    n_run = len(column.held) + len(column.changes) + sum(x in column.states for x in running)
+    n_usual = expect_n_states(survey.phase, survey.system) / len(survey.columns)
+    work = measure_work(first_state_job(survey, column.states[0], None), survey)
+    return work._replace(cost=max(n_usual - n_run, _CHANCE_OF_GROWTH) * work.cost)
 
 
 class PassProgress:

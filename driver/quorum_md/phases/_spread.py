@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import groupby
 
 from ._fit.survey import Survey
-from ._grid import first_columns
+from ._grid import expect_n_states
 from ._plan import Job, anchor_job, cost_of_step, least_leg, least_steps, whole_steps
 from ._runs.state_run import settling_steps
 from ._system import System
@@ -44,7 +44,7 @@ def spread(jobs: Sequence[Job], surveys: Mapping[str, Survey], n_groups: int) ->
 
 def _colder_melts(job: Job, survey: Survey) -> Iterator[Job]:
     """The states that a melt would be cooled to next, from the start of one of its first jobs."""
-    if job.kind != "state" or job.number or not survey.phase.is_melt:
+    if job.kind != "state" or job.number or not survey.phase.is_melt or survey.is_near_hull:
         return
     column = survey.columns[job.state.pressure_GPa, job.state.fraction]
     lowest_K = (job.start or job.state).temperature_K / _DEEPEST_QUENCH
@@ -82,6 +82,6 @@ def _periods(jobs: Sequence[Job], survey: Survey, n_pieces: int) -> list[Job]:
 
 def useful_ranks(system: System) -> int:
     """About the number of ranks beyond which a run hardly gets shorter."""
-    n_states = sum(len(x) for y in system.phases for x in first_columns(y, system).values())
+    n_states = sum(expect_n_states(phase, system) for phase in system.phases)
     n_groups = math.ceil(n_states / _STATES_OF_GROUP) + _GROUPS_OF_PHASE * len(system.phases)
     return n_groups * system.file.settings.potential.ranks_per_job

@@ -57,6 +57,11 @@ class System:
         return [x for x in self.candidates if (x.name, self.identify(x)) not in known]
 
     @property
+    def is_near_hull(self) -> bool:
+        """True if the phases are sampled only near the convex hull."""
+        return self.choices.is_near_hull
+
+    @property
     def axis(self) -> tuple[str, ...]:
         """The two elements of a T–x diagram; empty if all phases have one composition."""
         return self.phases[0].axis
@@ -167,7 +172,20 @@ def system_with(file: PhasesFile, choices: Choices) -> System:
     ]
     tables = {name: file.settings.phases[name] for name in phases}
     file = replace(file, settings=replace(file.settings, phases=tables))
+    # a folder that has begun with all states keeps to them
+    is_free = choices.is_near_hull or not any(file.folder.glob(f"*/{FACTS}"))
+    choices = replace(choices, is_near_hull=is_free and _needs_only_hull(file))
     return System(file, tuple(phases.values()), choices, finds_range, tuple(candidates))
+
+
+def _needs_only_hull(file: PhasesFile) -> bool:
+    """Return whether a run file asks for the melting of a binary, and for nothing at all states."""
+    settings = file.settings
+    tables = settings.phases.values()
+    has_melting = [bool(x.fractions) for x in tables if x.melt] == [True] and len(tables) > 1
+    has_additions = settings.state.nuclei != "classical" or any(x.vacancy for x in tables)
+    is_everywhere = has_additions or settings.goal.error_meV or settings.run.states == "all"
+    return has_melting and not is_everywhere
 
 
 def is_open(file: PhasesFile, phase: Phase) -> bool:

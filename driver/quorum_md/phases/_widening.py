@@ -11,7 +11,8 @@ import numpy as np
 from .._messages.reasons import Reason
 from ..diagram._boundaries.continuation import continue_phase, find_passed_end
 from ..diagram._boundaries.hull import Hulls
-from ._fit.survey import Column, Survey
+from ._fit.columns import Column
+from ._fit.survey import Survey
 from ._grid import State, find_next_fraction
 from ._landscape import Landscape
 from ._phase import Phase
@@ -93,6 +94,8 @@ def find_states_in_gaps(diagram: Landscape) -> list[tuple[Survey, State]]:
                 if low.states[0].fraction <= x <= high.states[0].fraction:
                     states = _refine_gap(survey, low, high, kelvin, has_held)
                     wanted |= {(survey, state): None for state in states}
+    if diagram.system.is_near_hull:  # a new column grows from one state
+        return [*{(survey, state.fraction): (survey, state) for survey, state in wanted}.values()]
     return [*wanted]
 
 
@@ -113,6 +116,8 @@ def _refine_gap(
             return skipped
         is_wanted = len(ended) == 1
     middle = survey.make_column_between(low, high) if is_wanted else None
+    if middle and survey.is_near_hull:
+        return [*filter(None, [middle.find_open([kelvin])])]
     return [state for state, _ in middle.lacking] if middle else []
 
 

@@ -22,20 +22,22 @@ from .._processes.groups import Groups, dealt
 from ..diagram._output.files import write_tables
 from ..errors import QuorumError
 from ._additions import first_additions, further_additions, has_spent, runner, start_of
-from ._advice import early_range, estimated_range, first_range, next_change
+from ._advice import early_range, estimated_range, first_range, next_change, range_of_ends
 from ._candidates import is_time_for_candidates, judge_candidates, plan_candidate
 from ._choices import Choices, read_choices, write_choices
+from ._ends import describe_melting, estimate_meltings, has_only_ends, list_steps_at_ends
 from ._events import Events
 from ._first_estimate import estimate_melting_K, needs_estimate, plan_estimate
 from ._fit.survey import Survey
 from ._input import PhasesFile, PhasesInput, read_phases
-from ._landscape import Landscape, surveys_of
+from ._landscape import Landscape, fit_phases, surveys_of
 from ._molecular.anchor import molecular_start, run_molecular_anchor
+from ._near_hull import list_steps_near_hull
 from ._nuclei.term import Nuclei
 from ._output.report import describe, first_pass, standing
 from ._pairs.cycle import run_pair_cycle
 from ._pairs.trial import add_frames, make_trial_start, run_trial
-from ._plan import Job, aims_of, first_jobs, further_jobs
+from ._plan import Job, aims_of, first_jobs, first_state_job, further_jobs
 from ._progress import PassProgress, list_later_work, measure_work
 from ._runs.anchor_run import anchor_start, run_anchor
 from ._runs.box import Bench, StoppedError
@@ -78,6 +80,7 @@ class _Workflow(Groups):
         self._events = Events(system, tell)
         self._after_pass = after_pass
         self._is_first_pass = True
+        self._has_run = False
         self._has_news = False  # the last plan has found new results
         self._candidates: list[Survey] = []  # once their estimates have begun
         self.choices: Choices | None = None  # other ones, for which the run has ended
@@ -116,6 +119,7 @@ class _Workflow(Groups):
         if self._has_news and (jobs or self.choices):
             self._after_pass()
         if jobs:
+            self._has_run = True
             self._progress.begin_round(
                 first_pass(surveys) if self._is_first_pass else "further runs",
                 [measure_work(job, by_name[job.phase]) for job in hands[0]],
@@ -139,6 +143,10 @@ class _Workflow(Groups):
         if not only and (change := early_range(self.system, surveys)):
             return self._end_for(*change)
         jobs = [job for survey in surveys for job in first_jobs(survey)]
+        if self.system.is_near_hull and not (jobs or only):
+            jobs = self._plan_near_hull(surveys)
+            if self.choices:
+                return []
         for survey in () if jobs else surveys:
             jobs += first_additions(Nuclei(survey, self.facts[survey.phase.name]["masses_Da"]))
         if jobs or only:
@@ -161,6 +169,17 @@ class _Workflow(Groups):
         if jobs:
             self.tell(standing(diagram, aims, steps))
         return jobs
+
+    def _plan_near_hull(self, surveys: list[Survey]) -> list[Job]:
+        """Return the next states of a T–x diagram. Its ends are reported, and give the range."""
+        fits = fit_phases(self.system, self.potential, surveys)
+        if has_only_ends(surveys) and not list_steps_at_ends(surveys, fits):
+            meltings = estimate_meltings(fits)
+            for melting in meltings if self._has_run else ():
+                self.tell(describe_melting(melting))
+            if change := range_of_ends(self.system, [x.temperature_K for x in meltings]):
+                return self._end_for(*change)
+        return [first_state_job(*step) for step in list_steps_near_hull(surveys, fits)]
 
     def _plan_candidates(self, diagram: Landscape) -> list[Job]:
         """Return the next jobs of the estimates, or end the run for their outcome."""
@@ -269,6 +288,9 @@ def run(
             raise QuorumError(f'--only: there is no phase "{only}"; {nearest(only, names)}')
         only = names[int(only)]
     choices: Choices | None = world.bcast(read_choices(file.folder) if world.rank == 0 else None)
+    if only and choices and not choices.is_near_hull:  # one phase alone does not know the hull
+        table = replace(file.settings.run, states="all")
+        file = replace(file, settings=replace(file.settings, run=table))
     names_files = world.rank == 0
     home = Path.cwd()
 

@@ -227,6 +227,7 @@ void FixSwap::pre_exchange()
   else
     chain_.run(n_trials_, force->boltz * last_temperature_K_, *energies_);
   if (learned_) log_move();
+  if (n_probed_) rates_ = chain_.measure_rates(n_probed_, *energies_);
   n_trials = chain_.n_before + chain_.n_trials;
   write_types();
   if (!check) return;
@@ -249,6 +250,7 @@ double FixSwap::compute_vector(int n)
   const int n_values = int(std::size(values));
   if (n < n_values) return values[n];
   const int n_types = int(types_.size());
+  if (n >= n_values + 2 * n_types) return rates_[size_t(n - n_values - 2 * n_types)];
   if (n >= n_values + n_types) return double(chain_.count_changes(n - n_values - n_types));
   const auto &species = chain_.sites.species;
   return double(std::count(species.begin(), species.end(), n - n_values));

@@ -72,6 +72,8 @@ class FixSwap : public Fix {
   template <class Visit> void visit_state(const Visit &visit);
 
   int n_trials_ = 0;
+  int n_probed_ = 0;                      // atoms of each type, with keyword rates
+  std::array<double, 2> rates_ = {};      // after the last trials
   double fixed_temperature_K_ = 0.0;
   std::string temperature_variable_, thermostat_, region_, estimate_;
   std::vector<int> types_;                // atom type of each species of the chain

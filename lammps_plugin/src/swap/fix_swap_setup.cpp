@@ -37,7 +37,7 @@ FixSwap::FixSwap(LAMMPS *lmp, int narg, char **arg) : Fix(lmp, narg, arg)
   vector_flag = array_flag = 1;
   global_freq = 1;
   extvector = extarray = 0;
-  size_vector = 7 + 2 * int(types_.size());
+  size_vector = 7 + (n_probed_ ? 3 : 2) * int(types_.size());
   size_array_rows = int(chain_.pairs.size());
   size_array_cols = 4;
 }
@@ -77,7 +77,7 @@ bool FixSwap::is_type(const std::string &word) const
 {
   static const std::set<std::string> keywords = {
       "types", "pairs", "neighbors", "region", "sgc", "vcsgc", "estimate", "temperature",
-      "velocities", "check", "batch", "learn"};
+      "velocities", "check", "batch", "learn", "rates"};
   return utils::is_integer(word) || (atom->labelmapflag && !keywords.count(word));
 }
 
@@ -190,13 +190,15 @@ void FixSwap::read_keywords(int narg, char **arg)
       error->all(FLERR, "fix quorum/swap: velocities: got {}; expected rescale or keep", value);
     else if (key == "learn")
       read_learning(words[0]);
+    else if (key == "rates")
+      n_probed_ = int(read_whole(key, words[0], 1, MAXSMALLINT));
     else if (key == "check")
       check_every_ = read_whole(key, words[0], 1, MAXSMALLINT);
     else if (key == "batch")
       chain_.batch = value == "auto" ? 0 : int(read_whole(key, words[0], 1, MAXSMALLINT));
     else
       error->all(FLERR, "fix quorum/swap: unknown keyword {}; expected types, pairs, neighbors, region, "
-                 "sgc, vcsgc, learn, estimate, temperature, velocities, check or batch", key);
+                 "sgc, vcsgc, rates, learn, estimate, temperature, velocities, check or batch", key);
     k += taken;
   }
   check_rules();
@@ -219,6 +221,8 @@ void FixSwap::check_rules()
          "pairs and neighbors are for exchanges of atoms; leave them out with sgc and vcsgc");
   refuse(learned_ && (flips || pairs || near),
          "learn: chains exchange any two atoms; leave it out with pairs, neighbors, sgc and vcsgc");
+  refuse(n_probed_ && (!flips || types_.size() != 2),
+         "rates: are those of changes between two types; give sgc or vcsgc with two types, or leave it out");
   refuse(pairs && near, "pairs and neighbors choose the atoms in different ways; leave out one");
   refuse(neighbour_cutoff_A_ < 0.0, "neighbors: expected a distance above 0");
   refuse(number != thermostat_.empty(),

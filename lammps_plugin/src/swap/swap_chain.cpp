@@ -251,6 +251,34 @@ void SwapChain::accept(const Trial &trial, LocalEnergies &energies)
               slots_[size_t(trial.to[0])][trial.slot[1]]);
 }
 
+std::array<double, 2> SwapChain::measure_rates(int most, LocalEnergies &energies) const
+{
+  std::array<double, 2> rates = {};
+  // no trial uses these random numbers
+  const auto words = philox(seed, uint64_t(n_before + n_trials), ~world);
+  for (const int species : {0, 1}) {
+    std::vector<int> own;
+    for (size_t s = 0; s < sites.species.size(); s++)
+      if (sites.species[s] == species) own.push_back(int(s));
+    std::vector<Trial> flips(std::min(own.size(), size_t(most)));
+    std::vector<Change> missing, changes;
+    for (size_t k = 0; k < flips.size(); k++) {
+      const double place = (double(k) + uniform(words[size_t(species)])) / double(flips.size());
+      flips[k].site[0] = own[choose(place, own.size())];
+      flips[k].to[0] = 1 - species;
+      parts(flips[k], energies, changes);
+      if (!are_known(changes, energies, LocalEnergies::ALL)) missing.push_back(changes[0]);
+    }
+    if (!missing.empty()) energies.evaluate(missing);
+    for (const auto &flip : flips) {
+      parts(flip, energies, changes);
+      const double weight = double(own.size()) / double(flips.size());
+      rates[size_t(species)] += weight / (1.0 + std::exp(difference(flip, changes, energies) / kT_));
+    }
+  }
+  return rates;
+}
+
 double SwapChain::run(int n, double kT, LocalEnergies &energies)
 {
   start();

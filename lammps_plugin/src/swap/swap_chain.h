@@ -12,6 +12,7 @@
 
 #include "swap/local_energies.h"
 
+#include <array>
 #include <optional>
 
 namespace quorum {
@@ -38,6 +39,9 @@ class SwapChain {
   // Runs trials, which change `sites`. `kT` is in the unit of mu. All ranks call it.
   // Returns their work in energies of atoms, counted so that it depends on neither ranks nor batches.
   double run(int n_trials, double kT, LocalEnergies &energies);
+  // Returns, for each of two species, the sum over its sites of the Fermi function of the cost of a flip.
+  // It is estimated from at most `most` evenly spaced sites, and changes nothing. Call it after `run`.
+  std::array<double, 2> measure_rates(int most, LocalEnergies &energies) const;
   // Counts a trial of two species that another move has made.
   void count_swap(int one, int other, bool is_accepted);
 

@@ -14,7 +14,7 @@ from scipy.interpolate import CubicSpline
 from scipy.optimize import isotonic_regression
 from scipy.special import expit, logit
 
-from ...arrays import Array
+from ...arrays import Array, Integers
 from .._bases import Function
 from .._domain import Domain
 from .._free_energy import FreeEnergy
@@ -39,6 +39,12 @@ def _make_fraction_grid() -> Array:
 def _fit_slopes(x: Array, energies_eV: Array) -> Any:
     """Return the slopes of the lower hull: the rising fit to those between the points."""
     return isotonic_regression(np.diff(energies_eV) / np.diff(x), weights=np.diff(x))
+
+
+def find_corners(x: Array, energies_eV: Array) -> Integers:
+    """Return the indices of the lower convex hull of the finite energies, where x rises."""
+    places = np.flatnonzero(np.isfinite(energies_eV))
+    return places[_fit_slopes(x[places], energies_eV[places]).blocks] if len(places) > 1 else places
 
 
 class Field(NamedTuple):
@@ -159,10 +165,7 @@ class Hulls:
         hull_eV = np.full((len(self.kelvins), len(self.fractions)), np.inf)
         for row_eV, kelvin in zip(hull_eV, self.kelvins, strict=True):
             lowest_eV = other._tabulate_known_eV(kelvin).min(axis=0)
-            places = np.flatnonzero(np.isfinite(lowest_eV))
-            x = self.fractions[places]
-            if len(x):
-                corners = places[_fit_slopes(x, lowest_eV[places]).blocks] if x[1:].size else places
+            if len(corners := find_corners(self.fractions, lowest_eV)):
                 known = self.fractions[corners], lowest_eV[corners]
                 row_eV[:] = np.interp(self.fractions, *known, np.inf, np.inf)
         return [g - hull_eV[:, own] for g, own in zip(self._energies_eV, self._places, strict=True)]

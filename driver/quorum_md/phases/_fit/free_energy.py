@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 import numpy as np
+from scipy.special import chdtrc
 
 from ..._material.symmetry import symmetry_of
 from ..._messages.reasons import Kind, Reason, kind_of
@@ -25,7 +26,7 @@ from .._nuclei.term import Nuclei
 from .._phase import Phase
 from .._runs.anchor_run import AGAINST_STICKING, STICKS
 from .._runs.store import CARRIED
-from .measurements import Cumulant, error_of
+from .measurements import Cumulant, Mean, error_of
 from .ordered import fit_ordered, fit_ordered_values
 from .reference import (
     LAYER_ERROR_KT,
@@ -41,6 +42,8 @@ _FLAT_EV = 1e4  # expected size of what the data alone decide
 MISFIT_DOUBTFUL = 3.0  # χ² per degree of freedom
 _OPEN_LOOP = 4.0  # largest difference of an anchor from all the rest, in errors
 _SHEAR_GPA = 0.3
+_LEAST_FREEDOM = 4  # of one kind of mean, for its scatter to count
+_SCATTER_CHANCE = 0.1
 
 
 @dataclass(frozen=True)
@@ -87,8 +90,40 @@ def fit_phase(survey: Survey, masses_Da: Mapping[str, float]) -> PhaseFit | None
         residual_entropy_k=phase.residual_entropy_k,
         mixes_on_sublattice=bool(phase.shared) and phase.is_solution and not phase.is_melt,
     )
+    data = _data(survey, analytic)
+    fitted, rows, fit = _fit_data(survey, analytic, data)
+    doubts = _judge_fit(survey, fit)
+    if factors := _find_widenings(survey, fit):
+        data = _data(survey, analytic, factors)
+        fitted, rows, fit = _fit_data(survey, analytic, data)
+    sources = [Source(*job[:3], x / fit.widening) for job, x in zip(data, rows, strict=True)]
+    sources = [source for source in sources if source.kind != CARRIED]
+    surface = replace(fit.surface, root=fit.widening * fit.surface.root)
+    free_energy = _make_free_energy(survey, fitted, surface, doubts + _doubts(survey))
+    return PhaseFit(free_energy, survey, sources, Nuclei(survey, masses_Da))
+
+
+def _find_widenings(survey: Survey, fit: Fit) -> dict[str, float]:
+    """Return a factor on the errors of each kind of mean that scatters more than they allow."""
+    kinds = ["anchor"] * (len(survey.anchors) + len(survey.carried))
+    kinds += [mean.kind for state in survey.states for mean in _list_useful(survey, state)]
+    factors = {}
+    for kind in {*kinds} - {"anchor"}:
+        is_own = np.array(kinds) == kind
+        chi2 = np.sum(fit.residuals[is_own] ** 2)
+        freedom = np.sum(1 - fit.leverages[is_own])
+        if freedom > _LEAST_FREEDOM and chdtrc(freedom, chi2) < _SCATTER_CHANCE:
+            factors[kind] = float(np.sqrt(chi2 / freedom))
+    return factors
+
+
+def _fit_data(
+    survey: Survey, analytic: AnalyticPart, data: list[_Job]
+) -> tuple[AnalyticPart, list[Array], Fit]:
+    """Return the analytic part with any antisites, the rows of each job, and the fit."""
+    phase = survey.phase
     start = analytic.compute_configurational_eV
-    basis, data = _basis(survey), _data(survey, analytic)
+    basis = _basis(survey)
     rows = [np.vstack([x.apply(basis) / error for x, _, error in parts]) for *_, parts in data]
     values = [(value - x.apply(start)) / error for *_, parts in data for x, value, error in parts]
     rates: list[Any] = [(0.15, 0.3, 0.55), np.geomspace(0.02, 0.45, 6), (0.15, 0.22, 0.33, 0.5)]
@@ -106,12 +141,7 @@ def fit_phase(survey: Survey, masses_Da: Mapping[str, float]) -> PhaseFit | None
         rows = np.split(design, np.cumsum([len(x) for x in rows])[:-1])
     else:
         fit = fit_surface(functions, np.vstack(rows), np.ravel(values), widths, rates)
-    widening, doubts = _judged(survey, fit)
-    sources = [Source(*job[:3], x / widening) for job, x in zip(data, rows, strict=True)]
-    sources = [source for source in sources if source.kind != CARRIED]
-    surface = replace(fit.surface, root=widening * fit.surface.root)
-    free_energy = _make_free_energy(survey, analytic, surface, doubts + _doubts(survey))
-    return PhaseFit(free_energy, survey, sources, Nuclei(survey, masses_Da))
+    return analytic, rows, fit
 
 
 def _make_free_energy(
@@ -122,6 +152,7 @@ def _make_free_energy(
     states = [*survey.states.values()]
     places = np.array([means.state for means in states])
     surfaces = {RUNS: fit, **_make_systematic_errors(survey), **rounding_terms(survey)}
+    volumes = [means.of_volume for means in states]
     local_reasons = []
     for means in (x for x in states if x.outside.finding):
         where = f"at {means.planned.words(phase, survey.system)}"
@@ -153,10 +184,21 @@ def _make_free_energy(
         alloy_lattice=phase.lattice_and_formula if phase.alloy and not phase.is_melt else (),
         reasons=tuple(reasons),
         local_reasons=tuple(local_reasons),
-        how_to_keep="resume the run" if survey.lacking_states else phase.how_to_keep,
+        how_to_keep=_advise_on_unsampled(survey),
         solutes=measure_solutes(survey, analytic),
-        volumes_A3=np.array([(means.volume_A3, means.volume_error_A3) for means in states]),
+        volumes_A3=np.array([(x.value_eV, error_of(x, volumes)) for x in volumes]),
     )
+
+
+def _advise_on_unsampled(survey: Survey) -> str:
+    """Return how a phase can be sampled at further states."""
+    if survey.lacking_states:
+        return "resume the run"
+    if not survey.is_near_hull:
+        return survey.phase.how_to_keep
+    everywhere = 'sample it far from the hull too, by states = "all" in [run]'
+    has_failed = any(column.changes for column in survey.columns.values())
+    return f"{survey.phase.how_to_keep}, or {everywhere}" if has_failed else everywhere
 
 
 def misfit_of(phase: FreeEnergy, survey: Survey, states: Sequence[State]) -> float:
@@ -207,8 +249,19 @@ _Datum = tuple[Stencil, float, float]  # with its value and its error
 _Job = tuple[str, State, int, list[_Datum]]
 
 
-def _data(survey: Survey, analytic: AnalyticPart) -> list[_Job]:
-    """Kind, state, steps and data of every job; the anchors come first."""
+def _list_useful(survey: Survey, state: State) -> list[Mean]:
+    has_range = len(set(survey.system.temperatures_K)) > 1
+    return [mean for mean in survey.states[state].means if has_range or mean.kind != "enthalpy"]
+
+
+def _data(
+    survey: Survey, analytic: AnalyticPart, factors: Mapping[str, float] | None = None
+) -> list[_Job]:
+    """Kind, state, steps and data of every job; the anchors come first.
+
+    `factors` widen the errors of some kinds of means.
+    """
+    factors = factors or {}
     data = []
     for state, anchor in survey.anchors.items():
         value_eV = anchor.value_eV + float(analytic.compute_mixing_eV(np.array(anchor.state)))
@@ -218,10 +271,11 @@ def _data(survey: Survey, analytic: AnalyticPart) -> list[_Job]:
         value_eV += float(analytic.compute_mixing_eV(np.array(state)))
         data.append((CARRIED, state, 0, [(Stencil.at(state), value_eV, variance_eV2**0.5)]))
     every = [mean for means in survey.states.values() for mean in means.means]
-    has_range = len(set(survey.system.temperatures_K)) > 1
     for state, means in survey.states.items():
-        useful = [mean for mean in means.means if has_range or mean.kind != "enthalpy"]
-        if parts := [(x.stencil, x.value_eV, error_of(x, every)) for x in useful]:
+        if useful := _list_useful(survey, state):
+            parts = [
+                (x.stencil, x.value_eV, factors.get(x.kind, 1) * error_of(x, every)) for x in useful
+            ]
             data.append(("state", state, means.steps, parts))
     return data
 
@@ -246,8 +300,8 @@ def _with_own_energy(
     return functions, lambda *rates: np.r_[widths(*rates), scatter_eV + 1e-9], extended
 
 
-def _judged(survey: Survey, fit: Fit) -> tuple[float, list[Reason]]:
-    """The factor by which errors are widened as the data disagree, and the doubts on that."""
+def _judge_fit(survey: Survey, fit: Fit) -> list[Reason]:
+    """Return the doubts on a fit whose data disagree."""
     name, free = survey.phase.name, 1 - fit.leverages
     widening = fit.widening
     scores = np.abs(fit.residuals) / np.sqrt(np.maximum(free, 1e-3))
@@ -274,7 +328,7 @@ def _judged(survey: Survey, fit: Fit) -> tuple[float, list[Reason]]:
                 "take a narrower one",
             )
         )
-    return widening, doubts
+    return doubts
 
 
 def judge_box(phase: Phase, per: str) -> list[Reason]:

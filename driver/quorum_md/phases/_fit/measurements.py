@@ -38,6 +38,8 @@ _TRIAL_FREEDOM, _SLOW_BIAS = 3, 0.15
 QUICK_LOSS_KT, _SKEW_BIAS = 0.015, 0.5
 # Bias of a molecular melt over its dissipation, as the way back from the ideal gas loses more.
 _GAS_BIAS = 0.2
+_LEAST_RATE = 20.0  # summed over the rows; below it, a few atoms decide Bennett's ratio
+_BATCH_ROWS = 25
 
 
 class Mean(NamedTuple):
@@ -49,6 +51,7 @@ class Mean(NamedTuple):
     variance_eV2: float  # of one row
     n_rows: int
     inefficiency: float  # rows per independent row
+    is_slow: bool = False  # it may relax too slowly for a short run to show that
 
 
 class Cumulant(NamedTuple):
@@ -72,7 +75,7 @@ class StateMeans:
     outside: Outside
     has_strays: bool
     shear_GPa: float  # largest difference of the pressures along two axes
-    volume_error_A3: float = 0.0
+    of_volume: Mean  # in Å³ in place of eV
     is_restrained: bool = False  # a solution that was kept from ordering
     new_symmetry: Symmetry | None = None  # of the mean sites, if it is not the given one
 
@@ -98,9 +101,22 @@ def mean_of(kind: str, stencil: Stencil, series: Array) -> Mean:
     return Mean(kind, stencil, float(series.mean()), variance, len(series), inefficiency)
 
 
+def _mean_of_melt(kind: str, stencil: Stencil, series: Array) -> Mean:
+    """Return a mean whose error is at least that by the scatter of batches.
+
+    The spectrum of a short run hides the relaxation of the structure behind the vibrations.
+    """
+    mean = mean_of(kind, stencil, series)
+    batches = np.array_split(series, max(len(series) // _BATCH_ROWS, 2))
+    variance = np.var([batch.mean() for batch in batches], ddof=1) / len(batches)
+    least = float(variance * len(series) / mean.variance_eV2)
+    return mean._replace(inefficiency=max(mean.inefficiency, least), is_slow=True)
+
+
 def error_of(mean: Mean, every: list[Mean]) -> float:
     """The error of a mean. A short run's inefficiency leans on those of the phase's other runs."""
-    pooled = np.median([other.inefficiency for other in every if other.kind == mean.kind])
+    others = [other.inefficiency for other in every if other.kind == mean.kind]
+    pooled = np.mean(others) if mean.is_slow else np.median(others)
     own = mean.n_rows / mean.inefficiency
     leaning = (own * mean.inefficiency + _POOLED * pooled) / (own + _POOLED)
     # slow relaxation at one state, as near freezing, must not be averaged away
@@ -116,6 +132,7 @@ def state_means(
     enthalpies_eV, volumes_A3 = (rows_of(blocks, key) / n for key in ("enthalpy_eV", "volume_A3"))
     has_strays = any(block.get("has_strays", False) for block in blocks)
     means, fractions = [], []
+    average = _mean_of_melt if phase.is_melt else mean_of
     if has_fixed_fraction(blocks[0]):
         state = planned._replace(fraction=float(blocks[0]["fixed_fraction"]))
     if "fraction" in blocks[0]:
@@ -132,13 +149,13 @@ def state_means(
     if by_pressure:
         volume = Stencil.at(state).differentiate(PRESSURE)
         energies_eV = without(volumes_A3, fractions)[0] / EV_A3_GPA  # times 1 GPa
-        means.append(mean_of("volume", volume, energies_eV))
+        means.append(average("volume", volume, energies_eV))
         (slope,) = without(enthalpies_eV, [energies_eV])[1]
         enthalpies_eV, stencil = (
             enthalpies_eV - slope * energies_eV,
             stencil.plus(volume.times(-slope)),
         )
-    means.append(mean_of("enthalpy", stencil, enthalpies_eV))
+    means.append(average("enthalpy", stencil, enthalpies_eV))
     gaps_eV = rows_of(blocks, "gaps_eV")
     shifts, third = (
         cumulants(without(gaps_eV, fractions)[0], kT_eV, n)
@@ -149,11 +166,14 @@ def state_means(
     pressures_GPa = np.average([block["pressures_GPa"] for block in blocks], axis=0, weights=n_rows)
     outside = outside_of(blocks)
     steps = sum(int(block["recorded_steps"]) for block in blocks)
-    error_A3 = float(np.sqrt(variance_of_mean(volumes_A3)))
+    of_volume = average("volume", stencil, volumes_A3)
+    if of_volume.is_slow:  # its ringing hides the slow part even better than the enthalpy does
+        factor = 1 + 2 * means[-1].inefficiency / of_volume.n_rows
+        of_volume = of_volume._replace(inefficiency=factor * of_volume.inefficiency)
     is_restrained = any(block.get("is_restrained") for block in blocks)
     symmetry = None if has_strays else find_new_symmetry(phase, blocks)
     return StateMeans(planned, state, steps, float(volumes_A3.mean()), means, shifts, third,
-                      outside, has_strays, float(np.ptp(pressures_GPa)), error_A3,
+                      outside, has_strays, float(np.ptp(pressures_GPa)), of_volume,
                       is_restrained, symmetry)  # fmt: skip
 
 
@@ -165,17 +185,24 @@ def measure_slope(phase: Phase, planned: State, blocks: Sequence[Block]) -> Mean
         sublattices = np.array([shares, rows_of(blocks, "occupancies").mean(axis=0)])
     fractions = rows_of(blocks, "fraction")
     mu_eV = float(blocks[0]["mu_eV"])
-    mean = _of_swaps(planned, fractions, mu_eV, phase.n_mixing, sublattices)
+    rates = rows_of(blocks, "rates") if all("rates" in block for block in blocks) else None
+    mean = _of_swaps(planned, fractions, mu_eV, phase.n_mixing, sublattices, rates)
     share = phase.mixing_share
     return mean._replace(value_eV=share * mean.value_eV, variance_eV2=share**2 * mean.variance_eV2)
 
 
 def _of_swaps(
-    planned: State, fractions: Array, mu_eV: float, n_atoms: int, sublattices: Array | None = None
+    planned: State,
+    fractions: Array,
+    mu_eV: float,
+    n_atoms: int,
+    sublattices: Array | None = None,
+    rates: Array | None = None,
 ) -> Mean:
     """∂g/∂x per atom that swaps, at the mean fraction.
 
     `sublattices` (2, 2) are the shares of two, and the fraction of the second element on each.
+    `rates` (rows, 2) are Bennett's sums for a rise and for a fall of x.
     """
     kT_eV, x = thermal_energy_eV(planned.temperature_K), float(fractions.mean())
     shares, y = np.array([[1.0], [x]]) if sublattices is None else sublattices
@@ -185,11 +212,18 @@ def _of_swaps(
     slope_eV = mu_eV - 2 * KAPPA_KT * kT_eV * (x - planned.fraction)
     # the constraint takes away fluctuations, which the infinite solution has
     slope_eV -= kT_eV * third / (2 * n_atoms * second**2) * 2 * KAPPA_KT / stiffness
+    stencil = Stencil.at(planned._replace(fraction=x)).differentiate(FRACTION)
+    if rates is not None and rates.sum(axis=0).min() > _LEAST_RATE:
+        # Bennett's ratio is the force that is left on x, whose mean is 0 by detailed balance
+        rising, falling = rates.mean(axis=0)
+        # the part of it that follows x moves the state, and is no error
+        noise_kT = without(rates @ [1 / rising, -1 / falling], [fractions])[0]
+        slopes_eV = slope_eV - kT_eV * (np.log(rising / falling) + noise_kT)
+        return mean_of("slope by rates", stencil, slopes_eV)
     # Rare swaps may still be on their way. Those up and down are then as exp(force / kT) to 1.
     steps = n_atoms * np.diff(fractions)
     n_swaps = float(steps @ steps) + 1
     slope_eV -= 2 * kT_eV * np.arctanh(np.clip(steps.sum() / n_swaps, -0.99, 0.99))
-    stencil = Stencil.at(planned._replace(fraction=x)).differentiate(FRACTION)
     mean = mean_of("slope", stencil, fractions)
     # a solution that orders is stiffer, and its x varies less
     stiffness = max(stiffness, 1 / (n_atoms * mean.variance_eV2))

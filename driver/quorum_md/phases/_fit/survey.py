@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 import itertools
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
@@ -15,10 +15,11 @@ from ..._messages.reasons import Kind, Reason, kind_of
 from ...diagram._domain import SampledRange
 from ...diagram._surface import FRACTION, PRESSURE
 from ...units import thermal_energy_eV
-from .._grid import State, first_columns, temperatures
+from .._grid import State, first_columns, list_end_fractions, list_rungs_K, temperatures
 from .._runs.sites import find_layers
 from .._runs.store import CARRIED, PAIR_TRIAL, Store, has_fixed_fraction, has_frames, unpack_frames
 from .._system import System
+from .columns import ODD, TOO_HOT, Column
 from .fluctuations import compute_composition_term_kT
 from .measurements import Anchor, StateMeans, anchor_of, state_means
 from .reference import LEAST_MELT
@@ -29,46 +30,10 @@ _MOST_HALVINGS = 3
 USUAL_RANGE = 0.7  # the lowest state over the upper end, in a range that a run chooses at first
 _NEAR_TEMPERATURE = 0.35  # in ln T: states with about the same structure factors
 _LARGE_MELT = 2000  # atoms, whose shells of neighbours have faded within the box
-TOO_HOT = (Kind.BOILS, Kind.BREAKS_MOLECULE, Kind.RUN_FAILS)
-_ODD = (Kind.ORDERS, Kind.NO_SWAPS, Kind.RUN_FAILS)  # may befall one state of a solution by chance
+_LONGEST_SEARCH = 3.0  # factor from a chosen range to the melting points that a run looks for
+_NEAR_ANCHOR = 0.4  # in ln T: an anchor serves states within this as well as one of their own
 _NARROWEST = 1 / 8  # gap between two pressures, over their range, that is not halved for a goal
 _NARROWEST_X = 0.02  # gap between two fractions that is not halved
-
-
-@dataclass
-class Column:
-    """The temperatures of one pressure and fraction."""
-
-    states: list[State]  # rising
-    held: list[State] = field(default_factory=list)  # the longest row of them without a real change
-    changes: dict[State, Reason] = field(default_factory=dict)
-    lacking: list[tuple[State, State | None]] = field(default_factory=list)  # with their start
-    # the same for a melt below an odd state; a folder of an earlier release is finished without it
-    retries: list[tuple[State, State | None]] = field(default_factory=list)
-
-    def neighbour(self, end: int) -> State:
-        """The state beyond the lowest (0) or highest (−1) held one; that one if it is the last."""
-        place = self.states.index(self.held[end]) + (1 if end else -1)
-        return self.states[min(max(place, 0), len(self.states) - 1)]
-
-    @property
-    def disorder_K(self) -> float:
-        """The lowest temperature above the held ones at which sublattices lost their order."""
-        held_K = self.held[-1].temperature_K if self.held else 0.0
-        kelvins = (x[0] for x, change in self.changes.items() if kind_of(change) == Kind.DISORDERS)
-        return min((kelvin for kelvin in kelvins if kelvin > held_K), default=np.inf)
-
-    def holds_at(self, kelvin: float) -> bool:
-        """Return whether a temperature lies within those that have held."""
-        low_K, high_K, *_ = self.limits_K()
-        return low_K <= kelvin <= high_K
-
-    def limits_K(self) -> list[float]:
-        """Lowest and highest temperature that held, then those of their neighbours; or NaN."""
-        if not self.held:
-            return [np.nan] * 4
-        ends = self.held[0], self.held[-1], self.neighbour(0), self.neighbour(-1)
-        return [state.temperature_K for state in ends]
 
 
 class Survey:
@@ -78,6 +43,10 @@ class Survey:
 
     def __init__(self, system: System, store: Store) -> None:
         self.system, self.store, self.phase = system, store, store.phase
+        # its columns have all rungs, of which it runs those near the hull of a T–x diagram
+        self.is_near_hull = system.is_near_hull and self.phase in system.phases
+        self.end_fractions = list_end_fractions(self.phase, system) if self.is_near_hull else []
+        self.rungs_K = list_rungs_K(*system.temperatures_K)
         self._means: dict[tuple[State, int], StateMeans] = {}
         self._composition_terms_kT: dict[tuple[State, ...], float] = {}
         self._shell_terms_kT: dict[State, float] = {}
@@ -154,18 +123,25 @@ class Survey:
 
         One odd state of a solution does not end a row; two in succession do.
         """
-        column = Column([State(kelvin, pressure_GPa, fraction) for kelvin in kelvins])
+        if self.is_near_hull:
+            low_K, high_K = self.system.temperatures_K
+            factor = _LONGEST_SEARCH ** (self.system.finds_range and fraction in self.end_fractions)
+            kelvins = list_rungs_K(low_K / factor, high_K * factor)
+        states = [State(kelvin, pressure_GPa, fraction) for kelvin in kelvins]
+        column = Column(states, passes_odd=self.phase.is_solution)
         rows: list[list[State]] = [[]]
         warmer = None
         has_passed_odd = False
         for state in reversed(column.states):
-            follows_change = warmer in column.changes
-            warmer = state
             blocks = self.store.blocks("state", state)
             change: Any = next((block["change"] for block in blocks if block["change"]), "")
             # a melt that has failed from its lattice may hold if it is cooled
             if blocks and rows[-1] and blocks[0].get("may_repeat"):
                 blocks, change = [], ""
+            if self.is_near_hull and not blocks:
+                continue
+            follows_change = warmer in column.changes
+            warmer = state
             if blocks and not change:
                 rows[-1].insert(0, state)
                 continue
@@ -176,18 +152,21 @@ class Survey:
                 is_retry = self.phase.is_melt and has_passed_odd
                 (column.retries if is_retry else column.lacking).append((state, start))
             is_too_hot = not rows[-1] and kind_of(change) in TOO_HOT
-            if (
-                self.phase.is_solution
-                and kind_of(change) in _ODD
-                and not (follows_change or is_too_hot)
-            ):
+            if column.passes_odd and kind_of(change) in ODD and not (follows_change or is_too_hot):
                 has_passed_odd = True
                 continue
-            if self.phase.is_melt and not is_too_hot:
+            if self.phase.is_melt and not is_too_hot and (rows[-1] or not self.is_near_hull):
                 break
             rows.append([])
         column.held = max(reversed(rows), key=len)
+        if fraction in self.end_fractions and not (column.held or column.changes):
+            kelvin = self.rungs_K[-1 if self.phase.is_melt else 0]
+            column.lacking.append((State(kelvin, pressure_GPa, fraction), None))
         return column
+
+    def find_column(self, fraction: float) -> Column:
+        """Return the column that is nearest to a fraction."""
+        return min(self.columns.values(), key=lambda x: abs(x.fraction - fraction))
 
     def make_column_between(self, low: Column, high: Column) -> Column | None:
         """Return the column halfway between two fractions of a crystal, unless they are close."""
@@ -307,14 +286,35 @@ class Survey:
             if self.has_fixed_fractions:  # its slopes along x are missing or poor
                 chosen = columns
             corners = [*((column, -1) for column in chosen), (columns[0], 0)]
+        if self.is_near_hull and self.phase.is_melt:
+            corners = [(column, 0) for column in self._choose_molten_references(columns)]
         every = []
         for column, end in corners:
             states = column.held[::-1] if end else column.held
             if column.neighbour(end) in column.changes:  # the last one may change at any time
                 states = [*states[1:], states[0]]
             states = [state for state in states if self.may_anchor(state)]
-            every.append([x for x in states if not self._is_too_cold(x)] or states)
+            if self.is_near_hull:
+                every.append(self._prefer_anchors(states))
+            else:
+                every.append([x for x in states if not self._is_too_cold(x)] or states)
         return every
+
+    def _choose_molten_references(self, columns: list[Column]) -> list[Column]:
+        """Return the columns of a melt near the hull that need an anchor: ends and a middle."""
+        if self.has_fixed_fractions:
+            return columns
+        ends = [x for x in columns if x.fraction in self.end_fractions]
+        return ends if len(ends) > 2 else [*ends, columns[len(columns) // 2]]
+
+    def _prefer_anchors(self, states: list[State]) -> list[State]:
+        """Return states of a growing column, beginning with the anchors that serve the first one.
+
+        A mixed melt is slow near a deep eutectic, so it keeps its hot anchor.
+        """
+        is_mixed = any(self.phase.has_swaps_at(x.fraction) for x in states)
+        near = (x for x in states if is_mixed or abs(np.log(x[0] / states[0][0])) < _NEAR_ANCHOR)
+        return [*(x for x in near if x in self.anchors), *states]
 
     def _is_too_cold(self, state: State) -> bool:
         """True for a melt in the part of a range that a run has added for a crystal.
@@ -333,6 +333,7 @@ class Survey:
     def steps(self) -> int:
         """Steps of all blocks within the range."""
         states = [state for column in self.columns.values() for state in column.states]
+        states = [x for x in states if self.store.blocks("state", x)]
         jobs = itertools.product(("state", PAIR_TRIAL, "anchor"), states)
         return sum(int(block["steps"]) for job in jobs for block in self.store.blocks(*job))
 

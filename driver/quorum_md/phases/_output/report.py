@@ -29,7 +29,7 @@ from .._advice import chosen_notes, describe_glass, other_range
 from .._alloy.terms import BIAS, ROUNDING
 from .._fit.reference import LEAST_MELT
 from .._fit.survey import Survey
-from .._grid import first_columns
+from .._grid import expect_n_states, first_columns
 from .._landscape import Landscape
 from .._plan import Aim, aims_of, further_jobs
 from .._runs.anchor_run import AGAINST_STICKING
@@ -65,7 +65,7 @@ def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str
     for phase in system.phases:
         columns = [*first_columns(phase, system).values()]
         volume, kelvins = phase.size * facts[phase.name]["volume_at_rest_A3"], columns[0]
-        n_states, ends = sum(map(len, columns)), f"{kelvins[0]:g} … {kelvins[-1]:g}"
+        ends = f"{kelvins[0]:g} … {kelvins[-1]:g}"
         rows.append(
             [
                 phase.name,
@@ -73,7 +73,7 @@ def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str
                 str(phase.n_atoms),
                 f"{volume:.2f}",
                 _FREEDOMS[phase.freedom],
-                str(n_states),
+                "about " * system.is_near_hull + str(expect_n_states(phase, system)),
                 ends,
             ]
         )
@@ -91,16 +91,18 @@ def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str
         *box_notes(system),
         *chosen_notes(system),
         *(["the run moves that range until it has the transition"] if system.finds_range else []),
-        f"up to {useful_ranks(system)} MPI ranks shorten the run; a quarter of them waits far less",
+        f"up to {useful_ranks(system)} MPI ranks shorten the run; fewer use the cores better",
     ]
 
 
 def first_pass(surveys: Sequence[Survey]) -> str:
     """Return the title of the progress bar of the first pass."""
     columns = [column for survey in surveys for column in survey.columns.values()]
+    n_run = sum(len(column.held) + len(column.changes) for column in columns)
+    if surveys[0].is_near_hull:
+        return f"first pass, {n_run} states so far"
     if not any(column.lacking for column in columns):
         return "first pass, reference free energies"
-    n_run = sum(len(column.held) + len(column.changes) for column in columns)
     return f"first pass, {n_run} of {sum(len(x.states) for x in columns)} states"
 
 

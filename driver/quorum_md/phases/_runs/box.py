@@ -195,5 +195,9 @@ class Box(FilledBox):
     def scalar_of_fix(self, name: str) -> float:
         return float(self._get(lambda: self._lmp.extract_fix(name, 0, 0)))
 
+    def entry_of_fix(self, name: str, index: int) -> float:
+        """Return an entry of the global vector of a fix, counted from 0."""
+        return float(self._get(lambda: self._lmp.extract_fix(name, 0, 1, index)))
+
     def scalar_of_compute(self, name: str) -> float:
         return float(self._get(lambda: self._lmp.extract_compute(name, 0, 0)))

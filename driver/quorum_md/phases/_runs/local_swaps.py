@@ -66,7 +66,7 @@ def _load_kernel() -> Callable[..., float] | None:
         kernel = _open_tables_library().quorum_transmute
     except QuorumError:  # the trial of a pair potential warns of the missing compiler
         return None
-    kernel.argtypes = c_void_p, c_void_p, c_void_p, c_double, c_uint64
+    kernel.argtypes = c_void_p, c_void_p, c_void_p, c_double, c_uint64, c_void_p
     kernel.restype = c_double
     return kernel
 
@@ -79,6 +79,19 @@ def transmute(
     tables: SwapTables, frame: Frame, constraint: Constraint, seed: int
 ) -> tuple[Integers, float]:
     """Return the types after a sweep of trials, and the change of the potential energy in eV."""
+    return _call_kernel(tables, frame, constraint, _TRIALS_PER_ATOM, seed, None)
+
+
+def sum_rates(tables: SwapTables, frame: Frame, constraint: Constraint) -> Array:
+    """Return (2,) the Fermi functions of changing each atom, summed for each of two types."""
+    rates = np.zeros(2)
+    _call_kernel(tables, frame, constraint, 0.0, 0, rates.ctypes.data)
+    return rates
+
+
+def _call_kernel(
+    tables: SwapTables, frame: Frame, constraint: Constraint, *arguments: float | None
+) -> tuple[Integers, float]:
     kernel = _load_kernel()
     assert kernel is not None
     kinds, swapped = (np.array(x - 1, np.int32) for x in (frame.types, constraint.types))
@@ -91,7 +104,7 @@ def transmute(
         _Atoms(len(kinds), *of_geometry, kinds.ctypes.data),
         _Constraint(len(swapped), swapped.ctypes.data, mu, targets, *constraint[3:]),
     )
-    change_eV = kernel(*map(ctypes.byref, records), _TRIALS_PER_ATOM, seed)
+    change_eV = kernel(*map(ctypes.byref, records), *arguments)
     return kinds.astype(int) + 1, change_eV
 
 

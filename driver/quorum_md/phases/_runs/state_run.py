@@ -310,6 +310,8 @@ class _Run:
         self.watch = watch = watch_of(phase, last.cell_A)
         if self.exchanges:
             self.exchanges.remember(last.types)
+        if swaps and phase.axis and not (self.restraint or self.occupancies):
+            swaps.start_rates()
         # of a melt's atoms from their start; of a crystal's from their sites, summed over the rows
         moved = np.zeros((phase.n_atoms, 3))
         sites = phase.atoms.get_scaled_positions(wrap=False)
@@ -325,6 +327,8 @@ class _Run:
             rows["pressures"].append([box.thermo(name) for name in ("pxx", "pyy", "pzz")])
             if swaps:
                 rows["fractions"].append(swaps.count(frame.types))
+            if swaps and swaps.has_rates:
+                rows["rates"].append(swaps.measure_rates(frame))
             if self.occupancies:
                 rows["occupancies"].append(self.occupancies.count(frame.types))
             if phase.molecule and (number + 1) % (n_steps // ROW_STEPS // _KEPT_FRAMES) == 0:

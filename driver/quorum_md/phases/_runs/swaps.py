@@ -7,11 +7,13 @@ al., Phys. Rev. B 85, 184203 (2012), doi:10.1103/PhysRevB.85.184203.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from itertools import combinations, combinations_with_replacement
 
 import numpy as np
 
+from ..._material.box import Frame
 from ..._material.potential import ForceField
 from ..._messages.reasons import Kind, Reason
 from ...arrays import Array, Integers
@@ -19,11 +21,13 @@ from ...errors import QuorumError
 from ...lammps._hybrid import list_parts
 from ...units import thermal_energy_eV
 from .box import Box, seed_of
-from .local_swaps import Constraint, find_swap_tables, sweep
+from .local_swaps import Constraint, find_swap_tables, sum_rates, sweep
 
 KAPPA_KT = 20.0
 EVERY = 10  # steps between two sets of trials
 NO_SWAPS = Reason(Kind.NO_SWAPS, "its swaps are not accepted", level="invalid")
+_PROBED_SHARE = 0.1  # of all atoms: so many of each element give the rates of a model
+_RATE_ENTRIES = (11, 12)  # in the vector of fix quorum/swap
 _SAME_EV = 1e-7  # per atom
 # exchanges that evaluate the whole box: steps between two sets, and trials per atom in each
 _EVERY_WHOLE, _TRIALS_WHOLE = 50, 0.4
@@ -137,6 +141,7 @@ class Swaps:
         self._kappa_eV = KAPPA_KT * thermal_energy_eV(kelvin)
         self._is_native = box.bench.potential.is_model_alone
         self._is_on = False
+        self.has_rates = False
         self._share = box.bench.store.phase.mixing_share
         self.mu_eV = np.zeros(len(targets))
         renew_lists_at_swaps(box, self._types.tolist())
@@ -173,6 +178,7 @@ class Swaps:
             of_mu, of_targets = (" ".join(map(str, row)) for row in by_type)
             trials = f"{EVERY} {box.n_atoms // 5} {seed} {self._kelvin}"
             ensemble = f"sgc {of_mu} vcsgc {half} {of_targets}"
+            ensemble += f" rates {math.ceil(_PROBED_SHARE * box.n_atoms)}" * self.has_rates
             box.do(f"fix quorum_swaps all quorum/swap {trials} {types} {ensemble}")
         else:
             self._add_term(mus, half)
@@ -185,9 +191,27 @@ class Swaps:
     def make_trials(self) -> None:
         """Make the trials that precede `EVERY` steps, unless a fix of LAMMPS makes them."""
         if self._tables:
-            kT_eV = thermal_energy_eV(self._kelvin)
-            constraint = Constraint(self._types, self.mu_eV, self.targets, self._kappa_eV, kT_eV)
-            sweep(self._box, self._tables, constraint, seed_of(self._generator))
+            sweep(self._box, self._tables, self._make_constraint(), seed_of(self._generator))
+
+    def _make_constraint(self) -> Constraint:
+        kT_eV = thermal_energy_eV(self._kelvin)
+        return Constraint(self._types, self.mu_eV, self.targets, self._kappa_eV, kT_eV)
+
+    def start_rates(self) -> None:
+        """Prepare `measure_rates` for two elements, if the potential has local energies."""
+        self.has_rates = bool(self._tables or self._is_native)
+        if self._is_native:
+            self.start(self.mu_eV)
+            self._box.set_up()
+
+    def measure_rates(self, frame: Frame) -> Array:
+        """Return Bennett's sums (2,) for a rise and for a fall of x, at the present frame.
+
+        That is a whole step. Halfway through a drift, where local swaps act, atoms are too cold.
+        """
+        if self._tables:
+            return sum_rates(self._tables, frame, self._make_constraint())
+        return np.array([self._box.entry_of_fix("quorum_swaps", k) for k in _RATE_ENTRIES])
 
     def _add_term(self, mus: Array, half: float) -> None:
         """Add the energy of the swaps as a fix: fix atom/swap has no κ, but takes in that."""
