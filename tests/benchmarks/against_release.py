@@ -8,7 +8,8 @@ copper     the melting point of Mishin's copper to 5 K
 hea25      the same with that committee
 mgo        the melting point of MgO with rigid ions to 1 %, without a given range
 silicon    that of Stillinger and Weber's silicon to 0.5 %, likewise
-cuag       the diagram of Cu-Ag, of examples/15-phase-diagrams/binary
+cuag       the diagram of Cu-Ag to 6 K, of examples/15-phase-diagrams/binary
+agpd       that of Ag-Pd to 15 K with hea25v2, in boxes of 108 atoms
 pd, nacl   verified melting points, with the classical potentials of the validation as DFT
 binary     the eutectic diagram of two kinds of spheres, of examples/15-phase-diagrams/binary
 cdte       the melting point of CdTe to 1 %, with CdTe.sw as DFT; 0.2.0 takes `quorum learn`
@@ -50,6 +51,18 @@ CDTE = BY_TEACHER + "atoms = 64\n"
 BY_PHASES = """[phases]
 zincblende = { structure = "zincblende", formula = "CdTe" }
 melt = { melt = "CdTe" }
+"""
+AGPD = """[potential]
+model = "hea25v2"
+[state]
+temperatures_K = [800, 1700]
+[phases]
+fcc = { structure = "fcc", formula = "AgPd", fractions = [0, 1] }
+melt = { melt = "AgPd", fractions = [0, 1] }
+[goal]
+error_K = 15
+[run]
+atoms = 108
 """
 BY_LEARN = """[structure]
 file = "cdte.xyz"
@@ -228,7 +241,13 @@ def cuag() -> dict[str, float]:
     folder = EXAMPLES / "15-phase-diagrams/binary"
     shutil.copy(folder / "in.cuag", ".")
     subprocess.run([sys.executable, folder / "join_eam.py"], check=True, stdout=sys.stderr)
-    return melting_costs("diagram of Cu-Ag", (folder / "cuag.toml").read_text())
+    text = (folder / "cuag.toml").read_text()
+    # a looser goal would be met by the first pass, at unequal errors
+    return melting_costs("diagram of Cu-Ag to 6 K", text.replace("error_K = 15", "error_K = 6"))
+
+
+def agpd() -> dict[str, float]:
+    return melting_costs("diagram of Ag-Pd to 15 K, hea25v2", AGPD)
 
 
 def verified(name: str) -> dict[str, float]:
@@ -259,7 +278,7 @@ def cdte() -> dict[str, float]:
 
 
 MEASURES = {
-    x.__name__: x for x in (steps, structure, copper, hea25, mgo, silicon, cuag, binary, cdte)
+    x.__name__: x for x in (steps, structure, copper, hea25, mgo, silicon, cuag, agpd, binary, cdte)
 }
 MEASURES |= {name: partial(verified, name) for name in ("pd", "nacl")}
 

@@ -303,3 +303,36 @@ thermo 4
     got = [read_dump(tmp_path / f"{name}.dump", 3) for name in ("whole", "parts")]
     np.testing.assert_array_equal(got[0][:, 0], got[1][:, 0])
     np.testing.assert_allclose(got[0], got[1], rtol=1e-9, atol=1e-9)
+
+
+def test_rates_are_the_fermi_sums_of_the_model_and_leave_the_chain_alone(tmp_path):
+    species = ["Nb", "Ta"]
+    atoms = crystal((3, 2, 1), species, seed=5)
+    write_data(tmp_path / "cell.data", atoms, species)
+    script = ""
+    for name, keyword in {"all": "rates 12", "some": "rates 2", "none": ""}.items():
+        columns = "f_mc[12] f_mc[13]" if keyword else ""
+        script += f"""
+clear
+units metal
+read_data cell.data
+pair_style quorum nbmotaw
+pair_coeff * * Nb Ta
+fix mc all quorum/swap 1 3 7 {KELVIN} sgc -10.03 -11.79 {keyword}
+run 0
+fix out all ave/time 1 1 1 f_mc[2] f_mc[8] {columns} file {name}.txt
+run 200
+write_dump all custom types.txt type modify sort id
+"""
+    run_lammps(script, tmp_path)
+    every, some, plain = (np.loadtxt(tmp_path / f"{x}.txt") for x in ("all", "some", "none"))
+    assert np.array_equal(every[:, :3], plain) and np.array_equal(some[:, :3], plain)
+    assert some[:, 3:].mean(axis=0) == pytest.approx(every[:, 3:].mean(axis=0), rel=0.05)
+    kinds = np.loadtxt(tmp_path / "types.txt", skiprows=9).astype(int) - 1
+    cells = [atoms.copy() for _ in range(13)]
+    for cell, flips in zip(cells, np.eye(13, 12, dtype=int), strict=True):
+        cell.symbols = np.take(species, kinds ^ flips)
+    *flipped_eV, energy_eV = (x.energy_eV for x in load_potential("nbmotaw").evaluate(cells))
+    costs_eV = np.subtract(flipped_eV, energy_eV) + 1.76 * (1 - 2 * kinds)
+    exact = np.bincount(kinds, 1 / (1 + np.exp(costs_eV / (BOLTZMANN * KELVIN))))
+    assert every[-1, 3:] == pytest.approx(exact, rel=1e-3)

@@ -6,19 +6,21 @@ import numpy as np
 import pytest
 from made_up_phases import K, rms
 from mpi4py import MPI
-from scipy.special import logit, softmax
+from scipy.special import comb, logit, softmax
+from test_phases_swaps import ORDERING_EV, chain_eV
 
 from quorum_md._material.box import Frame
 from quorum_md.averages.timeseries import variance_of_mean
-from quorum_md.phases._fit.measurements import error_of, state_means
+from quorum_md.phases._fit.measurements import _of_swaps, error_of, state_means
 from quorum_md.phases._grid import State
 from quorum_md.phases._runs.box import Bench, Box
-from quorum_md.phases._runs.local_swaps import Constraint, find_swap_tables, transmute
+from quorum_md.phases._runs.local_swaps import Constraint, find_swap_tables, sum_rates, transmute
 from quorum_md.phases._runs.potential import read_potential
 from quorum_md.phases._runs.start import ideal_frame
 from quorum_md.phases._runs.state_run import run_state
 from quorum_md.phases._runs.store import Store
 from quorum_md.phases._runs.swap_tables import SwapTables
+from quorum_md.phases._runs.swaps import KAPPA_KT
 from quorum_md.phases._system import read_system
 
 TYPES = np.array([1, 2])
@@ -123,6 +125,43 @@ def test_three_elements_are_sampled_as_the_enumeration_has_them():
     errors = np.sqrt(variance_of_mean(found))
     assert (np.abs(found.mean(axis=0) - exact) < 3 * errors).all()
     assert errors[1:].max() < 0.004
+
+
+def test_bennetts_slope_is_that_of_a_ring_of_ising_spins():
+    n_atoms = 200
+    radial = np.zeros((2, 2, 2, 2))
+    radial[:, [0, 1], [1, 0], 0] = ORDERING_EV
+    tables = SwapTables(1.5, 1.0, radial, np.empty((2, 0)))
+    kT_eV = K * 300
+    ensemble = Constraint(TYPES, np.r_[0, -0.06], np.r_[0.7, 0.3], KAPPA_KT * kT_eV, kT_eV)
+    scaled = np.outer(np.arange(n_atoms) / n_atoms, [1, 0, 0])
+    frame = Frame(n_atoms * np.eye(3), scaled, np.ones(n_atoms, int))
+    rows = []
+    for seed in range(2100):
+        frame = frame._replace(types=transmute(tables, frame, ensemble, seed)[0])
+        rows.append([np.mean(frame.types == 2), *sum_rates(tables, frame, ensemble)])
+    # The ring has N/k C(n − 1, k − 1) C(N − n − 1, k − 1) states of n atoms in k domains.
+    n, k = np.mgrid[1:n_atoms, 1 : n_atoms // 2]
+    bias_eV = n_atoms * ensemble.kappa_eV * (n / n_atoms - 0.3) ** 2 + 0.06 * n
+    weights = comb(n - 1, k - 1) * comb(n_atoms - n - 1, k - 1) / k
+    mean = np.average(n, weights=weights * softmax(-(2 * k * ORDERING_EV + bias_eV) / kT_eV))
+    state = State(300, 0, 0.3)
+
+    def compute_infinite_eV(x):
+        return (chain_eV(300, x + 1e-5) - chain_eV(300, x - 1e-5)) / 2e-5
+
+    limit_eV = _of_swaps(state, np.full(9, mean / n_atoms), -0.06, n_atoms).value_eV
+    of_size_eV = limit_eV - compute_infinite_eV(mean / n_atoms)
+    assert abs(of_size_eV) < 2 * kT_eV / n_atoms
+    found = []
+    for run in np.reshape(rows[100:], (20, 100, 3)):
+        exact_eV = compute_infinite_eV(run[:, 0].mean()) + of_size_eV
+        for rates in (run[:, 1:], None):
+            slope = _of_swaps(state, run[:, 0], -0.06, n_atoms, rates=rates)
+            found.append((slope.value_eV - exact_eV, error_of(slope, [slope])))
+    misses_eV, errors_eV = np.transpose(found)
+    assert 0.6 < rms(misses_eV[::2] / errors_eV[::2]) < 1.4
+    assert rms(misses_eV[::2]) < 0.5 * rms(misses_eV[1::2])
 
 
 def measure_slope(bench, fraction, n_steps):

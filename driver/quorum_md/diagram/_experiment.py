@@ -21,6 +21,8 @@ from ._measurements import MELTING, Measurement, is_ambient, look_up
 from ._results import Comparison, Transition
 from ._surface import FRACTION, PRESSURE, TEMPERATURE, Stencil
 
+_STRAIGHT = 0.15  # ΔT/T up to which ln v is a line within the errors of short states
+_BEND_OF_VOLUME = 0.05  # of ln v beyond that, over (ΔT/T)²
 _N_VOLUMES = 4  # states through which a line gives the volume at a transition
 
 
@@ -155,7 +157,9 @@ def _interpolate_log_volume(phase: FreeEnergy, state: Array) -> tuple[float, flo
         return None
     rows = np.flatnonzero(is_own)[np.abs(gaps[is_own, TEMPERATURE]).argsort()[:_N_VOLUMES]]
     volumes_A3, errors_A3 = phase.volumes_A3[rows].T
-    weights = volumes_A3 / (errors_A3 + 1e-6)
+    squares = (gaps[rows, TEMPERATURE] / state[TEMPERATURE]) ** 2
+    bends = _BEND_OF_VOLUME * np.maximum(squares - _STRAIGHT**2, 0)
+    weights = 1 / np.hypot((errors_A3 + 1e-6) / volumes_A3, bends)
     line, covariance = np.polyfit(
         gaps[rows, TEMPERATURE], np.log(volumes_A3), 1, w=weights, cov="unscaled"
     )

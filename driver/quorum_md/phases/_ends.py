@@ -26,6 +26,7 @@ _STRIDE_AT_END = 4
 _STRIDE_OF_MELT = 6
 _STRIDE_OF_CRYSTAL = 8
 _ROOM = 1.05  # factor by which a column passes a melting point
+_BESIDE = 0.06  # relative distance from it; the nearest rung is always closer
 
 
 class Step(NamedTuple):
@@ -73,7 +74,17 @@ def list_steps_at_ends(surveys: Sequence[Survey], fits: Sequence[PhaseFit]) -> l
             if not column.holds_at(kelvin):
                 room = _ROOM if kelvin > column.held[-1].temperature_K else 1 / _ROOM
                 steps += step_towards(survey, column, room * kelvin)
+            elif not survey.phase.has_swaps_at(column.fraction):
+                steps += _step_beside(survey, column, kelvin)
     return [*dict.fromkeys(steps)]
+
+
+def _step_beside(survey: Survey, column: Column, kelvin: float) -> Iterator[Step]:
+    """Yield the state next to a melting point, for its latent heat, unless one near it has run."""
+    if all(abs(x.temperature_K / kelvin - 1) > _BESIDE for x in (*column.held, *column.changes)):
+        state = min(column.states, key=lambda x: abs(x.temperature_K - kelvin))
+        warmer = min(x for x in column.held if x > state)
+        yield Step(survey, state, warmer if survey.phase.is_melt else None)
 
 
 def has_only_ends(surveys: Sequence[Survey]) -> bool:
@@ -138,9 +149,9 @@ def describe_melting(melting: Melting) -> str:
     kelvin, error, *_ = rounded(melting.temperature_K, gap.sampling_error[0], np.nan, 0.0)
     composition = crystal.analytic.composition(np.array(melting.fraction))
     amounts = {element: float(x) for element, x in composition.items()}
-    line = (
-        f"first estimate: {name_substance(amounts)} ({crystal.name}) melts at {kelvin} ± {error} K"
-    )
+    formula = name_substance(amounts)
+    name = formula if formula == crystal.name else f"{formula} ({crystal.name})"
+    line = f"first estimate: {name} melts at {kelvin} ± {error} K"
     if crystal.shifts:
         line += f", with a model error of {gap.spread[0]:.0f} K"
     if not all(column.holds_at(melting.temperature_K) for _, column in melting.columns):

@@ -200,12 +200,12 @@ def aims_of(diagram: Landscape) -> list[Aim]:
         *diagram.system.temperatures_K, _N_TIE_LINES if diagram.binary else 0
     ):
         for line in (x for x in diagram.tie_lines(kelvin) if not _is_critical(x, diagram)):
+            # a miscibility gap closes without a latent heat
+            part = _DEFAULT_PART / (_LEAST_ENTROPY_K if len({*line.phases}) == 1 else 1)
             for response, result in zip(line._responses, line.fractions, strict=True):
                 # the line may be off along either axis
                 slope = response.slope(TEMPERATURE)[0]
-                error = math.hypot(
-                    _DEFAULT_FRACTION, slope * (goal.error_K or _DEFAULT_PART * kelvin)
-                )
+                error = math.hypot(_DEFAULT_FRACTION, slope * (goal.error_K or part * kelvin))
                 error = error if goal.error_K else max(error, _half_model_error(result))
                 aims.append(
                     Aim(f"{result.origin.name} at {kelvin:.0f} K", "", response, error, False)

@@ -305,15 +305,16 @@ class Survey:
         if self.has_fixed_fractions:
             return columns
         ends = [x for x in columns if x.fraction in self.end_fractions]
-        return ends if len(ends) > 2 else [*ends, columns[len(columns) // 2]]
+        middle = columns[len(columns) // 2]  # it waits until it is cooled towards the liquidus
+        return ends if len(ends) > 2 or len(middle.held) < 2 else [*ends, middle]
 
     def _prefer_anchors(self, states: list[State]) -> list[State]:
         """Return states of a growing column, beginning with the anchors that serve the first one.
 
-        A mixed melt is slow near a deep eutectic, so it keeps its hot anchor.
+        A melt that needed further steps to flow would make slow switches, so it comes last.
         """
-        is_mixed = any(self.phase.has_swaps_at(x.fraction) for x in states)
-        near = (x for x in states if is_mixed or abs(np.log(x[0] / states[0][0])) < _NEAR_ANCHOR)
+        states = sorted(states, key=lambda x: self.store.blocks("state", x)[0]["recorded_steps"])
+        near = (x for x in states if abs(np.log(x[0] / states[0][0])) < _NEAR_ANCHOR)
         return [*(x for x in near if x in self.anchors), *states]
 
     def _is_too_cold(self, state: State) -> bool:

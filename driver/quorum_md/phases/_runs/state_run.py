@@ -263,7 +263,15 @@ class _Run:
             self.box.set_up()
             if np.sqrt(np.mean((fractions - self.swaps.targets) ** 2)) < tolerance:
                 break
-        for k in range(settling_steps(self.phase) // ROW_STEPS):
+        n_steps = settling_steps(self.phase)
+        if (
+            self.swaps
+            and tunes
+            and self.phase.axis
+            and not (self.phase.is_melt or self.occupancies)
+        ):
+            n_steps -= _TUNING_STEPS  # its volume has settled meanwhile
+        for k in range(n_steps // ROW_STEPS):
             self._row(k)
 
     def _row(self, number: int) -> tuple[Frame, np.ndarray]:
