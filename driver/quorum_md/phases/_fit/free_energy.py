@@ -42,6 +42,7 @@ _FLAT_EV = 1e4  # expected size of what the data alone decide
 MISFIT_DOUBTFUL = 3.0  # χ² per degree of freedom
 _OPEN_LOOP = 4.0  # largest difference of an anchor from all the rest, in errors
 _SHEAR_GPA = 0.3
+_BEYOND_FRACTIONS = 0.4  # of their range; the evidence of the fits rises up to about this
 _LEAST_FREEDOM = 4  # of one kind of mean, for its scatter to count
 _SCATTER_CHANCE = 0.1
 
@@ -127,6 +128,8 @@ def _fit_data(
     rows = [np.vstack([x.apply(basis) / error for x, _, error in parts]) for *_, parts in data]
     values = [(value - x.apply(start)) / error for *_, parts in data for x, value, error in parts]
     rates: list[Any] = [(0.15, 0.3, 0.55), np.geomspace(0.02, 0.45, 6), (0.15, 0.22, 0.33, 0.5)]
+    if survey.is_near_hull and phase.is_melt:
+        rates[0] = 0.15, 0.3  # it is not deeply supercooled, and noise would choose a rougher one
     rates = [
         tried if degree else (1.0,) for tried, degree in zip(rates, basis.degrees, strict=True)
     ]
@@ -219,6 +222,11 @@ def _basis(survey: Survey) -> Polynomials:
     lows, highs = every.min(axis=0), every.max(axis=0)
     has_range = (highs > lows) & [True, True, not survey.phase.is_ordered]
     lows[0], highs[0] = min(held_K) / RUNG, max(held_K) * RUNG
+    if survey.is_near_hull and has_range[2]:
+        # Polynomials wiggle most at the ends of their range, where a dilute solution does not.
+        margin = _BEYOND_FRACTIONS * (highs[2] - lows[2])
+        lows[2] -= margin
+        highs[2] += margin
     degrees = np.where(has_range, (7 if has_range.sum() == 1 else 5, 8, 10), 0)
     return Polynomials(tuple(lows), tuple(highs), tuple(degrees.tolist()), of_enthalpy=True)
 
