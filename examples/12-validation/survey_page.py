@@ -15,6 +15,13 @@ from quorum_md import figures
 PAGE = survey.HERE.parents[1] / "docs" / "validation.md"
 KINDS = {"eam": "EAM", "meam": "MEAM", "tersoff": "Tersoff", "sw": "Stillinger–Weber"}
 N_LAST = 40
+# These jobs have ended with a plain reason, which was read and compared with their runs.
+RIGHTLY_REFUSED = (
+    "meam-DoShinLee_2009_GaInN-GaN",
+    "tersoff-Tersoff_1989_SiC-C",
+    "tersoff-AlbeNordlundAverback_2002_PtC-C",
+    "tersoff-ErhartAlbe_2005_SiC-SiC",
+)
 
 
 def is_ok(row: dict[str, str]) -> bool:
@@ -40,10 +47,14 @@ def fill_page(page: str) -> str:
     """Return the page with the present numbers between its marks."""
     rows = [*survey.read_first_tries().values()]
     groups = {name: [x for x in rows if x["job"].startswith(kind)] for kind, name in KINDS.items()}
-    lines = ["", "", "| potentials | jobs | *ok* | median processor seconds |", "|---|---|---|---|"]
+    lines = ["", "", "| potentials | jobs | *ok* | rightly refused | median processor seconds |"]
+    lines.append("|---" * 5 + "|")
     for name, own in (groups | {"all": rows, f"the last {N_LAST}": rows[-N_LAST:]}).items():
         seconds = np.median([float(x["seconds"]) for x in own])
-        lines.append(f"| {name} | {len(own)} | {sum(map(is_ok, own))} | {seconds:.0f} |")
+        n_refused = sum(x["job"] in RIGHTLY_REFUSED for x in own)
+        lines.append(
+            f"| {name} | {len(own)} | {sum(map(is_ok, own))} | {n_refused} | {seconds:.0f} |"
+        )
     _, deviations, errors = read_deviations()
     mean = f"{deviations.mean():+.2f} ± {deviations.std(ddof=1) / np.sqrt(len(errors)):.2f} %"
     score = np.sqrt(np.mean((deviations / errors) ** 2))

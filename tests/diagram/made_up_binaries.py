@@ -183,6 +183,8 @@ def write_system(monkeypatch, folder, name):
     use_in_memory(monkeypatch, models)
     tables = "\n".join(f'"{phase}" = {{ {table} }}' for phase, (table, _) in phases.items())
     goal = "[goal]\nerror_K = 12\nmost_steps = 1_000_000"
+    if name == "soft":  # the tests of anchoring need its melt precisely, far from its own liquidus
+        goal += '\n[run]\nstates = "all"'
     return write(folder, tables, f"temperatures_K = {kelvins}", goal)
 
 

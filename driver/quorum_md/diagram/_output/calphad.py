@@ -7,13 +7,15 @@ import textwrap
 import unicodedata
 from collections.abc import Iterator, Sequence
 
+import numpy as np
+
 from ..._io.text import _spell_in_ascii
 from ..._parsing.elements import mass_Da
 from ...arrays import Array
 from ...errors import QuorumError
 from .._equilibria import Equilibria
 from .._free_energy import FreeEnergy
-from .._surface import TEMPERATURE
+from .._surface import FRACTION, TEMPERATURE
 from .names import format_fractions, name_reaction
 from .sublattices import TERMS, Series, fit_series, list_sublattices
 
@@ -59,9 +61,8 @@ def format_tdb(diagram: Equilibria) -> str:
         remark = f"{phase.name}: largest misfit {misfit_J_mol:.1f} J/mol"
         if phase.is_solution:
             second = (domain.components or domain.elements)[1]
-            remark += (
-                f"; computed for x({second}) = {phase.fractions[0]:g} to {phase.fractions[1]:g}"
-            )
+            low, high = np.clip(np.sort(phase.held_states[:, FRACTION])[[0, -1]], *phase.fractions)
+            remark += f"; computed for x({second}) = {low:g} to {high:g}"
         lines += ["", *_comment(remark)]
         for command in _write_commands(name, phase, series):
             lines += textwrap.wrap(command, _WIDTH, subsequent_indent="  ", break_on_hyphens=False)
