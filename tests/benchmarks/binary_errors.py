@@ -46,9 +46,9 @@ def list_values(diagram: Diagram) -> Iterator[tuple[str, str, float, float]]:
             for side, end in enumerate(line.fractions):
                 variance = end.sampling_error**2 - line._responses[side].fixed_variance[0]
                 yield "tie lines", f"{kelvin} K, {line.phases}, {side}", end.mean, variance
-    for name, unit, result, *_ in diagram.comparisons:
-        if group := {"kJ/mol": "latent heats", "%": "volume changes"}.get(unit):
-            yield group, name, result.mean, result.sampling_error**2
+    for row in diagram.comparisons:
+        if group := {"kJ/mol": "latent heats", "%": "volume changes"}.get(row.unit):
+            yield group, row.name, row.computed.mean, row.computed.sampling_error**2
 
 
 def main() -> None:

@@ -98,6 +98,8 @@ def test_a_state_far_from_the_hull_names_the_key_that_samples_it(monkeypatch, tm
     assert far.verdict == "invalid" and 'states = "all"' in str(far.reasons)
     with pytest.raises(QuorumError, match='"near-hull" or "all"'):
         diagram_of(*tables, '[run]\nstates = "al"')
+    asked = analyse(write(*tables, GOAL + '[run]\nstates = "all"'))
+    assert asked.transitions and "not finished" in asked.shortfalls[0]
     whole = diagram_of(*tables, GOAL + '[run]\nstates = "all"')
     assert whole.free_energy("melt", 750, fraction=0.0).verdict == "ok"
 
@@ -125,6 +127,15 @@ def test_a_run_that_stops_after_any_round_calls_nothing_wrong_ok(monkeypatch, tm
             assert np.abs(exact_K - point.mean).min() < 3.5 * point.sampling_error
     assert len(are_unfinished) > 4 and all(are_unfinished[:-1])
     assert np.abs(list_scores(analyse(path))).max() < 3
+
+
+def test_a_spent_budget_is_named_and_a_wider_range_keeps_all_runs(monkeypatch, tmp_path):
+    use_in_memory(monkeypatch, make_models(0.5))
+    cut = diagram_of(tmp_path, SOLUTIONS, "", GOAL + "most_steps = 1")
+    assert "covered all melting; raise most_steps" in cut.shortfalls[0]
+    wider = analyse(write(tmp_path, SOLUTIONS, "temperatures_K = [400, 800]", GOAL))
+    before, after = ([{*x.anchors} for x in y._landscape.surveys] for y in (cut, wider))
+    assert before == after
 
 
 def test_a_folder_that_single_phases_have_begun_has_all_states(monkeypatch, tmp_path):

@@ -22,6 +22,7 @@ from ._ends import Step, list_steps_at_ends, step_towards
 from ._fit.columns import Column
 from ._fit.free_energy import PhaseFit
 from ._fit.survey import Survey
+from ._system import wants_all_states
 
 _N_KELVINS = 31
 _DILUTE = np.geomspace(1e-4, 0.015, 6)
@@ -48,6 +49,8 @@ class _Heights:
 
     def mark_near(self, spare_kT: float = 0.0) -> Any:
         """Return True where the phase may be stable for a member, or after a correction."""
+        if wants_all_states(self.fit.survey.system.file):  # since the folder was begun
+            spare_kT = np.inf
         errors_kT = np.hypot(self.error_kT.clip(max=_MOST_ERROR_KT), self.model_error_kT)
         return self.mean_kT < np.minimum(_MARGIN_KT + 2 * errors_kT, _WIDEST_MARGIN_KT) + spare_kT
 

@@ -62,6 +62,13 @@ class System:
         return self.choices.is_near_hull
 
     @property
+    def has_chosen_range(self) -> bool:
+        """True if a run has chosen the range, even if the user has widened it since."""
+        low_K, high_K = self.temperatures_K
+        chosen_K = self.choices.temperatures_K
+        return self.finds_range or bool(chosen_K) and all(low_K <= x <= high_K for x in chosen_K)
+
+    @property
     def axis(self) -> tuple[str, ...]:
         """The two elements of a T–x diagram; empty if all phases have one composition."""
         return self.phases[0].axis
@@ -173,19 +180,23 @@ def system_with(file: PhasesFile, choices: Choices) -> System:
     tables = {name: file.settings.phases[name] for name in phases}
     file = replace(file, settings=replace(file.settings, phases=tables))
     # a folder that has begun with all states keeps to them
-    is_free = choices.is_near_hull or not any(file.folder.glob(f"*/{FACTS}"))
-    choices = replace(choices, is_near_hull=is_free and _needs_only_hull(file))
+    is_new = not (wants_all_states(file) or any(file.folder.glob(f"*/{FACTS}")))
+    choices = replace(choices, is_near_hull=(choices.is_near_hull or is_new) and _can_grow(file))
     return System(file, tuple(phases.values()), choices, finds_range, tuple(candidates))
 
 
-def _needs_only_hull(file: PhasesFile) -> bool:
-    """Return whether a run file asks for the melting of a binary, and for nothing at all states."""
+def wants_all_states(file: PhasesFile) -> bool:
+    """Return whether a run file asks for free energies far from the hull too."""
+    return file.settings.run.states == "all" or bool(file.settings.goal.error_meV)
+
+
+def _can_grow(file: PhasesFile) -> bool:
+    """Return whether a run file has the melting of a binary, and no runs that need a fixed grid."""
     settings = file.settings
     tables = settings.phases.values()
     has_melting = [bool(x.fractions) for x in tables if x.melt] == [True] and len(tables) > 1
     has_additions = settings.state.nuclei != "classical" or any(x.vacancy for x in tables)
-    is_everywhere = has_additions or settings.goal.error_meV or settings.run.states == "all"
-    return has_melting and not is_everywhere
+    return has_melting and not has_additions
 
 
 def is_open(file: PhasesFile, phase: Phase) -> bool:

@@ -26,6 +26,7 @@ from .._nuclei.term import Nuclei
 from .._phase import Phase
 from .._runs.anchor_run import AGAINST_STICKING, STICKS
 from .._runs.store import CARRIED
+from .._system import wants_all_states
 from .measurements import Cumulant, Mean, error_of
 from .ordered import fit_ordered, fit_ordered_values
 from .reference import (
@@ -197,11 +198,12 @@ def _advise_on_unsampled(survey: Survey) -> str:
     """Return how a phase can be sampled at further states."""
     if survey.lacking_states:
         return "resume the run"
-    if not survey.is_near_hull:
+    if not survey.is_near_hull or wants_all_states(survey.system.file):
         return survey.phase.how_to_keep
-    everywhere = 'sample it far from the hull too, by states = "all" in [run]'
-    has_failed = any(column.changes for column in survey.columns.values())
-    return f"{survey.phase.how_to_keep}, or {everywhere}" if has_failed else everywhere
+    everywhere = 'give states = "all" in [run] to sample it far from the hull too'
+    if any(column.changes for column in survey.columns.values()):
+        return f"{everywhere}; where events.log calls it unstable, {survey.phase.how_to_keep}"
+    return everywhere
 
 
 def misfit_of(phase: FreeEnergy, survey: Survey, states: Sequence[State]) -> float:

@@ -125,7 +125,8 @@ class Survey:
         """
         if self.is_near_hull:
             low_K, high_K = self.system.temperatures_K
-            factor = _LONGEST_SEARCH ** (self.system.finds_range and fraction in self.end_fractions)
+            may_search = self.system.has_chosen_range and fraction in self.end_fractions
+            factor = _LONGEST_SEARCH if may_search else 1.0
             kelvins = list_rungs_K(low_K / factor, high_K * factor)
         states = [State(kelvin, pressure_GPa, fraction) for kelvin in kelvins]
         column = Column(states, passes_odd=self.phase.is_solution)

@@ -90,7 +90,11 @@ def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str
         ),
         *box_notes(system),
         *chosen_notes(system),
-        *(["the run moves that range until it has the transition"] if system.finds_range else []),
+        *(
+            ["that is a guess, which the run moves until it has the transition"]
+            if system.finds_range
+            else []
+        ),
         f"up to {useful_ranks(system)} MPI ranks shorten the run; fewer use the cores better",
     ]
 
@@ -167,6 +171,9 @@ def _list_final_shortfalls(diagram: Landscape) -> list[str]:
     if diagram.system.finds_range and not sentences and not diagram.transitions:
         sentences.append("no transition was found; give temperatures_K in [state]")
     is_spent = has_spent(diagram)
+    if is_spent and diagram.system.is_near_hull and other_range(diagram):
+        fact = "the steps were spent before the temperatures and fractions covered all melting"
+        sentences.append(f"{fact}; raise most_steps in [goal] of {path}")
     missed = [x for x in aims_of(diagram) if x.error > 1.001 * x.goal and (x.is_asked or is_spent)]
     if missed:
         aim = max(missed, key=lambda aim: aim.error / aim.goal)
