@@ -219,9 +219,8 @@ def test_the_errors_of_a_eutectic_over_seeds(use):
     scores = {"x of the model": [], "T": [], "x": [], "tie lines": []}
     for seed in range(10):
         use(models)
-        diagram_of(
-            Path(str(seed)), SOLUTIONS, "temperatures_K = [800, 1450]", f"{PRECISE}seed = {seed}"
-        )
+        more = f'{PRECISE}seed = {seed}\nstates = "all"'
+        diagram_of(Path(str(seed)), SOLUTIONS, "temperatures_K = [800, 1450]", more)
         drawn = np.random.default_rng(seed).normal([0.3, 0.12, 1350, 1230], [0.02, 0.01, 30, 30])
         truths = changed({"fcc": regular(drawn[0]), "melt": molten(*drawn[1:])})
         found = verify_transitions(
@@ -236,7 +235,8 @@ def test_the_errors_of_a_eutectic_over_seeds(use):
         # above the true melting point of an element, a line has no exact value
         lines = [x for x in found.tie_lines if np.abs(x.temperature_K - drawn[2:]).min() > 15]
         scores["tie lines"] += tie_scores(replace(found, tie_lines=lines), truths)[0]
-    assert all(0.6 < rms(x) < 1.4 for x in scores.values())
+    widths = {name: rms(own) for name, own in scores.items()}
+    assert all(0.6 < x < 1.4 for x in widths.values()), widths
 
 
 @pytest.mark.slow

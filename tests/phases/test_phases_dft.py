@@ -222,7 +222,7 @@ def test_a_eutectic_with_other_zeros_of_energy(use, tmp_path):
     models = {"fcc": regular(0.3), "melt": molten(0.13, 1350, 1230)}
     truths = changed({"fcc": regular(0.3), "melt": molten(0.11, 1310, 1270)})
     use(models)
-    more = "[goal]\nerror_K = 5\n[run]\natoms = 1000\ntimestep_factor = 0.1"
+    more = '[goal]\nerror_K = 5\n[run]\natoms = 1000\ntimestep_factor = 0.1\nstates = "all"'
     diagram_of(tmp_path, SOLUTIONS, "temperatures_K = [800, 1450]", more)
     found = verify_transitions("phases.toml", dft(models, truths), tie_lines=False)
     exact = eutectic(*truths.values())[0], 1270, 1310
