@@ -104,7 +104,8 @@ def _begin_columns(heights: _Heights) -> Iterator[Step]:
             continue
         nearest = min(held, key=lambda k: abs(k - number))
         solidus_K = kelvins[heights.is_solid[:, distances.argmin()]].max(initial=kelvins[0])
-        kelvin = np.clip(solidus_K, *held[nearest].limits_K()[:2])
+        low_K, high_K, *_ = held[nearest].limits_K()
+        kelvin = np.clip(solidus_K, low_K, high_K)
         bounds_kT = (heights.mean_kT - 2 * heights.error_kT)[np.abs(kelvins - kelvin).argmin()]
         is_near = heights.mark_near().any(axis=0) | (bounds_kT < _MARGIN_KT)
         is_dilute = abs(nearest - number) == 1 and held[nearest].fraction in survey.end_fractions
