@@ -46,7 +46,7 @@ folder = "copper-{0}"
 
 
 class Phase(NamedTuple):
-    """What calphy finds for one phase, per atom."""
+    """The results of calphy for one phase, per atom, and their processor times."""
 
     free_energy_eV: float
     enthalpy_eV: float
