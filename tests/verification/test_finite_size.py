@@ -195,3 +195,21 @@ def test_the_supercell_of_a_committee_swaps_its_atoms(tmp_path, monkeypatch):
     )
     small_eV, large_eV = (x.energies_eV.mean() / x.n_atoms for x in (sample, sample.supercell))
     assert large_eV == pytest.approx(small_eV, abs=0.01)
+
+
+def test_stored_runs_of_a_melt_stay_chosen_if_its_limit_moves_a_little(tmp_path, monkeypatch):
+    """Further steps of the free energies move the limit; other runs would need new DFT."""
+    lowest_eV = [0.3, -0.02, 0.01, -0.5, 0.2]  # the limit was 0
+    monkeypatch.setattr(_cells, "_N_RUNS", 3)
+    monkeypatch.setattr(_cells, "_read_enthalpies_eV", lambda _, run: np.full(120, run))
+    _cells.kept_temperature(tmp_path, "argon", 110)
+
+    def list_kept(limit_eV, runs):
+        cell = make_melt(tmp_path)._replace(limit_eV=limit_eV, margin_eV=1.0)
+        cell = _cells._keep_choice_of_runs(cell, runs)
+        return [x for x in runs if _cells._has_held(cell, x, tmp_path / "run.dump")]
+
+    for limit_eV in (-0.05, 0.0, 0.05):
+        assert list_kept(limit_eV, lowest_eV) == [0.3, 0.01, 0.2]
+    assert list_kept(0.15, lowest_eV) == [0.3, 0.2]
+    assert list_kept(0.0, lowest_eV[:4]) == [0.3, 0.01]  # as after a kill

@@ -227,8 +227,13 @@ def change_of_enthalpy(enthalpies: Array, limit: float, is_melt: bool) -> Change
 
     This finds the freezing of a melt that is too small for its density waves to show it.
     """
-    means = block_means(enthalpies, len(enthalpies) // _N_BLOCKS)
+    means = average_enthalpies(enthalpies)
     return "" if ((means > limit) == is_melt).all() else FREEZES if is_melt else MELTS
+
+
+def average_enthalpies(enthalpies: Array) -> Array:
+    """Return the means of the blocks that `change_of_enthalpy` judges."""
+    return block_means(enthalpies, len(enthalpies) // _N_BLOCKS)
 
 
 def change_in_trajectory(path: Path, start: Atoms, is_melt: bool, by_motion: bool) -> Change:

@@ -5,6 +5,7 @@ and those that leave their phase are dropped. One run of a supercell gives the b
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -17,12 +18,12 @@ from .._io.tables import PathLike
 from .._material.npt import PlainRun
 from .._material.order import judge_order
 from .._material.potential import ForceField
-from .._material.stability import change_in_trajectory, change_of_enthalpy
+from .._material.stability import average_enthalpies, change_in_trajectory, change_of_enthalpy
 from .._messages import limits
 from .._messages.checks import at_least
 from .._messages.reasons import Problem
 from ..analysis import load_runs
-from ..arrays import Integers
+from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ..observables import Trajectory
 from ..runs.run import Run, volumes_A3
@@ -43,6 +44,7 @@ _BULK_WIDTH = 5.0  # least width of a supercell, over the cube root of the volum
 _SUPERCELL_ATOMS = 256  # a larger one has fewer steps, down to half
 _SUPERCELL_TRIES = 3
 _WHOLE_ATOMS = 36  # a melt up to this size freezes as a whole, and a larger one also in part
+_LIMIT_PLAY = 0.1  # part of its margin by which the limit of a melt may move for stored runs
 _NARROWS = "narrows_margin"  # cells before version 3 lack it, and keep the runs of their DFT
 
 
@@ -130,14 +132,16 @@ def sample_of(potential: ForceField, cell: Cell, tell: Tell, most_runs: int) -> 
     """Frames of a cell. Its runs are made unless they are there; raises `UselessCells`."""
     kept, n_atoms = dict[Path, Run](), len(cell.atoms)
     is_stored = True
-    for seed in range(1, most_runs + 1):
-        stem = cell.stem.with_name(f"{cell.stem.name}-{seed:02d}")
+    stems = [cell.stem.with_name(f"{cell.stem.name}-{k + 1:02d}") for k in range(most_runs)]
+    stored = {stem: _load_run(stem) for stem in takewhile(_has_ended, stems)}
+    cell = _keep_choice_of_runs(cell, [*stored.values()])
+    for seed, stem in enumerate(stems, 1):
         if not _has_ended(stem):
             is_stored = False
             tell(f"{cell.name}, {n_atoms} atoms: run {seed}, {len(kept)} kept")
             if failure := _run_of(potential, cell, stem, cell.seed_offset + seed).run(cell.name):
                 raise UselessCells(failure)
-        (run,) = load_runs(stem.with_suffix(".log"), discard=0)
+        run = stored[stem] if stem in stored else _load_run(stem)
         if _has_held(cell, run, stem.with_suffix(".dump")):
             kept[stem.with_suffix(".dump")] = run
         is_hopeless = seed - len(kept) > most_runs - _N_RUNS or (seed == MOST_RUNS and not kept)
@@ -166,6 +170,28 @@ def sample_of(potential: ForceField, cell: Cell, tell: Tell, most_runs: int) -> 
     return sample
 
 
+def _load_run(stem: Path) -> Run:
+    (run,) = load_runs(stem.with_suffix(".log"), discard=0)
+    return run
+
+
+def _keep_choice_of_runs(cell: Cell, stored: Sequence[Run]) -> Cell:
+    """Return a melt whose limit keeps the same stored runs as before, if today's is near enough.
+
+    The limit follows the free energies, which further steps move a little. Another choice of runs
+    would need new single points. A finished cell has ended with the last run that it needed.
+    """
+    if not cell.margin_eV or len(stored) < _N_RUNS:
+        return cell
+    lowest_eV = [average_enthalpies(_read_enthalpies_eV(cell, run)).min() for run in stored]
+    gaps_eV = np.subtract(lowest_eV, _compute_limit_eV(cell))
+    dropped_eV, kept_eV = np.sort([-np.inf, *gaps_eV])[[-_N_RUNS - 1, -_N_RUNS]]
+    shift_eV = float(np.clip(0.0, dropped_eV + 1e-12, kept_eV - 1e-12))
+    if gaps_eV[-1] < kept_eV or abs(shift_eV) > _LIMIT_PLAY * cell.margin_eV:
+        return cell
+    return cell._replace(limit_eV=cell.limit_eV + shift_eV)
+
+
 def make_supercell(cell: Cell) -> Cell:
     """Return a cell repeated until it is wide enough for the structure of the bulk."""
     spacing_A = np.cbrt(cell.atoms.get_volume() / len(cell.atoms))
@@ -188,7 +214,7 @@ def _sample_supercell(potential: ForceField, cell: Cell, tell: Tell) -> Sample |
             tell(f"{cell.name}: a supercell of {len(cell.atoms)} atoms, which needs no DFT")
             _run_of(potential, cell, stem, cell.seed_offset + seed).run(cell.name)
         if _is_complete(cell, stem):
-            (run,) = load_runs(stem.with_suffix(".log"), discard=0)
+            run = _load_run(stem)
             if _has_held(cell, run, stem.with_suffix(".dump")):
                 return _read_sample(cell, {stem.with_suffix(".dump"): run})
     return None
@@ -291,16 +317,24 @@ def _check_dump(dump: Path) -> None:
         )
 
 
+def _read_enthalpies_eV(cell: Cell, run: Run) -> Array:
+    """Return the enthalpy per atom of each frame, less the kinetic energy."""
+    enthalpies_eV = run.energies_eV[:, 0] + (run.pressure_bar or 0.0) / EV_A3_BAR * volumes_A3(run)
+    return np.asarray(enthalpies_eV[-(cell.n_steps // _STRIDE) :] / len(cell.atoms))
+
+
+def _compute_limit_eV(cell: Cell) -> float:
+    """Return `limit_eV` for this size. The margin shrinks as the fluctuations do, down to half."""
+    if not (cell.margin_eV and read_cells(cell.stem.with_name(CELLS)).get(_NARROWS)):
+        return cell.limit_eV
+    part = np.clip(np.sqrt(_WHOLE_ATOMS / len(cell.atoms)), 0.5, 1)
+    return float(cell.limit_eV + cell.margin_eV * (1 - part))
+
+
 def _has_held(cell: Cell, run: Run, dump: Path) -> bool:
     """True if a run has the enthalpy of its phase throughout, and a crystal its Bragg peaks."""
-    enthalpies_eV = run.energies_eV[:, 0] + (run.pressure_bar or 0.0) / EV_A3_BAR * volumes_A3(run)
-    sampled_eV = enthalpies_eV[-(cell.n_steps // _STRIDE) :] / len(cell.atoms)
     is_melt = bool(cell.melt_K)
-    limit_eV = cell.limit_eV
-    if cell.margin_eV and read_cells(cell.stem.with_name(CELLS)).get(_NARROWS):
-        # the margin shrinks as the fluctuations do, down to half
-        limit_eV += cell.margin_eV * (1 - np.clip(np.sqrt(_WHOLE_ATOMS / len(cell.atoms)), 0.5, 1))
-    if change_of_enthalpy(sampled_eV, limit_eV, is_melt):
+    if change_of_enthalpy(_read_enthalpies_eV(cell, run), _compute_limit_eV(cell), is_melt):
         return False
     if not is_melt:
         _check_dump(dump)
