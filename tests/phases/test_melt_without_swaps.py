@@ -6,6 +6,7 @@ import pytest
 from test_local_swaps import make_bench
 from test_phases_lammps import diagram_of
 
+from quorum_md._messages.reasons import kind_of
 from quorum_md.phases import _workflow
 from quorum_md.phases._fit.measurements import state_means
 from quorum_md.phases._grid import State
@@ -65,6 +66,27 @@ def test_the_error_covers_an_excess_of_unknown_degree(monkeypatch, tmp_path):
     assert 0.5 < made_up_phases.rms(scores) < 1.4
 
 
+def test_one_state_with_swaps_spares_a_column_its_reference_state(monkeypatch, tmp_path):
+    model = made_up_phases.Model(lambda T, P, x: -3.5 - 0.3 * x * (1 - x))
+
+    def run_state(bench, state, number, n_steps, _):
+        has_swaps = state.temperature_K > 1150 or state.fraction != 0.03
+        return made_up_phases.state_block(model, bench, state, number, n_steps, has_swaps)
+
+    made_up_phases.use_in_memory(monkeypatch, {"melt": model})
+    monkeypatch.setattr(_workflow, "run_state", run_state)
+    melt = 'melt = { melt = "CuAg", fractions = [0, 1] }'
+    diagram = made_up_phases.diagram_of(tmp_path, melt, "temperatures_K = [1100, 1280]")
+    assert {x.fraction for x in diagram._landscape.get_survey("melt").anchors} == {0, 0.5, 1}
+
+
+def test_a_glass_is_given_up_before_its_patience_ends(tmp_path):
+    bench = make_bench(tmp_path, KOB_ANDERSEN, MELT)
+    hot = run_state(bench, State(1800, 15.0, 0.2), 0, 300, None)
+    cold = run_state(bench, State(100, 15.0, 0.2), 0, 300, hot)
+    assert kind_of(cold["change"]) == "does_not_flow" and cold["steps"] <= 500 + 2 * 300
+
+
 @pytest.mark.slow
 def test_the_liquidus_of_kob_and_andersen(tmp_path):
     """Pedersen et al., Phys. Rev. Lett. 120, 165501, have x = 0.2 at T* = 1.028 and P* = 10.19."""
@@ -72,7 +94,7 @@ def test_the_liquidus_of_kob_and_andersen(tmp_path):
     phases += 'melt = { melt = "NiP", fractions = [0.05, 0.35] }'
     state = "pressure_GPa = 15.3326\ntemperatures_K = [1190, 1380]"
     diagram = diagram_of(tmp_path, KOB_ANDERSEN, state, phases, potential='elements = ["Ni", "P"]')
-    assert diagram._landscape.get_survey("melt").has_fixed_fractions
+    assert diagram._landscape.get_survey("melt").lacks_slopes
     (line,) = diagram.tie_lines(1193)
     liquidus = line.fractions[1]
     assert abs(liquidus.mean - 0.2) < 2.5 * liquidus.sampling_error < 0.03

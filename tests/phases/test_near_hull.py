@@ -1,6 +1,7 @@
 """T–x diagrams that begin with their ends, and are sampled only near their hull."""
 
 import re
+import signal
 from dataclasses import replace
 
 import numpy as np
@@ -127,6 +128,28 @@ def test_a_run_that_stops_after_any_round_calls_nothing_wrong_ok(monkeypatch, tm
             assert np.abs(exact_K - point.mean).min() < 3.5 * point.sampling_error
     assert len(are_unfinished) > 4 and all(are_unfinished[:-1])
     assert np.abs(list_scores(analyse(path))).max() < 3
+
+
+def test_a_signal_while_the_range_is_changed_stops_the_run(monkeypatch, tmp_path):
+    use_in_memory(monkeypatch, make_models(0.5))
+
+    def report(line):
+        if "continuing from" in line:
+            signal.raise_signal(signal.SIGUSR1)
+
+    assert run(write(tmp_path, SOLUTIONS, "", GOAL), Alone(), report=report) == 3
+
+
+def test_default_goals_get_as_many_steps_again_as_the_first_pass(monkeypatch, tmp_path):
+    """Cycles that scatter so much would need several times these steps."""
+    models = {"fcc": regular(0.0), "melt": molten(0.0, 1300, 700)}
+    use_in_memory(monkeypatch, {k: replace(x, jumps_eV=0.004) for k, x in models.items()})
+    diagram = diagram_of(tmp_path, LINE, "temperatures_K = [1200, 1380]")
+    surveys = diagram._landscape.surveys
+    first_steps = sum(x.first_steps for x in surveys)
+    assert 1.9 < sum(x.steps for x in surveys) / first_steps < 2.2
+    assert diagram.transitions[0].sampling_error > 0.005 * 1300 and not diagram.shortfalls
+    assert any("give error_K" in note for note in diagram.notes)
 
 
 def test_a_spent_budget_is_named_and_a_wider_range_keeps_all_runs(monkeypatch, tmp_path):

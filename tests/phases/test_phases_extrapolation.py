@@ -20,8 +20,10 @@ from quorum_md._io.files import read_json, write_json
 from quorum_md._material.stability import BOILS, DOES_NOT_FLOW, MELTS, SEPARATES, SHEARS, Watch
 from quorum_md.diagram._boundaries.continuation import continue_phase
 from quorum_md.diagram._combination import LinearCombination
+from quorum_md.diagram._domain import SampledRange
 from quorum_md.diagram._surface import make_states
-from quorum_md.phases import analyse
+from quorum_md.phases import _additions, analyse
+from quorum_md.phases._fit.survey import Survey
 from quorum_md.phases._system import read_system
 from quorum_md.verification import _correction, _phase_cells, verify_transitions
 
@@ -292,6 +294,54 @@ def test_an_ordered_phase_is_not_extrapolated_to_where_it_has_disordered(run, mo
     solution = 'bcc = { structure = "bcc", formula = "CuAg", fractions = [0, 1] }\n'
     diagram = run(models, solution + B2, [560, 900])
     assert all(field.temperatures_K[1] < 770 for field in diagram.unknown_fields)
+
+
+def test_a_solution_is_not_extrapolated_to_where_it_has_melted(run, monkeypatch):
+    """Its extrapolation lies below the melt far beyond that."""
+    crystal = replace(regular(0.0), change=lambda T, P, x: MELTS if x > 0.15 else "")
+    phases = 'bcc = { structure = "bcc", formula = "CuAg", fractions = [0, 0.5] }\n'
+    diagram = run({"bcc": crystal, "melt": molten(0.0, 1400, 1100)}, phases + MELT, [1100, 1200])
+
+    def find_reach(diagram):
+        fields = diagram._landscape.binary.extrapolated.find_fields(1200)
+        return max(field.high for field in fields if field.phase == 0)
+
+    assert find_reach(diagram) < 0.25 and diagram.unknown_fields
+    monkeypatch.setattr(SampledRange, "has_melted", SampledRange.has_disordered)
+    assert find_reach(analyse(diagram._landscape.run_file)) > 0.5
+
+
+@pytest.mark.slow
+def test_a_phase_is_sampled_where_its_extrapolation_may_replace_others(run, monkeypatch):
+    """It is tried only where it melts, and lies too high for the margin of the hull."""
+    compound = Model(lambda T, P, x: regular(0.0).excess(T, P, x) + 0.008)
+    start_surveys = Survey.__init__
+
+    def begin_compound_hot(survey, system, store):
+        start_surveys(survey, system, store)
+        if store.phase.name == "B2":
+            survey.rungs_K = [809.0]
+            survey.update()
+
+    monkeypatch.setattr(Survey, "__init__", begin_compound_hot)
+    tables = CRYSTALS | {"B2": compound, "melt": LIQUID}, PURE + COMPOUND + MELT, [300, 1400]
+    with monkeypatch.context() as patch:
+        patch.setattr(_additions, "list_steps_to_threats", lambda _: [])
+        assert run(*tables).tie_lines(300)[0].fractions[0].reason_kinds == ["extrapolated"]
+    assert run(*tables).tie_lines(300)[0].fractions[0].verdict == "ok"
+
+
+def test_a_compound_whose_antisites_do_not_swap_continues_as_a_line(run, monkeypatch):
+    def compute_excess_eV(T, P, x):
+        return LIQUID.excess(T, P, 0.5) - K * T * np.log(2) + 2 * K * (T - 700)
+
+    models = {"B2": Ordered(compute_excess_eV, refuses_swaps=True), "melt": LIQUID}
+    use_ordered(monkeypatch, models)
+    phases = B2.replace("0.42, 0.58]", "0.47, 0.53], widen = true") + "\n" + MELT
+    diagram = run(models, phases, [600, 740])
+    assert any("B2 is a line compound" in note for note in diagram.notes)
+    point = find_point(diagram, "congruent")
+    assert point.verdict == "ok" and abs(score(point, 700)) < 2.5
 
 
 def test_boiling_is_reported_once_with_its_remedy(monkeypatch, tmp_path):

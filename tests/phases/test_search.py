@@ -5,6 +5,7 @@ import sys
 import zlib
 from collections import Counter
 from contextlib import chdir
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -14,6 +15,7 @@ from ase.build import bulk
 from ase.calculators.emt import EMT
 from ase.io import read
 from dft_tools import change
+from made_up_phases import write
 
 from quorum_md._active_learning.reference import make_reference
 from quorum_md._dft import jobs
@@ -23,6 +25,7 @@ from quorum_md._from_dft.input import read_diagram, system_for, with_phases
 from quorum_md._io.files import read_json, write_json
 from quorum_md._material.cells import nearest_distance
 from quorum_md.errors import QuorumError
+from quorum_md.phases._input import read_phases
 from quorum_md.phases._search import by_reference, prototypes, search
 from quorum_md.phases._search.observed import is_observed
 
@@ -244,7 +247,23 @@ def test_a_search_of_an_earlier_release_keeps_its_phases(cluster):
 @pytest.mark.parametrize(("formed_meV", "name"), [(-50, "fcc"), (-400, "Ti-fcc")])
 def test_only_strong_compounds_part_one_lattice(cluster, formed_meV, name):
     phases = make_search(("fcc", 0, 0, 0), ("L1_2", 0.25, 0, formed_meV), ("fcc", 1, 0, 0)).phases
-    assert phases[name].fractions == ((0, 1) if name == "fcc" else (0, 0.35))
+    assert phases[name].fractions == ((0, 1) if name == "fcc" else (0, 0.2))
+
+
+def test_a_lattice_that_is_only_a_candidate_for_one_element_begins_at_the_other(cluster):
+    crystals = ("hcp", 0, 0, 0), ("bcc", 0, 30, 0), ("fcc", 0, 40, 0), ("fcc", 1, 0, 0)
+    phases = make_search(*crystals).phases
+    assert (phases["Al-fcc"].fractions, phases["Al-fcc"].candidate) == ((0.65, 1), False)
+    assert (phases["Ti-fcc"].fractions, phases["Ti-fcc"].candidate) == ((0, 0.35), True)
+
+
+def test_compounds_get_a_range_with_a_potential_and_stay_lines_with_dft(cluster):
+    found = make_search(*TI_AL)
+    assert not found.phases["Ti3Al-D0_19"].fractions
+    path = write(Path("own"), "", "", '[search]\nformula = "Ti-Al"')
+    compound = replace(found, file=read_phases(path)).phases["Ti3Al-D0_19"]
+    assert (compound.fractions, compound.widen) == ((0.22, 0.28), True)
+    assert not replace(found, file=read_phases(path), rules=3).phases["Ti3Al-D0_19"].fractions
 
 
 def test_white_tin_becomes_a_solution(cluster):

@@ -99,12 +99,20 @@ class SampledRange:
     limits_K: Array  # (columns, 4) lowest and highest that held, then their neighbours; or NaN
     # (columns,) of an ordered phase: the lowest temperature at which it lost its order, or infinity
     disorder_K: Array | None = None
+    melting_K: Array | None = None  # the same for the melting of a crystal with a range of x
 
     def has_disordered(self, states: Array) -> Any:
         """Return True for the states (…, 3) at and above those at which the order was lost."""
-        if self.disorder_K is None:
+        return self._has_reached(states, self.disorder_K)
+
+    def has_melted(self, states: Array) -> Any:
+        """Return True for the states (…, 3) at and above those at which a solution has melted."""
+        return self._has_reached(states, self.melting_K)
+
+    def _has_reached(self, states: Array, limits_K: Array | None) -> Any:
+        if limits_K is None:
             return np.zeros(states.shape[:-1], dtype=bool)
-        limits_per_K = np.interp(states[..., self.axis], self.places, 1 / self.disorder_K)
+        limits_per_K = np.interp(states[..., self.axis], self.places, 1 / limits_K)
         return states[..., TEMPERATURE] * limits_per_K > 1 - 1e-9
 
     def classify(self, states: Array) -> Any:

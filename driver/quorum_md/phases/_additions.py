@@ -24,7 +24,7 @@ from ._landscape import Landscape
 from ._nuclei.paths import SETTLING_STEPS, MassIntegral
 from ._nuclei.run import run_paths
 from ._nuclei.term import Nuclei
-from ._plan import Aim, Job, plan_further_states, slower_jobs
+from ._plan import Aim, Job, first_state_job, plan_further_states, slower_jobs
 from ._runs.anchor_run import anchor_start
 from ._runs.box import Bench
 from ._runs.state_run import (
@@ -35,6 +35,7 @@ from ._runs.state_run import (
     settling_steps,
 )
 from ._runs.store import Block
+from ._widening import list_steps_to_threats
 
 _PATH_STEPS, _STAGE_STEPS = 600, 200  # of the first block of a node; of a stage of a vacancy's
 _MOST_EVALUATIONS, _STATE_STEPS = 20_000, 3000  # of a block; of one of a classical state
@@ -136,6 +137,9 @@ def further_additions(diagram: Landscape, aims: Sequence[Aim]) -> tuple[list[Job
     if jobs := plan_further_states(diagram):
         places = dict.fromkeys(f"{job.phase} at x = {job.state.fraction:g}" for job in jobs)
         return jobs, f"a solution ends near its boundary; adding states of {' and '.join(places)}"
+    if jobs := [first_state_job(*step) for step in list_steps_to_threats(diagram)]:
+        names = " and ".join(dict.fromkeys(job.phase for job in jobs))
+        return jobs, f"{names} may be stable beyond the sampled states; adding states there"
     jobs, line = _of_nuclei(diagram, aims)
     for vacancy in diagram.vacancies.values():
         own = _of_vacancy(vacancy)

@@ -21,7 +21,7 @@ from ..diagram._domain import RUNG
 from ._choices import BoxChoice, Choices, read_choices, write_choices
 from ._fit.columns import TOO_HOT
 from ._fit.survey import Survey
-from ._grid import nearest_rung_K, temperatures
+from ._grid import find_dilute_fraction, nearest_rung_K, temperatures
 from ._guess import guess_of_melting_K
 from ._landscape import Landscape
 from ._system import System, is_open
@@ -139,7 +139,7 @@ def _extend_binary(diagram: Landscape) -> Change | None:
         new = _around(choices, *kelvins)
         if diagram.system.is_near_hull and diagram.binary:  # a new end needs new states
             cut = diagram.binary.find_cut_ends() or (0, 1)
-            ends_K = [(new if end in cut else choices).temperatures_K[end] for end in (0, 1)]
+            ends_K = [*choices.temperatures_K, *(new.temperatures_K[end] for end in cut)]
             new = replace(new, temperatures_K=(min(ends_K), max(ends_K)))
         if new.temperatures_K != choices.temperatures_K:
             return _going_on(new, "the melting reaches beyond the range")
@@ -299,6 +299,21 @@ def _other_box(survey: Survey) -> Change | None:
     return choices, f"{phase.name} is unstable where it is needed; continuing with {words}"
 
 
+def keep_to_line(system: System, surveys: list[Survey]) -> Change | None:
+    """Return the choices without the range of an ordered phase whose first antisites do not swap.
+
+    The test of a line bounds its solubility without swaps.
+    """
+    for survey in (x for x in surveys if x.phase.is_ordered and x.phase.table.widen):
+        name = survey.phase.name
+        for side in (0, 1):
+            column = survey.find_column(find_dilute_fraction(survey.phase, side))
+            if not column.held and Kind.NO_SWAPS in (x.kind for x in column.changes.values()):
+                choices = replace(system.choices, lines=(*system.choices.lines, name))
+                return choices, f"{name} accepts no swaps, and continues as a line compound"
+    return None
+
+
 def _mean_stretch(survey: Survey) -> tuple[tuple[float, ...], ...]:
     """The change of shape from the given cell to the mean one of the states that held."""
     blocks = [x for state in survey.states for x in survey.store.blocks("state", state)]
@@ -316,6 +331,8 @@ def chosen_notes(system: System) -> Iterator[str]:
         yield "the run has chosen the range {:g} to {:g} K".format(*system.temperatures_K)
     for phase in (x for x in system.phases if x.table.widen and x.name in system.choices.fractions):
         yield "the run has widened {} to x = {:g} … {:g}".format(phase.name, *phase.fractions)
+    for phase in (x for x in system.phases if x.name in system.choices.lines and not x.is_solution):
+        yield f"{phase.name} is a line compound, as it accepts no swaps"
     for phase in (x for x in system.phases if x.name in system.choices.boxes):
         box = system.choices.boxes[phase.name]
         parts = [f"{phase.n_atoms} atoms"] * bool(box.atoms) + ["a fixed shape"] * box.hold_shape

@@ -11,7 +11,7 @@ from .._parsing.toml_input import from_table
 from ..errors import QuorumError
 from ._input import PhaseTable
 
-# Version 1 has no fractions, and version 2 neither estimates nor is_near_hull.
+# Version 1 has no fractions, and version 2 no estimates, is_near_hull or lines.
 FILE, FORMAT = "choices.json", Format("quorum-md phases choices", 3)
 _ADVICE = "put it back from a copy, or remove it"
 
@@ -50,9 +50,13 @@ class Choices:
     fractions: dict[str, tuple[float, ...]] = field(default_factory=dict)  # of widened solutions
     estimates: dict[str, Estimate] = field(default_factory=dict)  # by the name of the candidate
     is_near_hull: bool = False  # the folder has begun with only the states near the hull
+    lines: tuple[str, ...] = ()  # ordered phases that have lost their fractions, as swaps fail
 
     def widen(self, name: str, table: PhaseTable) -> PhaseTable:
         """Return the table of a phase with the fractions that the run has reached, if it may."""
+        if table.widen and name in self.lines:
+            formula = "" if table.file else table.formula
+            return replace(table, fractions=(), widen=False, formula=formula)
         ends = (*table.fractions, *self.fractions.get(name, ()))
         return replace(table, fractions=(min(ends), max(ends))) if table.widen else table
 

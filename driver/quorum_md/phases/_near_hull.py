@@ -143,11 +143,16 @@ def _close_gaps(heights: _Heights) -> Iterator[Step]:
     is_missed = heights.mark_missed()
     for column, distances in heights.list_columns():
         kelvins = heights.list_kelvins(is_missed & (distances < 1 - 1e-9))
-        if column.held:
-            for end in _list_passed_ends(column, kelvins):
-                yield from step_towards(survey, column, end(kelvins))
-        elif len(column.changes) < _MOST_TRIES and (state := column.find_open(kelvins)):
-            yield Step(survey, state)
+        yield from step_to_reach(survey, column, kelvins)
+
+
+def step_to_reach(survey: Survey, column: Column, kelvins: Array) -> Iterator[Step]:
+    """Yield the next states of a column towards some temperatures, the most urgent one first."""
+    if column.held:
+        for end in _list_passed_ends(column, kelvins):
+            yield from step_towards(survey, column, end(kelvins))
+    elif len(column.changes) < _MOST_TRIES and (state := column.find_open(kelvins)):
+        yield Step(survey, state)
 
 
 def _locate(survey: Survey, fractions: Array) -> Array:

@@ -41,7 +41,7 @@ _SHORT = 6  # a state with fewer times the steps of its first block
 _GROWTH = 3.0  # most steps of a round, over those so far
 _MARGIN = 0.9  # part of the allowed variance that a round aims at
 _DEFAULT_PART, _DEFAULT_FRACTION = 0.005, 0.01  # default goals: of a temperature; of a tie line's x
-_LEAST_ENTROPY_K = 0.25  # of a reaction among crystals, as far as it widens the default goal
+_LEAST_ENTROPY_K = 0.25  # of a reaction, as far as it widens the default goal
 _RIVAL_PART = 0.7  # of a goal that the user has set, for the error by other crystals
 _N_TIE_LINES, _NARROW_GAP = 9, 0.3
 COMPOSITION_PART = 0.25  # of the variance of a liquidus, for its chemical potentials
@@ -196,16 +196,19 @@ def aims_of(diagram: Landscape) -> list[Aim]:
     for end in (end for x in diagram.partitions for end in x.ends if not end.is_vague):
         goal_K = (1 - COMPOSITION_PART) ** 0.5 * goal_of_temperature(diagram, end.temperature)
         aims.append(Aim(end.temperature.origin.name, "K", end.balance, goal_K, False))
+    melts = {x.name for x in diagram.free_energies if x.is_melt}
     for kelvin in np.linspace(
         *diagram.system.temperatures_K, _N_TIE_LINES if diagram.binary else 0
     ):
         for line in (x for x in diagram.tie_lines(kelvin) if not _is_critical(x, diagram)):
-            # a miscibility gap closes without a latent heat
-            part = _DEFAULT_PART / (_LEAST_ENTROPY_K if len({*line.phases}) == 1 else 1)
+            # only melting has much of a latent heat
+            is_melting = sum(name in melts for name in line.phases) == 1
+            entropy_k = 1.0 if is_melting or goal.error_K else _LEAST_ENTROPY_K
+            error_K = goal.error_K or _DEFAULT_PART * kelvin
             for response, result in zip(line._responses, line.fractions, strict=True):
                 # the line may be off along either axis
                 slope = response.slope(TEMPERATURE)[0]
-                error = math.hypot(_DEFAULT_FRACTION, slope * (goal.error_K or part * kelvin))
+                error = math.hypot(_DEFAULT_FRACTION, slope * error_K) / entropy_k
                 error = error if goal.error_K else max(error, _half_model_error(result))
                 aims.append(
                     Aim(f"{result.origin.name} at {kelvin:.0f} K", "", response, error, False)
@@ -264,8 +267,8 @@ def _goal_of(diagram: Landscape, transition: Transition) -> float:
         return given_GPa
     goal = given_K or _DEFAULT_PART * transition.temperature_K
     melts = {x.name for x in diagram.free_energies if x.is_melt}
-    is_aside = diagram.binary or _is_about_melting(diagram)
-    if is_aside and not given_K and melts.isdisjoint(transition.phases):
+    is_aside = _is_about_melting(diagram) and melts.isdisjoint(transition.phases)
+    if (diagram.binary or is_aside) and not given_K:
         # its free energy is then known as well as that of melting, whose entropy is about k
         goal /= np.clip(transition.entropy_k, _LEAST_ENTROPY_K, 1.0)
     if transition.unit == "GPa":
@@ -406,6 +409,24 @@ def _confirm_doubts(phase: PhaseFit) -> list[Job]:
     return (phase.is_uneven and _doubled(phase)) or _repeat_anchors(phase.survey, jumped)
 
 
+def count_allowed_steps(diagram: Landscape) -> int:
+    """Return the most steps of all states and anchors.
+
+    A boundary between similar phases of a T–x diagram can take any number, so its default goals
+    get only as many again as the first pass has taken.
+    """
+    goal = diagram.system.file.settings.goal
+    if goal.error_K or goal.error_meV or not diagram.system.is_near_hull:
+        return goal.most_steps
+    return min(goal.most_steps, 2 * sum(survey.first_steps for survey in diagram.surveys))
+
+
+def has_spent_default(diagram: Landscape) -> bool:
+    """Return whether the steps have ended at the limit for default goals."""
+    most_steps = diagram.system.file.settings.goal.most_steps
+    return count_allowed_steps(diagram) <= sum(x.steps for x in diagram.surveys) < most_steps
+
+
 def further_jobs(diagram: Landscape, aims: list[Aim]) -> tuple[list[Job], int]:
     """The jobs of the next round, and the steps that the goals would still take."""
     if not aims:
@@ -415,7 +436,7 @@ def further_jobs(diagram: Landscape, aims: list[Aim]) -> tuple[list[Job], int]:
     floors = [2 * share.least_variances() for share in shares]
     wanted = np.concatenate([aim.allowed for aim in aims])
     spent = sum(survey.steps for survey in diagram.surveys)
-    most = min(_GROWTH * spent, diagram.system.file.settings.goal.most_steps - spent)
+    most = min(_GROWTH * spent, count_allowed_steps(diagram) - spent)
     if most > 0 and (sum(share.variances for share in shares) > wanted).any():
         pairs = zip(diagram.fits, floors, strict=True)
         if jobs := [job for x, own in pairs for job in _new_pressures(x, aims, own > wanted)]:

@@ -151,6 +151,7 @@ def system_with(file: PhasesFile, choices: Choices) -> System:
     state = file.settings.state
     if finds_range := not state.temperatures_K:
         state = replace(state, temperatures_K=choices.temperatures_K or ANY_RANGE_K)
+    given = {name: table.fractions for name, table in file.settings.phases.items()}
     tables = {name: choices.widen(name, table) for name, table in file.settings.phases.items()}
     settings = replace(file.settings, state=state, phases=tables)
     system = system_of(replace(file, settings=settings), finds_range)
@@ -169,6 +170,8 @@ def system_with(file: PhasesFile, choices: Choices) -> System:
             x.name: _in_box(x, boxes[x.name]) for x in system_of(file).phases if x.name in boxes
         }
     phases |= {name: _in_chosen_folder(file, x) for name, x in phases.items() if name not in boxes}
+    for name in (x for x in choices.lines if x in phases and tables[x].fractions != given[x]):
+        phases[name] = replace(phases[name], suffix=f"{phases[name].suffix}.line")
     choices = replace(choices, boxes=boxes)
     of = _fingerprint([state.pressure_GPa, sorted(phases), file.settings.goal.melting_range], 12)
     if finds_range and choices.of != of:  # a new search, which begins with the last range

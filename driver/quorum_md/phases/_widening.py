@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import pairwise
@@ -11,14 +12,20 @@ import numpy as np
 from .._messages.reasons import Reason
 from ..diagram._boundaries.continuation import continue_phase, find_passed_end
 from ..diagram._boundaries.hull import Hulls
+from ..diagram._surface import FRACTION, make_states
+from ._ends import Step
 from ._fit.columns import Column
 from ._fit.survey import Survey
 from ._grid import State, find_next_fraction
 from ._landscape import Landscape
+from ._near_hull import step_to_reach
 from ._phase import Phase
 
 _BELOW_SOLIDUS = 0.93  # the lower end of a new range, over the lowest temperature of the melt
 _WIDEST_ORDERING_GAP = 0.07  # in x
+_THREAT_STRIDE = (
+    10  # over the temperatures of the hulls, which gives those of the printed tie lines
+)
 
 
 def estimate_melting_limits_K(diagram: Landscape, factor: float) -> list[float]:
@@ -48,22 +55,32 @@ def estimate_melting_limits_K(diagram: Landscape, factor: float) -> list[float]:
 def widen_fractions(diagram: Landscape) -> dict[str, tuple[float, ...]]:
     """Return one more step for the `fractions` of each solution that may be stable beyond them."""
     wider: dict[str, tuple[float, ...]] = {}
-    for number, phase in enumerate(fit.survey.phase for fit in diagram.fits):
+    for number, survey in enumerate(fit.survey for fit in diagram.fits):
+        phase = survey.phase
         if phase.table.widen and diagram.binary:
             ends = [*phase.fractions]
             for end in diagram.binary.extrapolation.find_reached_ends(number):
-                ends[end] = _step_outwards(phase, end, diagram, wider)
+                ends[end] = _step_outwards(survey, end, diagram, wider)
             if (*ends,) != phase.fractions:
                 wider[phase.name] = (*ends,)
     return wider
 
 
 def _step_outwards(
-    phase: Phase, end: int, diagram: Landscape, wider: dict[str, tuple[float, ...]]
+    survey: Survey, end: int, diagram: Landscape, wider: dict[str, tuple[float, ...]]
 ) -> float:
-    """Return the next x beyond an end. It stays clear of a solution on the same lattice."""
+    """Return the next x beyond an end. It stays clear of a solution on the same lattice.
+
+    Nor does it pass a compound if the solution had to be kept from ordering.
+    """
+    phase = survey.phase
     sign = 2 * end - 1
     place = find_next_fraction(phase, end)
+    compounds = (x.stoichiometry for x in diagram.system.phases if x.has_own_sites)
+    if survey.restrained_states and any(
+        sign * phase.fractions[end] < sign * x <= sign * place for x in compounds if 0 < x < 1
+    ):
+        return phase.fractions[end]
     for twin in (x for x in diagram.system.phases if _name_lattice(x) == _name_lattice(phase)):
         ends = wider.get(twin.name, twin.fractions)
         if sign * phase.fractions[end] <= sign * ends[1 - end] <= sign * place:
@@ -119,6 +136,31 @@ def _refine_gap(
     if middle and survey.is_near_hull:
         return [*filter(None, [middle.find_open([kelvin])])]
     return [state for state, _ in middle.lacking] if middle else []
+
+
+def list_steps_to_threats(diagram: Landscape) -> list[Step]:
+    """Return states of the phases that may replace an equilibrium where they were not sampled."""
+    if diagram.binary is None or not diagram.system.is_near_hull:
+        return []
+    hulls = diagram.binary.hulls
+    kelvins = [*hulls.kelvins[::_THREAT_STRIDE], *(x.mean for x in diagram.transitions)]
+    wanted_K: dict[tuple[str, float], list[float]] = defaultdict(list)  # by phase and column
+    for kelvin in np.clip(kelvins, *diagram.system.temperatures_K):
+        for left, right in pairwise(hulls.find_fields(kelvin)):
+            states = make_states(kelvin, hulls.pressure_GPa, [left.high, right.low])
+            numbers = left.phase, right.phase
+            for phase, state, *_ in diagram.binary.extrapolation.find_threats(numbers, states):
+                x = state[FRACTION]
+                if phase.fractions[0] <= x <= phase.fractions[1] and not phase.has_held(state):
+                    places = phase.sampled.places
+                    for place in (*places[places <= x + 1e-9][-1:], *places[places > x - 1e-9][:1]):
+                        wanted_K[phase.name, place].append(kelvin)
+    steps: list[Step] = []
+    for (name, place), own_K in wanted_K.items():
+        survey = diagram.get_survey(name)
+        if not survey.left_out:  # else those states have run
+            steps += step_to_reach(survey, survey.find_column(place), np.array(own_K))
+    return [*dict.fromkeys(steps)]
 
 
 def find_fatal_changes(diagram: Landscape) -> Iterator[tuple[Survey, State, Reason]]:

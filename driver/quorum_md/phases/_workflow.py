@@ -22,7 +22,14 @@ from .._processes.groups import Groups, dealt
 from ..diagram._output.files import write_tables
 from ..errors import QuorumError
 from ._additions import first_additions, further_additions, has_spent, runner, start_of
-from ._advice import early_range, estimated_range, first_range, next_change, range_of_ends
+from ._advice import (
+    early_range,
+    estimated_range,
+    first_range,
+    keep_to_line,
+    next_change,
+    range_of_ends,
+)
 from ._candidates import is_time_for_candidates, judge_candidates, plan_candidate
 from ._choices import Choices, read_choices, write_choices
 from ._ends import describe_melting, estimate_meltings, has_only_ends, list_steps_at_ends
@@ -79,6 +86,7 @@ class _Workflow(Groups):
         self._progress = PassProgress()
         self._events = Events(system, tell)
         self._after_pass = after_pass
+        self.told: set[tuple[str, float]] = set()  # crystals and their x, whose melting is printed
         self._is_first_pass = True
         self._has_run = False
         self._has_news = False  # the last plan has found new results
@@ -107,7 +115,8 @@ class _Workflow(Groups):
                 if not self._run_round(hands):
                     return STOPPED
         self.choices = self.world.bcast(self.choices)
-        return 0
+        # the workflow for those choices would not know of a signal that came while they were made
+        return STOPPED if self.choices and self.stop.due(self.world, 0.0) else 0
 
     def _deal(self, surveys: list[Survey], only: str | None) -> list[list[Job]]:
         """The jobs of the next round for each group."""
@@ -116,7 +125,7 @@ class _Workflow(Groups):
         by_name = {survey.phase.name: survey for survey in (*surveys, *self._candidates)}
         jobs = spread(jobs, by_name, self.n_groups)
         hands = dealt(jobs, lambda job: cost_of(job, by_name[job.phase]), self.n_groups)
-        if self._has_news and (jobs or self.choices):
+        if self._has_news and (jobs or (self.choices and self._has_run)):
             self._after_pass()
         if jobs:
             self._has_run = True
@@ -155,7 +164,13 @@ class _Workflow(Groups):
         self._has_news = not self._candidates
         self._progress.end_pass()
         diagram = Landscape(self.system, self.potential, surveys, is_rough=True)
-        write_tables(diagram, self.system.file.folder)
+        jobs = self._plan_further(diagram)
+        if not self.choices and (self._has_news or not jobs):
+            write_tables(diagram, self.system.file.folder)
+        return jobs
+
+    def _plan_further(self, diagram: Landscape) -> list[Job]:
+        """Return the next jobs once all states and anchors have run, or end for other choices."""
         if self.system.untried and (has_spent(diagram) or is_time_for_candidates(diagram)):
             return self._plan_candidates(diagram)
         if not has_spent(diagram) and (change := next_change(diagram)):
@@ -172,11 +187,15 @@ class _Workflow(Groups):
 
     def _plan_near_hull(self, surveys: list[Survey]) -> list[Job]:
         """Return the next states of a T–x diagram. Its ends are reported, and give the range."""
+        if change := keep_to_line(self.system, surveys):
+            return self._end_for(*change)
         fits = fit_phases(self.system, self.potential, surveys)
         if has_only_ends(surveys) and not list_steps_at_ends(surveys, fits):
             meltings = estimate_meltings(fits)
             for melting in meltings if self._has_run else ():
-                self.tell(describe_melting(melting))
+                if (melting.crystal.name, melting.fraction) not in self.told:
+                    self.told.add((melting.crystal.name, melting.fraction))
+                    self.tell(describe_melting(melting))
             if change := range_of_ends(self.system, [x.temperature_K for x in meltings]):
                 return self._end_for(*change)
         return [first_state_job(*step) for step in list_steps_near_hull(surveys, fits)]
@@ -293,6 +312,7 @@ def run(
         file = replace(file, settings=replace(file.settings, run=table))
     names_files = world.rank == 0
     home = Path.cwd()
+    told: set[tuple[str, float]] = set()
 
     def after_pass_at_home() -> None:
         with contextlib.chdir(home):
@@ -307,6 +327,7 @@ def run(
             report("beginning from {:g} to {:g} K".format(*system.temperatures_K))
         with contextlib.chdir(file.root):  # paths in scripts are relative to phases.toml
             workflow = _Workflow(system, potential, facts, world, report, began, after_pass_at_home)
+            workflow.told = told
             if code := workflow.run(only):
                 return code
         choices = workflow.choices

@@ -101,18 +101,21 @@ class Extrapolation:
         energy = LinearCombination.at(self.phases[number], self._grids[number][is_wanted])
         return np.asarray(2**0.5 * energy.sampling_error)
 
-    def _mark_disordered(self, number: int) -> Any:
-        """Return True where an ordered phase was seen to turn into a solution of the diagram.
+    def _mark_replaced(self, number: int) -> Any:
+        """Return True where a crystal was seen to melt or disorder into a solution of the diagram.
 
         That solution is then the lower one, whatever an extrapolation says.
         """
         grid = self._grids[number]
         x = grid[..., FRACTION]
-        has_solution = np.zeros(x.shape, dtype=bool)
+        sampled = self.phases[number].sampled
+        is_replaced = np.zeros(x.shape, dtype=bool)
         for other in self.sampled.phases:
-            if other.is_solution and other.stoichiometry is None and not other.is_melt:
-                has_solution |= (x >= other.fractions[0]) & (x <= other.fractions[1])
-        return has_solution & self.phases[number].sampled.has_disordered(grid)
+            if other.is_solution and other.stoichiometry is None:
+                has_turned = sampled.has_melted if other.is_melt else sampled.has_disordered
+                is_covered = (x >= other.fractions[0]) & (x <= other.fractions[1])
+                is_replaced |= is_covered & has_turned(grid)
+        return is_replaced
 
     def _follow(self, number: int) -> Any:
         """Return True for the unknown states of a phase that are reached from its known ones.
@@ -126,7 +129,7 @@ class Extrapolation:
         is_open = ~is_known & ~is_low & (heights_eV < _FAR_EV)
         if is_open.any():
             is_close[is_open] = heights_eV[is_open] < 2 * self._estimate_errors_eV(number, is_open)
-        is_possible = ~self._mark_disordered(number)
+        is_possible = ~self._mark_replaced(number)
         moves = []
         for at, to in itertools.permutations((np.s_[:-1], np.s_[1:])):
             for is_free, a, b in (is_close, at, to), (is_low, np.s_[:, at], np.s_[:, to]):

@@ -39,11 +39,10 @@ class Column:
         place = self.states.index(self.held[end]) + (1 if end else -1)
         return self.states[min(max(place, 0), len(self.states) - 1)]
 
-    @property
-    def disorder_K(self) -> float:
-        """The lowest temperature above the held ones at which sublattices lost their order."""
+    def find_onset_K(self, kind: Kind) -> float:
+        """Return the lowest temperature above the held ones with such a change, or infinity."""
         held_K = self.held[-1].temperature_K if self.held else 0.0
-        kelvins = (x[0] for x, change in self.changes.items() if kind_of(change) == Kind.DISORDERS)
+        kelvins = (x[0] for x, change in self.changes.items() if kind_of(change) == kind)
         return min((kelvin for kelvin in kelvins if kelvin > held_K), default=np.inf)
 
     def holds_at(self, kelvin: float) -> bool:

@@ -210,9 +210,14 @@ class Survey:
         return [state for state, means in self.states.items() if means.is_restrained]
 
     @property
-    def has_fixed_fractions(self) -> bool:
-        """True for a molten solution that has run without swaps at some states."""
-        return any(has_fixed_fraction(self.store.blocks("state", x)[0]) for x in self.states)
+    def lacks_slopes(self) -> bool:
+        """True for a molten solution that has run without swaps at all states of some column.
+
+        One state with swaps is enough, as the enthalpies carry its slope to the others.
+        """
+        columns = (column.held for column in self.columns.values() if column.held)
+        blocks = ([self.store.blocks("state", x)[0] for x in held] for held in columns)
+        return any(all(map(has_fixed_fraction, own)) for own in blocks)
 
     @property
     def n_held_layers(self) -> int:
@@ -284,7 +289,7 @@ class Survey:
         corners = [(columns[0], 0), (columns[-1], -1)]
         if self.phase.is_solution:
             chosen = [columns[0], columns[len(columns) // 2], columns[-1]]
-            if self.has_fixed_fractions:  # its slopes along x are missing or poor
+            if self.lacks_slopes:
                 chosen = columns
             corners = [*((column, -1) for column in chosen), (columns[0], 0)]
         if self.is_near_hull and self.phase.is_melt:
@@ -303,7 +308,7 @@ class Survey:
 
     def _choose_molten_references(self, columns: list[Column]) -> list[Column]:
         """Return the columns of a melt near the hull that need an anchor: ends and a middle."""
-        if self.has_fixed_fractions:
+        if self.lacks_slopes:
             return columns
         ends = [x for x in columns if x.fraction in self.end_fractions]
         middle = columns[len(columns) // 2]  # it waits until it is cooled towards the liquidus
@@ -334,10 +339,18 @@ class Survey:
     @property
     def steps(self) -> int:
         """Steps of all blocks within the range."""
+        return self._count_steps(None)
+
+    @property
+    def first_steps(self) -> int:
+        """The part of `steps` that the first block of each state and anchor has taken."""
+        return self._count_steps(1)
+
+    def _count_steps(self, n_blocks: int | None) -> int:
         states = [state for column in self.columns.values() for state in column.states]
         states = [x for x in states if self.store.blocks("state", x)]
         jobs = itertools.product(("state", PAIR_TRIAL, "anchor"), states)
-        return sum(int(block["steps"]) for job in jobs for block in self.store.blocks(*job))
+        return sum(int(x["steps"]) for job in jobs for x in self.store.blocks(*job)[:n_blocks])
 
     @property
     def change_of_anchors(self) -> Reason:
@@ -350,10 +363,16 @@ class Survey:
         """The temperatures at which the phase has held."""
         axis = FRACTION if self.phase.is_solution else PRESSURE
         places = np.array([key[axis - 1] for key in self.columns])
-        disorder_K = np.array([column.disorder_K for column in self.columns.values()])
+        disorder_K, melting_K = (
+            np.array([column.find_onset_K(kind) for column in self.columns.values()])
+            for kind in (Kind.DISORDERS, Kind.MELTS)
+        )
+        # a pure crystal that melts before it should gets a larger box instead
+        melting_K[[not self.phase.has_swaps_at(x) for _, x in self.columns]] = np.inf
         return SampledRange(
             axis,
             places,
             np.array([x.limits_K() for x in self.columns.values()]),
             disorder_K if self.phase.is_ordered else None,
+            melting_K if self.phase.is_solution and not self.phase.is_melt else None,
         )

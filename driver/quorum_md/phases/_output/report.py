@@ -31,7 +31,7 @@ from .._fit.reference import LEAST_MELT
 from .._fit.survey import Survey
 from .._grid import expect_n_states, first_columns
 from .._landscape import Landscape
-from .._plan import Aim, aims_of, further_jobs
+from .._plan import Aim, aims_of, further_jobs, has_spent_default
 from .._runs.anchor_run import AGAINST_STICKING
 from .._spread import useful_ranks
 from .._system import System
@@ -340,6 +340,8 @@ def notes_on(diagram: Landscape) -> list[str]:
         )
     if system.size > 1 and diagram.phases:
         notes.append("energies, entropies and volumes are per molecule")
+    if has_spent_default(diagram) and any(x.error > x.goal for x in aims_of(diagram)):
+        notes.append("the steps for the default goals are spent; for smaller errors, give error_K")
     if system.axis:
         notes.append(f"x is the fraction of {system.components[1]}")
     return [*notes, *chosen_notes(system), *alloy_notes(diagram), *added_notes(diagram)]

@@ -361,7 +361,10 @@ class _Run:
             # few antisites, and ions of other sizes, are rarely swapped
             is_patient = swaps and phase.is_solution and (phase.is_ordered or phase.shared)
             is_rare = is_patient and not has_swapped(np.array(rows["fractions"])[:, 1:], 2)
-            if not (is_slow or is_rare):
+            # a mean square displacement grows no faster than the time
+            gain = (_PATIENCE * n_steps / ((number + 1) * ROW_STEPS)) ** 0.5
+            is_hopeless = is_slow and watch.of_flow(gain * moved, frame.cell_A)
+            if is_hopeless or not (is_slow or is_rare):
                 break
         n_steps = len(rows["volume_A3"]) * ROW_STEPS
         block: dict[str, Any] = {key: np.array(values) for key, values in rows.items()}

@@ -25,7 +25,8 @@ _N_PRESSURES = 5  # at which the crystals are relaxed, across a range
 _DIGITS = 3  # of a distance in meV
 _SHOWN_MEV = 100  # height up to which the terminal lists a crystal that is not chosen
 _OF_ONE_SITE = ("fcc", "bcc", "hcp", "diamond", "sc")  # lattices that [phases] has by name
-_TERMINAL = 0.35  # a solution that does not span the diagram reaches so far at first
+_TERMINAL = 0.1, 0.2, 0.35  # first reaches in x of a solution that does not span the diagram
+_ANTISITES = 0.03  # first reach in x of a compound, to either side
 _WEAK_EV = 0.2  # enthalpy of formation up to which compounds may disorder into one solution
 
 
@@ -161,11 +162,12 @@ class Search:
             path = str(Path(settings.output.folder, FOLDER, f"{x.name}.extxyz"))
             is_named = x.prototype in _OF_ONE_SITE
             may_mix = is_named or (x.prototype and self.rules > 2)
-            ends = (1 - _TERMINAL, 1.0) if x.fraction else (0.0, _TERMINAL)
+            if 0 < x.fraction < 1:  # with DFT, each further composition would cost single points
+                may_mix = may_mix and self.rules == RULES and not hasattr(settings, "dft")
             alike = [y for y in chosen if y.prototype == x.prototype]
-            if not (is_binary and x.fraction in (0, 1) and may_mix):
+            if not (is_binary and may_mix):
                 tables[x.name] = PhaseTable(file=path, **self._choose_keys([x]))
-            elif is_named and len(alike) == 2 and self._may_mix_throughout():
+            elif is_named and len(alike) == 2 and self._may_mix_throughout(alike):
                 tables[x.prototype] = PhaseTable(
                     x.prototype, text, fractions=(0.0, 1.0), **self._choose_keys(alike)
                 )
@@ -177,7 +179,7 @@ class Search:
                 )
                 tables[x.name] = PhaseTable(
                     formula=text,
-                    fractions=ends,
+                    fractions=self._choose_fractions(x),
                     widen=self.rules > 2,
                     **self._choose_keys([x]),
                     **cell,
@@ -186,8 +188,23 @@ class Search:
             tables["melt"] = melt
         return tables
 
-    def _may_mix_throughout(self) -> bool:
-        """Return whether no compound is so stable that it parts the solutions of two elements."""
+    def _choose_fractions(self, crystal: Relaxed) -> tuple[float, float]:
+        """Return the first range of a crystal. That of an element ends before the next compound."""
+        x = crystal.fraction
+        if 0 < x < 1:
+            return round(x - _ANTISITES, 6), round(x + _ANTISITES, 6)
+        compounds = (y for y in self.chosen if 0 < y.fraction < 1 and not self.is_candidate(y))
+        room = min((abs(y.fraction - x) for y in compounds if self.rules == RULES), default=1.0)
+        reach = max((y for y in _TERMINAL if y < room), default=_TERMINAL[0])
+        return (1 - reach, 1.0) if x else (0.0, reach)
+
+    def _may_mix_throughout(self, ends: Sequence[Relaxed]) -> bool:
+        """Return whether two elements on one lattice become one solution.
+
+        A very stable compound parts them, and so does a lattice that is a mere candidate for one.
+        """
+        if self.is_candidate(ends[0]) != self.is_candidate(ends[1]):
+            return False
         compounds = [x for x in self.chosen if 0 < x.fraction < 1]
         if self.rules == 2 or not compounds:
             return not compounds
