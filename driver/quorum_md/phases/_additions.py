@@ -11,6 +11,7 @@ import numpy as np
 from ..arrays import Array
 from ..diagram._nuclei import NUCLEI
 from ..diagram._surface import Stencil
+from ..errors import few
 from ..units import thermal_energy_eV
 from ._alloy.plan import composition_jobs, composition_start
 from ._defects.run import run_vacancy, steps_of_block
@@ -138,7 +139,7 @@ def further_additions(diagram: Landscape, aims: Sequence[Aim]) -> tuple[list[Job
         places = dict.fromkeys(f"{job.phase} at x = {job.state.fraction:g}" for job in jobs)
         return jobs, f"a solution ends near its boundary; adding states of {' and '.join(places)}"
     if jobs := [first_state_job(*step) for step in list_steps_to_threats(diagram)]:
-        names = " and ".join(dict.fromkeys(job.phase for job in jobs))
+        names = few([*dict.fromkeys(job.phase for job in jobs)])
         return jobs, f"{names} may be stable beyond the sampled states; adding states there"
     jobs, line = _of_nuclei(diagram, aims)
     for vacancy in diagram.vacancies.values():

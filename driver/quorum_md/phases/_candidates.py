@@ -74,7 +74,10 @@ def _find_twin(survey: Survey, state: State) -> str:
 
 
 def _list_untried(diagram: Landscape, survey: Survey, column: Column) -> list[State]:
-    """Return the hottest state without a melt, and in a wide range the coldest, unless run."""
+    """Return the hottest state without a melt, and in a wide range the coldest, unless run.
+
+    An ordered phase may lose its order within any range.
+    """
     crystals = _list_crystals(diagram)
     solid = [
         state
@@ -83,7 +86,7 @@ def _list_untried(diagram: Landscape, survey: Survey, column: Column) -> list[St
     ]
     coldest = column.states[0]
     states = [max(solid, default=coldest)]
-    if coldest.temperature_K < USUAL_RANGE * states[0].temperature_K:
+    if survey.phase.is_ordered or coldest.temperature_K < USUAL_RANGE * states[0].temperature_K:
         states.append(coldest)
     return [state for state in states if not survey.store.blocks("state", state)]
 
