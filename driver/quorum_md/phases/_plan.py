@@ -203,12 +203,11 @@ def aims_of(diagram: Landscape) -> list[Aim]:
         for line in (x for x in diagram.tie_lines(kelvin) if not _is_critical(x, diagram)):
             # only melting has much of a latent heat
             is_melting = sum(name in melts for name in line.phases) == 1
-            entropy_k = 1.0 if is_melting or goal.error_K else _LEAST_ENTROPY_K
-            error_K = goal.error_K or _DEFAULT_PART * kelvin
+            part = _DEFAULT_PART / (1 if is_melting else _LEAST_ENTROPY_K)
             for response, result in zip(line._responses, line.fractions, strict=True):
                 # the line may be off along either axis
                 slope = response.slope(TEMPERATURE)[0]
-                error = math.hypot(_DEFAULT_FRACTION, slope * error_K) / entropy_k
+                error = math.hypot(_DEFAULT_FRACTION, slope * (goal.error_K or part * kelvin))
                 error = error if goal.error_K else max(error, _half_model_error(result))
                 aims.append(
                     Aim(f"{result.origin.name} at {kelvin:.0f} K", "", response, error, False)
