@@ -19,12 +19,17 @@ import numpy as np
 import survey
 from binaries import run_phases
 from kim_potentials import Potential
+from PIL import Image
 
 from quorum_md import Diagram
 from quorum_md.models import load_potential
 
 STORED = survey.HERE / "binary_survey.csv"
+PICTURES = survey.HERE / "binary_survey"  # of the last attempt of each job
 MODEL = "hea25v2"
+MOST_MINUTES = 45  # of a job; one that needs more counts as a failure
+PANEL_PIXELS = 600
+OUTPUTS = "--json", "numbers.json", "--plot", "diagram.png"
 N_KELVINS = 21  # at which the tie lines are judged
 
 
@@ -61,6 +66,7 @@ def write_input(job: Job, work: Path) -> None:
         lines[1:] = ['script = "in.potential"', f"elements = {json.dumps(elements)}"]
     lines += ["[run]", f"seed = {int.from_bytes(survey.hash_name(job.name)[:3])}"]
     lines += ["[search]", f'formula = "{"-".join(job.elements)}"']
+    lines += ["[output]", f'time_limit = "00:{MOST_MINUTES}:00"']
     (work / "phases.toml").write_text("\n".join([*lines, ""]))
 
 
@@ -79,13 +85,31 @@ def judge_melting(diagram: Diagram) -> dict[str, Any]:
     }
 
 
+def find_folder(job: Job, attempt: int) -> Path:
+    """Return the folder in which a job runs."""
+    return survey.HERE / "run" / f"binary-survey-{attempt}" / job.name
+
+
 def run_job(job: Job, attempt: int) -> dict[str, Any]:
     """Run a job, and return its row."""
-    work = survey.HERE / "run" / f"binary-survey-{attempt}" / job.name
+    work = find_folder(job, attempt)
     write_input(job, work)
-    code, seconds = run_phases(work, 1, "--json", "numbers.json", "--plot", "diagram.png")
+    code, seconds = run_phases(work, 1, *OUTPUTS)
     if code in (3, -2, -9, -15):
-        raise SystemExit(f"{job.name} was stopped; repeat the command to resume it")
+        if seconds < 0.8 * 60 * MOST_MINUTES:
+            raise SystemExit(f"{job.name} was stopped; repeat the command to resume it")
+        run_phases(work, 1, "--analyse", *OUTPUTS)
+    return record_job(job, attempt, code, seconds)
+
+
+def record_job(job: Job, attempt: int, code: int, seconds: int) -> dict[str, Any]:
+    """Keep a small copy of the figure of a job, and return its row."""
+    work = find_folder(job, attempt)
+    if (work / "diagram.png").exists():
+        PICTURES.mkdir(exist_ok=True)
+        with Image.open(work / "diagram.png") as picture:
+            picture.thumbnail((PANEL_PIXELS, PANEL_PIXELS))
+            picture.convert("RGB").quantize(64).save(PICTURES / f"{job.name}.png")
     row = {"job": job.name, "attempt": attempt, "code": code, "seconds": seconds}
     path = work / "numbers.json"
     return row | (judge_melting(Diagram.load(path)) if path.exists() else {"remark": "refused"})

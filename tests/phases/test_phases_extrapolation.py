@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -25,6 +26,7 @@ from quorum_md.diagram._surface import make_states
 from quorum_md.phases import _additions, analyse
 from quorum_md.phases._fit.survey import Survey
 from quorum_md.phases._system import read_system
+from quorum_md.phases._widening import _step_outwards
 from quorum_md.verification import _correction, _phase_cells, verify_transitions
 
 PURE = "".join(f'{x} = {{ structure = "fcc", formula = "{x}" }}\n' for x in ("Cu", "Ag"))
@@ -208,6 +210,14 @@ def test_solutions_on_one_lattice_are_not_widened_into_each_other(run):
     diagram = run(dict.fromkeys(("left", "right"), regular(0.0)), phases, [900, 1000])
     assert [x.fractions for x in diagram._landscape.system.phases] == [(0, 0.35), (0.5, 1)]
     assert diagram.unknown_fields and not diagram.tie_lines(950)
+
+
+@pytest.mark.parametrize(("restrained", "expected"), [([], 0.5), (["a state"], 0.35)])
+def test_a_solution_that_orders_is_not_widened_into_its_compound(tmp_path, restrained, expected):
+    solution = 'bcc = { structure = "bcc", formula = "CuAg", fractions = [0, 0.35] }\n'
+    system = read_system(write(tmp_path, solution + B2, "temperatures_K = [800, 900]"))
+    survey = SimpleNamespace(phase=system.phases[0], restrained_states=restrained)
+    assert _step_outwards(survey, 1, SimpleNamespace(system=system), {}) == expected
 
 
 @pytest.mark.parametrize(
