@@ -354,6 +354,16 @@ def test_a_compound_whose_antisites_do_not_swap_continues_as_a_line(run, monkeyp
     assert point.verdict == "ok" and abs(score(point, 700)) < 2.5
 
 
+def test_a_compound_that_disorders_below_the_range_is_left_out_at_once(run, monkeypatch):
+    weak = Ordered(lambda T, P, x: regular(0.0).excess(T, P, x) - 0.02, highest_K=200)
+    models = {"bcc": regular(-0.05), "B2": weak, "melt": LIQUID}
+    use_ordered(monkeypatch, models)
+    phases = 'bcc = { structure = "bcc", formula = "CuAg", fractions = [0, 1] }\n'
+    diagram = run(models, phases + B2.replace("] }", "], widen = true }\n") + MELT, None)
+    assert not diagram.shortfalls and any("B2 is left out" in note for note in diagram.notes)
+    assert len(diagram._landscape.surveys[1].find_column(0.5).changes) <= 2
+
+
 def test_boiling_is_reported_once_with_its_remedy(monkeypatch, tmp_path):
     use_in_memory(monkeypatch, CRYSTALS | {"melt": replace(LIQUID, change=lambda *_: BOILS)})
     lines = []

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from .._messages.reasons import Kind
 from ..averages._rounding import rounded
 from ..diagram._boundaries.continuation import continue_phase
 from ..diagram._combination import LinearCombination
@@ -100,6 +101,8 @@ def _seek_references(survey: Survey) -> Iterator[Step]:
             continue
         if column.held:  # the atoms of a hot crystal hop, and a cold melt is slow
             yield from step_towards(survey, column, np.inf if is_melt else 0.0, may_bisect=False)
+            continue
+        if column.find_onset_K(Kind.DISORDERS) <= survey.rungs_K[0]:  # in the whole range
             continue
         first_K = survey.rungs_K[-1 if is_melt else 0]
         kelvins = sorted((x[0] for x in column.states), key=lambda x: abs(np.log(x / first_K)))

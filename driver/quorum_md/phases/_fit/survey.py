@@ -261,12 +261,19 @@ class Survey:
 
     @property
     def is_dispensable(self) -> bool:
-        """True if an optional crystal has transformed or melted at all its reference states."""
+        """True if an optional crystal has transformed or melted at all its reference states.
+
+        So is a compound with an open range that has disordered into a solution of the diagram.
+        """
         phase = self.phase
         columns = [x for (_, at), x in self.columns.items() if not phase.has_swaps_at(at)]
         kinds = {change.kind for column in columns for change in column.changes.values()}
         is_unstable = bool(kinds) and kinds <= {Kind.TRANSFORMS, Kind.MELTS}
-        return phase.table.optional and is_unstable and not any(column.held for column in columns)
+        solutions = (x for x in self.system.phases if not (x.is_melt or x.has_own_sites))
+        is_covered = any(x.fractions[0] <= phase.stoichiometry <= x.fractions[1] for x in solutions)
+        is_replaced = phase.table.widen and is_covered and kinds - {Kind.MELTS} == {Kind.DISORDERS}
+        has_held = any(column.held for column in columns)
+        return not has_held and (is_replaced or (phase.table.optional and is_unstable))
 
     @property
     def lacking_states(self) -> list[tuple[State, State | None]]:
