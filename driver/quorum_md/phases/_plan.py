@@ -201,9 +201,9 @@ def aims_of(diagram: Landscape) -> list[Aim]:
         *diagram.system.temperatures_K, _N_TIE_LINES if diagram.binary else 0
     ):
         for line in (x for x in diagram.tie_lines(kelvin) if not _is_critical(x, diagram)):
-            # only melting has much of a latent heat
-            is_melting = sum(name in melts for name in line.phases) == 1
-            part = _DEFAULT_PART / (1 if is_melting else _LEAST_ENTROPY_K)
+            # in a diagram of melting, the other boundaries have far less of a latent heat
+            is_aside = diagram.system.is_near_hull and sum(x in melts for x in line.phases) != 1
+            part = _DEFAULT_PART / (_LEAST_ENTROPY_K if is_aside else 1)
             for response, result in zip(line._responses, line.fractions, strict=True):
                 # the line may be off along either axis
                 slope = response.slope(TEMPERATURE)[0]
