@@ -1,4 +1,4 @@
-"""The tables and the figure of the survey in the manual, from survey.csv and large_boxes.csv."""
+"""The tables and figures of the surveys in the manual, from its CSV files."""
 
 from __future__ import annotations
 
@@ -6,15 +6,18 @@ import re
 from collections import defaultdict
 from pathlib import Path
 
+import binary_survey
 import large_boxes
 import numpy as np
 import survey
+from matplotlib.image import imread
 
 from quorum_md import figures
 
 PAGE = survey.HERE.parents[1] / "docs" / "validation.md"
 KINDS = {"eam": "EAM", "meam": "MEAM", "tersoff": "Tersoff", "sw": "Stillinger–Weber"}
 N_LAST = 40
+ENDS = {"0": "finished", "1": "with a shortfall", "2": "refused", "3": "stopped"}  # by exit code
 # These jobs have ended with a plain reason, which was read and compared with their runs.
 RIGHTLY_REFUSED = (
     "meam-DoShinLee_2009_GaInN-GaN",
@@ -43,6 +46,42 @@ def read_deviations() -> tuple[list[str], np.ndarray, np.ndarray]:
     return [*runs], 100 * (ours_K / kelvins - 1), 100 * np.hypot(ours_errors_K, errors_K) / kelvins
 
 
+def name_binary(job: str) -> str:
+    """Return the elements and the potential of a job of the survey of binaries."""
+    source, first, second = job.rsplit("-", 2)
+    source = re.sub(r"eam-([A-Z][a-z]+).*?(\d{4}).*", r"EAM of \1 (\2)", source)
+    return f"{first}–{second}, {source}"
+
+
+def format_binaries() -> list[str]:
+    """Return the lines of a table with every attempt at a binary."""
+    lines = ["| system | ended | *ok* points | *ok* tie lines | grey fields | minutes |"]
+    lines.append("|---" * 6 + "|")
+    for x in survey.read_rows(binary_survey.STORED):
+        name = name_binary(x["job"]) + ("" if x["attempt"] == "1" else f", attempt {x['attempt']}")
+        counts = (
+            f"{x[f'ok_{key}']} of {x[key]}" if x[key] else "" for key in ("points", "tie_lines")
+        )
+        cells = name, ENDS[x["code"]], *counts, x["unknown_fields"], f"{int(x['seconds']) / 60:.0f}"
+        lines.append(f"| {' | '.join(cells)} |")
+    return lines
+
+
+def draw_binaries(path: Path) -> None:
+    """Draw the last figure of every binary on one sheet."""
+    pictures = sorted(binary_survey.PICTURES.glob("*.png"))
+    n_columns = min(len(pictures), 3 if len(pictures) < 10 else 4)
+    n_rows = -(-len(pictures) // n_columns)
+    with figures.style():
+        figure = figures.new_figure(2.6 * n_columns, 2.4 * n_rows)
+        figure.set_layout_engine("constrained", h_pad=0.1)
+        for number, picture in enumerate(pictures, 1):
+            axes = figure.add_subplot(n_rows, n_columns, number, title=name_binary(picture.stem))
+            axes.imshow(imread(picture))
+            axes.set_axis_off()
+    figures.save(figure, path)
+
+
 def fill_page(page: str) -> str:
     """Return the page with the present numbers between its marks."""
     rows = [*survey.read_first_tries().values()]
@@ -60,10 +99,13 @@ def fill_page(page: str) -> str:
     score = np.sqrt(np.mean((deviations / errors) ** 2))
     texts = {
         "survey": "\n".join([*lines, "", ""]),
+        "binaries": "\n".join(["", "", *format_binaries(), "", ""]),
         "checks": f"{mean.replace('-', '−')} on average, with an rms z of {score:.2f}",
     }
     return re.sub(
-        r"(?s)(<!-- (survey|checks) -->).*?(?=<!-- end)", lambda x: x[1] + texts[x[2]], page
+        r"(?s)(<!-- (survey|binaries|checks) -->).*?(?=<!-- end)",
+        lambda x: x[1] + texts[x[2]],
+        page,
     )
 
 
@@ -101,3 +143,4 @@ def draw_survey(path: Path) -> None:
 if __name__ == "__main__":
     PAGE.write_text(fill_page(PAGE.read_text()))
     draw_survey(PAGE.with_name("survey.png"))
+    draw_binaries(PAGE.with_name("binary-survey.png"))

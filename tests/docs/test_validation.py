@@ -53,10 +53,20 @@ def test_the_readme_has_the_figures_of_the_table(script):
     assert f"within {100 * max(misses):.1f} % of" in readme
 
 
+def test_the_readme_has_the_ratios_of_the_comparison_with_calphy():
+    page = (ROOT / "docs/reference/speed.md").read_text().partition("Comparison with calphy")[2]
+    rows = re.findall(r"(?m)^\|.* (\d+) \| \d+ \|$", page.partition("\n## ")[0])
+    ours, *others = map(float, rows)
+    ratios = f"[{min(others) / ours:.0f} to {max(others) / ours:.0f} times less]"
+    assert ratios in (ROOT / "README.md").read_text()
+
+
 def test_the_page_has_the_numbers_of_the_survey(script, tmp_path):
     survey = runpy.run_path(str(FOLDER / "survey_page.py"))
     page = script["PAGE"].read_text()
     assert survey["fill_page"](page) == page and "<!-- checks -->" in page
+    (counts,) = re.findall(r"(?m)^\| all \| (\d+) \| (\d+) ", page)
+    assert "[{1} of {0} melting points]".format(*counts) in (ROOT / "README.md").read_text()
     survey["draw_survey"](tmp_path / "survey.png")
     assert (tmp_path / "survey.png").exists()
 
