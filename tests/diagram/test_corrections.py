@@ -93,8 +93,9 @@ def test_quantum_nuclei_and_dft_stack(use, monkeypatch):
 
 @pytest.mark.slow
 def test_the_errors_of_two_corrections_over_seeds(use, monkeypatch):
-    scores = np.transpose([score_quantum_dft(use, monkeypatch, seed) for seed in range(16)])
-    assert all(0.6 < rms(row) < 1.4 and abs(row.mean()) < 0.6 for row in scores)
+    scores = np.transpose([score_quantum_dft(use, monkeypatch, seed) for seed in range(32)])
+    summary = [(rms(row), float(row.mean())) for row in scores]
+    assert all(0.6 < spread < 1.4 and abs(mean) < 0.6 for spread, mean in summary), summary
 
 
 def test_a_correction_may_cancel_the_errors_of_others(use):

@@ -188,7 +188,7 @@ def test_file_of_a_solution_has_one_element_and_a_formula(tmp_path):
 def test_free_energy_of_ising_chains(tmp_path):
     scores = []
     for seed in range(3):
-        more = f"[run]\natoms = 200\nseed = {seed}"
+        more = f"[run]\natoms = 300\nseed = {seed}"
         path = ising(tmp_path / str(seed), CHAINS, ORDERING_EV, "temperatures_K = [250, 340]", more)
         assert run(path, MPI.COMM_WORLD) == 0
         diagram, kelvins, x = analyse(path), [250, 295, 340, 250, 340], [0.1, 0.5, 0.75, 0.9, 0.25]
@@ -203,7 +203,7 @@ def test_free_energy_of_ising_chains(tmp_path):
 def test_miscibility_gap_of_ising_layers(tmp_path):
     """The layers have T_c = 400 K. Yang, Phys. Rev. 85, 808 (1952), doi:10.1103/PhysRev.85.808."""
     unlike_eV = K * 400 * np.arcsinh(1)
-    path = ising(tmp_path, LAYERS, unlike_eV, "temperatures_K = [280, 340]", "")
+    path = ising(tmp_path, LAYERS, unlike_eV, "temperatures_K = [280, 340]", "[run]\natoms = 300")
     assert run(path, MPI.COMM_WORLD) == 0
     diagram = analyse(path)
     assert not diagram.transitions  # layers of both elements are no phase of their own
