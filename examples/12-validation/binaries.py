@@ -26,7 +26,7 @@ from tdb_check import Comparison
 from tie_line import run_coexistence, run_partition
 from validate import line_of
 
-from quorum_md.diagram import Diagram
+from quorum_md.diagram import Diagram, TieLine
 
 JOBS = tomllib.loads((HERE / "binaries" / "jobs.toml").read_text(encoding="utf-8"))
 STORED = HERE / "binaries" / "measured.json"
@@ -105,8 +105,14 @@ def check_tie_line(work: Path, job: Mapping[str, Any], steps: int) -> dict[str, 
     lines = [x for kelvin in kelvins for x in diagram.tie_lines(kelvin) if x.phases == names]
     if not lines:
         return None
-    line = lines[len(lines) // 2]
-    order = 1 if names[1] == "liquid" else -1  # the crystal first
+    return compare_tie_line(work, job, lines[len(lines) // 2], steps)
+
+
+def compare_tie_line(
+    work: Path, job: Mapping[str, Any], line: TieLine, steps: int = STEPS
+) -> dict[str, Any]:
+    """Return the ends of a tie line with a melt, beside those by coexistence."""
+    order = 1 if line.phases[1] in ("liquid", "melt") else -1  # the crystal first
     ends = line.fractions[::order]
     found = run_coexistence(work, job, line.temperature_K, [x.mean for x in ends], steps)
     crystal = [np.nan, np.nan]
@@ -114,7 +120,7 @@ def check_tie_line(work: Path, job: Mapping[str, Any], steps: int) -> dict[str, 
         crystal = run_partition(work, job, line.temperature_K, found[1], found[0][0])
     return {
         "temperature_K": line.temperature_K,
-        "phases": names[::order],
+        "phases": line.phases[::order],
         "ours": [[x.mean, x.sampling_error, x.verdict] for x in ends],
         "coexistence": [crystal, found[1]],
         "thin_crystal": found[0],

@@ -59,7 +59,8 @@ def verify_melting(change_eV, models=MODELS):
 
 def score_quantum_dft(use, monkeypatch, seed):
     """Return the z-scores of a melting point with both corrections, with each, and with none."""
-    use(quantum.MODELS)
+    # switches that dissipate more get an error for their bias, which made-up ones do not have
+    use({name: replace(x, friction_eV=0.1) for name, x in quantum.MODELS.items()})
     monkeypatch.setattr(_workflow, "run_state", quantum.state_block)
     monkeypatch.setattr(_additions, "run_paths", quantum.paths_block)
     state = "temperatures_K = [80, 110]" + quantum.PATHS
@@ -81,7 +82,7 @@ def score_quantum_dft(use, monkeypatch, seed):
             return classical_eV + (nuclei_eV if "nuclei" in names else 0.0)
 
         (point,) = diagram.transitions
-        assert point.verdict == "ok" and point.sampling_error < 0.4
+        assert point.verdict == "ok" and point.sampling_error < 0.4, (seed, point.reasons)
         assert np.linalg.norm([*point.error_budget.values()]) == pytest.approx(point.sampling_error)
         scores.append(score(point, brentq(compute_gap_eV, 60, 140)))
     return scores
