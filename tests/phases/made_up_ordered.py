@@ -14,7 +14,7 @@ from scipy.interpolate import RectBivariateSpline
 from scipy.optimize import brentq
 
 from quorum_md._material.order import DISORDERS
-from quorum_md.phases._runs.swaps import KAPPA_KT, NO_SWAPS
+from quorum_md.phases._runs.swaps import KAPPA_KT
 
 BOND_EV = K * 1000 * np.arcsinh(1)
 B2 = 'B2 = { structure = "cesiumchloride", formula = "CuAg", fractions = [0.42, 0.58] }'
@@ -66,7 +66,7 @@ class Ordered(Model):
 
     bonds_eV: tuple = ()
     highest_K: float = np.inf  # at which it keeps its order
-    refuses_swaps: bool = False
+    of_antisites: str = ""  # the change of all states off the stoichiometry
 
     def with_antisites(self, bond_eV=BOND_EV):
         """Return a model whose `excess` is the whole of it."""
@@ -78,8 +78,8 @@ def draw_state(model, bench, state, number, n_steps, plain=made_up_phases.state_
     if not isinstance(model, Ordered):
         return plain(model, bench, state, number, n_steps)
     (T, P, x), n = state, bench.store.phase.n_atoms
-    if model.highest_K < T or (model.refuses_swaps and x != 0.5):
-        return {"change": NO_SWAPS if model.refuses_swaps else DISORDERS, "steps": 100}
+    if model.highest_K < T or (model.of_antisites and x != 0.5):
+        return {"change": model.of_antisites or DISORDERS, "steps": 100}
     block = plain(model, bench, state._replace(fraction=0), number, n_steps)
     generator, n_rows = bench.generator("swaps", state, number), n_steps // 10
     block["mean_cell_A"] = bench.store.phase.atoms.cell.array

@@ -25,6 +25,7 @@ from quorum_md.diagram._domain import SampledRange
 from quorum_md.diagram._surface import make_states
 from quorum_md.phases import _additions, analyse
 from quorum_md.phases._fit.survey import Survey
+from quorum_md.phases._runs.swaps import NO_SWAPS
 from quorum_md.phases._system import read_system
 from quorum_md.phases._widening import _step_outwards
 from quorum_md.verification import _correction, _phase_cells, verify_transitions
@@ -341,11 +342,29 @@ def test_a_phase_is_sampled_where_its_extrapolation_may_replace_others(run, monk
     assert run(*tables).tie_lines(300)[0].fractions[0].verdict == "ok"
 
 
-def test_a_compound_whose_antisites_do_not_swap_continues_as_a_line(run, monkeypatch):
+def test_a_solution_is_not_extrapolated_below_the_other_element(run, monkeypatch):
+    """The tangent of its excess would pass below the compound, and 1 eV below that element."""
+
+    def compute_excess_eV(T, P, x):
+        return regular(0.0).excess(T, P, x) - 1.2 * x + 0.9 * np.maximum(x - 0.2, 0.0)
+
+    compound = Model(lambda T, P, x: regular(0.0).excess(T, P, x) - 0.6)
+    models = {"fcc": Model(compute_excess_eV), "B2": compound, "Ag": regular(0.0)}
+    solution = 'fcc = { structure = "fcc", formula = "CuAg", fractions = [0, 0.1] }\n'
+    diagram = run(models, solution + COMPOUND + PURE.partition("\n")[2], [600, 800])
+    crystal, _, silver = diagram._landscape.binary.extrapolation.phases
+    pure = make_states([600, 700, 800], 0, 1)
+    assert crystal(pure) == pytest.approx(silver(pure) + 1e-3, abs=1e-9)
+    assert (continue_phase(crystal.original, (0, 1))(pure) < silver(pure) - 0.5).all()
+    assert all(field.fractions[1] < 0.51 for field in diagram.unknown_fields)
+
+
+@pytest.mark.parametrize("failure", [NO_SWAPS, SEPARATES])
+def test_a_compound_whose_antisites_fail_continues_as_a_line(run, monkeypatch, failure):
     def compute_excess_eV(T, P, x):
         return LIQUID.excess(T, P, 0.5) - K * T * np.log(2) + 2 * K * (T - 700)
 
-    models = {"B2": Ordered(compute_excess_eV, refuses_swaps=True), "melt": LIQUID}
+    models = {"B2": Ordered(compute_excess_eV, of_antisites=failure), "melt": LIQUID}
     use_ordered(monkeypatch, models)
     phases = B2.replace("0.42, 0.58]", "0.47, 0.53], widen = true") + "\n" + MELT
     diagram = run(models, phases, [600, 740])

@@ -26,13 +26,16 @@ from quorum_md.diagram._boundaries.continuation import continue_phase
 from quorum_md.diagram._boundaries.hull import Hulls
 from quorum_md.diagram._surface import make_states
 from quorum_md.phases import analyse, run
+from quorum_md.phases._fit.measurements import error_of, measure_slope
 from quorum_md.phases._fit.solutes import _along_axis, _estimate_energy_eV
 from quorum_md.phases._fit.survey import Survey
 from quorum_md.phases._grid import State
+from quorum_md.phases._runs.antisites import Occupancies
 from quorum_md.phases._runs.box import Bench
 from quorum_md.phases._runs.potential import read_potential
 from quorum_md.phases._runs.state_run import run_state, run_with_solute
 from quorum_md.phases._runs.store import Store
+from quorum_md.phases._runs.swaps import KAPPA_KT, NO_SWAPS
 from quorum_md.phases._system import read_system
 from quorum_md.verification import _correction, _phase_cells, verify_transitions
 from quorum_md.verification._phase_cells import Place, SmallCells, small_starts
@@ -134,7 +137,7 @@ def test_a_compound_that_loses_its_order_has_no_sound_tie_lines_there(tmp_path, 
 
 
 def test_a_compound_whose_swaps_are_never_accepted_has_no_sound_tie_lines(tmp_path, monkeypatch):
-    rigid = replace(COMPOUND, refuses_swaps=True)
+    rigid = replace(COMPOUND, of_antisites=NO_SWAPS)
     ends = [
         x
         for line in make_diagram(tmp_path, monkeypatch, rigid).tie_lines(650)
@@ -244,6 +247,19 @@ def test_swaps_give_the_slope_of_ordered_layers(tmp_path, monkeypatch):
 
     scores, errors = slope_scores(write_layers(tmp_path), 250, (0.47, 0.56), exact_eV, monkeypatch)
     assert np.abs(scores).max() < 3 and errors.max() < 0.35
+
+
+def test_a_poor_guess_of_mu_does_not_destroy_the_order(tmp_path, monkeypatch):
+    guess = Occupancies.guess_mu_eV
+    monkeypatch.setattr(Occupancies, "guess_mu_eV", lambda x: guess(x) - [0, 15 * K * 250])
+    exact_eV = 2 * SECOND_EV + solve(250, 0.47, 0.4 * BOND_EV)[1]
+    bench = make_bench(write_layers(tmp_path), monkeypatch)
+    state = State(250, 0.0, 0.47)
+    block = run_state(bench, state, 0, 1000, None)
+    assert not block["change"] and abs(block["fraction"].mean() - 0.47) < 0.008
+    slope = measure_slope(bench.store.phase, state, [block])
+    assert abs(slope.value_eV - exact_eV) < 3 * error_of(slope, [slope]) < K * 250
+    assert run_state(bench, state, 1, 300, block)["kappa_kT"] == block["kappa_kT"] > KAPPA_KT
 
 
 def test_swaps_show_that_the_perfect_crystal_loses_its_order(tmp_path, monkeypatch):

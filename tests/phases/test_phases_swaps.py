@@ -203,7 +203,8 @@ def test_free_energy_of_ising_chains(tmp_path):
 def test_miscibility_gap_of_ising_layers(tmp_path):
     """The layers have T_c = 400 K. Yang, Phys. Rev. 85, 808 (1952), doi:10.1103/PhysRev.85.808."""
     unlike_eV = K * 400 * np.arcsinh(1)
-    path = ising(tmp_path, LAYERS, unlike_eV, "temperatures_K = [280, 340]", "[run]\natoms = 300")
+    goal = "[goal]\nerror_K = 0.1"  # that of a steep boundary is then 0.01 in x
+    path = ising(tmp_path, LAYERS, unlike_eV, "temperatures_K = [280, 340]", goal)
     assert run(path, MPI.COMM_WORLD) == 0
     diagram = analyse(path)
     assert not diagram.transitions  # layers of both elements are no phase of their own

@@ -39,6 +39,7 @@ _BELOW_ENDS = 0.9  # a first guess of the solidus, over the lowest melting point
 _LARGER = 1.7  # least factor on the atoms; the next cube has about twice as many
 _OF_SHAPE = (Kind.TRANSFORMS,)
 _OF_POTENTIAL = (Kind.RUN_FAILS, Kind.STICKS)  # failures of an anchor
+_LACKS_RANGE = "cannot be sampled with antisites"
 
 Change = tuple[Choices, str]  # with a sentence on it
 
@@ -300,17 +301,19 @@ def _other_box(survey: Survey) -> Change | None:
 
 
 def keep_to_line(system: System, surveys: list[Survey]) -> Change | None:
-    """Return the choices without the range of an ordered phase whose first antisites do not swap.
+    """Return the choices without the range of an ordered phase whose first antisites fail.
 
-    The test of a line bounds its solubility without swaps.
+    Either one kind does not swap, or neither holds at any temperature. The test of a line bounds
+    its solubility without swaps.
     """
     for survey in (x for x in surveys if x.phase.is_ordered and x.phase.table.widen):
         name = survey.phase.name
-        for side in (0, 1):
-            column = survey.find_column(find_dilute_fraction(survey.phase, side))
-            if not column.held and Kind.NO_SWAPS in (x.kind for x in column.changes.values()):
-                choices = replace(system.choices, lines=(*system.choices.lines, name))
-                return choices, f"{name} accepts no swaps, and continues as a line compound"
+        columns = [survey.find_column(find_dilute_fraction(survey.phase, side)) for side in (0, 1)]
+        empty = [x for x in columns if not x.held]
+        is_stuck = any(y.kind == Kind.NO_SWAPS for x in empty for y in x.changes.values())
+        if is_stuck or sum(x.find_open(survey.rungs_K) is None for x in empty) == len(columns):
+            choices = replace(system.choices, lines=(*system.choices.lines, name))
+            return choices, f"{name} {_LACKS_RANGE}, and continues as a line compound"
     return None
 
 
@@ -332,7 +335,7 @@ def chosen_notes(system: System) -> Iterator[str]:
     for phase in (x for x in system.phases if x.table.widen and x.name in system.choices.fractions):
         yield "the run has widened {} to x = {:g} … {:g}".format(phase.name, *phase.fractions)
     for phase in (x for x in system.phases if x.name in system.choices.lines and not x.is_solution):
-        yield f"{phase.name} is a line compound, as it accepts no swaps"
+        yield f"{phase.name} is a line compound, as it {_LACKS_RANGE}"
     for phase in (x for x in system.phases if x.name in system.choices.boxes):
         box = system.choices.boxes[phase.name]
         parts = [f"{phase.n_atoms} atoms"] * bool(box.atoms) + ["a fixed shape"] * box.hold_shape

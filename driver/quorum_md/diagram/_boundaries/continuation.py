@@ -4,10 +4,13 @@ Polynomials of high degree say nothing far from their data. So G leaves the rect
 states along its tangents, and bends away from them as thermodynamics demands: it is concave in T
 by its heat capacity, and convex in x. The error of the bend along x is half its size, so that two
 standard errors reach down to the tangent, which is the lower bound of a convex function.
+
+A crystal bends at least so much that it does not end below the crystals of the pure element.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 from functools import cached_property
 
@@ -20,11 +23,12 @@ from .._bases import Function
 from .._combination import LinearCombination
 from .._correction import Term, make_independent_terms
 from .._free_energy import FreeEnergy
-from .._surface import FRACTION, TEMPERATURE, Stencil, Surface, make_states
+from .._surface import FRACTION, PRESSURE, TEMPERATURE, Stencil, Surface, make_states
 
 EXTRAPOLATION = "extrapolation"  # the name of the term, and of its part of an error budget
 _HEAT_CAPACITY_ERROR_K = 0.5  # per atom, in k
 _STEPS = {TEMPERATURE: 0.01, FRACTION: 1e-5}  # of the slope at an edge
+_ABOVE_FLOOR_EV = 1e-3  # so that the two do not coincide
 _AT_END = 0.006  # distance in x within which a solution has reached the end of its fractions
 
 
@@ -69,13 +73,27 @@ class _Bends:
     limits_K: tuple[float, float]
     limits: tuple[float, float]
     curvatures_eV: tuple[float, float]  # of the rest, beyond each of the `limits`
+    tangents: Sequence[Surface]  # of that rest
+    floors: tuple[Sequence[FreeEnergy], Sequence[FreeEnergy]]  # crystals of each pure element
 
     def __call__(self, states: Array) -> Array:
         thermal_eV = compute_thermal_bend_eV(states[..., TEMPERATURE], self.limits_K)
         ideal_eV = self.analytic(states) - _Tangents(self.analytic, FRACTION, self.limits)(states)
         distances = states[..., FRACTION] - np.clip(states[..., FRACTION], *self.limits)
-        excess_eV = np.where(distances < 0, *self.curvatures_eV) * distances**2 / 2
-        return np.stack([thermal_eV, ideal_eV, excess_eV], axis=-1)
+        curvatures_eV = np.where(distances < 0, *self.curvatures_eV)
+        for side, is_beyond in enumerate((distances < 0, distances > 0)):
+            if self.floors[side] and is_beyond.any():
+                least_eV = self._find_least_curvatures_eV(states[is_beyond], side)
+                curvatures_eV[is_beyond] = np.maximum(self.curvatures_eV[side], least_eV)
+        return np.stack([thermal_eV, ideal_eV, curvatures_eV * distances**2 / 2], axis=-1)
+
+    def _find_least_curvatures_eV(self, states: Array, side: int) -> Array:
+        """Return those with which the phase ends just above the lowest crystal of an element."""
+        kelvins, rows = np.unique(states[:, TEMPERATURE], return_inverse=True)
+        pure = make_states(kelvins, states[0, PRESSURE], side)
+        own_eV = self.analytic(pure) + sum(tangent(pure) for tangent in self.tangents)
+        depths_eV = np.min([floor(pure) for floor in self.floors[side]], axis=0) - own_eV
+        return np.asarray(2 * (depths_eV[rows] + _ABOVE_FLOOR_EV) / (side - self.limits[side]) ** 2)
 
 
 @dataclass(frozen=True, eq=False)
@@ -83,13 +101,15 @@ class ContinuedFreeEnergy(FreeEnergy):
     """A free energy that equals its `original` wherever that is known, and goes on beyond."""
 
     original: FreeEnergy | None = None
+    others: tuple[FreeEnergy, ...] = ()  # the other phases of its diagram
 
     @cached_property
     def terms(self) -> list[Term]:
         assert self.original is not None
         phase = self.original
         terms = [x._replace(surface=_continue_surface(x.surface, phase)) for x in phase.terms]
-        return [*terms, *make_independent_terms(self.name, {EXTRAPOLATION: _fit_bends(phase)})]
+        bends = _fit_bends(phase, [x.surface for x in terms], self.others)
+        return [*terms, *make_independent_terms(self.name, {EXTRAPOLATION: bends})]
 
     def judge(self, state: Array) -> list[Reason]:
         """As for any free energy; but no state is invalid, since the error covers the distance."""
@@ -104,8 +124,13 @@ class ContinuedFreeEnergy(FreeEnergy):
         ]
 
 
-def continue_phase(phase: FreeEnergy, span: tuple[float, float]) -> ContinuedFreeEnergy:
-    """Return a free energy for all temperatures; that of a solution also for a span of x."""
+def continue_phase(
+    phase: FreeEnergy, span: tuple[float, float], beside: Sequence[FreeEnergy] = ()
+) -> ContinuedFreeEnergy:
+    """Return a free energy for all temperatures; that of a solution also for a span of x.
+
+    `beside` are the phases of its diagram, whose pure crystals bound it from below.
+    """
     given = {field.name: getattr(phase, field.name) for field in fields(FreeEnergy)}
     for kind in (x for x in ("shifts", "third") if given[x] is not None):
         given[kind] = _continue_surface(given[kind], phase)
@@ -115,7 +140,8 @@ def continue_phase(phase: FreeEnergy, span: tuple[float, float]) -> ContinuedFre
         has_failed = np.isnan(phase.sampled.limits_K[[0, -1], 0])
         ends = np.where(has_failed, phase.fractions, np.clip([x / 2, (1 + x) / 2], *span))
         given["fractions"] = tuple(ends.tolist())
-    return ContinuedFreeEnergy(**given, original=phase)
+    others = tuple(x for x in beside if x is not phase)
+    return ContinuedFreeEnergy(**given, original=phase, others=others)
 
 
 def find_passed_end(phase: FreeEnergy, fraction: float) -> int | None:
@@ -151,7 +177,9 @@ def _continue_surface(surface: Surface, phase: FreeEnergy) -> Surface:
     return replace(surface, basis=_Tangents(along_T, FRACTION, limits))
 
 
-def _fit_bends(phase: FreeEnergy) -> Surface:
+def _fit_bends(
+    phase: FreeEnergy, tangents: Sequence[Surface], others: Sequence[FreeEnergy]
+) -> Surface:
     """Return the bends, with the heat capacity and the curvatures that the runs have resolved."""
     limits_K, limits = find_limits(phase)
     held = phase.held_states
@@ -166,7 +194,13 @@ def _fit_bends(phase: FreeEnergy) -> Surface:
         inner = end + (np.median(held[:, FRACTION]) - end) / 2
         states = make_states(kelvin, middle[1], [end, inner])
         curvatures_eV.append(max(_measure_curvature(phase, states, FRACTION), 0.0))
-    bends = _Bends(phase.analytic, limits_K, limits, (curvatures_eV[0], curvatures_eV[1]))
+    crystals = [x for x in others if not (x.is_melt or phase.is_melt)]
+    first, second = (
+        [continue_phase(x, x.fractions) for x in crystals if side in x.held_states[:, FRACTION]]
+        for side in (0, 1)
+    )
+    low_eV, high_eV = curvatures_eV
+    bends = _Bends(phase.analytic, limits_K, limits, (low_eV, high_eV), tangents, (first, second))
     root = np.array([[_HEAT_CAPACITY_ERROR_K, 0], [0, 0.5], [0, 0.5]])
     return Surface(bends, np.array([heat_capacity_k, 0.0, 1.0]), root)
 

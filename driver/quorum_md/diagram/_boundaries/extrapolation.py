@@ -89,7 +89,7 @@ class Extrapolation:
         self.sampled = sampled
         ends = [x for phase in sampled.phases for x in phase.fractions]
         self.span = min(ends), max(ends)
-        self.phases = [continue_phase(phase, self.span) for phase in sampled.phases]
+        self.phases = [continue_phase(x, self.span, sampled.phases) for x in sampled.phases]
         self._whole = whole = Hulls(sampled.phases[0].domain, self.phases, sampled.fractions)
         self._grids = [whole.make_grid(k, whole.kelvins) for k in range(len(self.phases))]
         self.heights_eV = whole.measure_heights_eV(sampled)

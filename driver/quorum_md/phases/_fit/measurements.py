@@ -21,7 +21,7 @@ from .._grid import State
 from .._phase import Phase
 from .._runs.sites import find_new_symmetry
 from .._runs.store import Block, has_fixed_fraction, is_by_pairs, outside_of
-from .._runs.swaps import KAPPA_KT
+from .._runs.swaps import KAPPA_KT, read_kappa_kT
 from .reference import GAS, of_fluid_eV, of_springs_eV
 
 _SHORTEST_LEG = 0.2  # of the periods that count, over the longest: their bias is the largest
@@ -186,7 +186,8 @@ def measure_slope(phase: Phase, planned: State, blocks: Sequence[Block]) -> Mean
     fractions = rows_of(blocks, "fraction")
     mu_eV = float(blocks[0]["mu_eV"])
     rates = rows_of(blocks, "rates") if all("rates" in block for block in blocks) else None
-    mean = _of_swaps(planned, fractions, mu_eV, phase.n_mixing, sublattices, rates)
+    kappa_kT = read_kappa_kT(blocks[0])
+    mean = _of_swaps(planned, fractions, mu_eV, phase.n_mixing, sublattices, rates, kappa_kT)
     share = phase.mixing_share
     return mean._replace(value_eV=share * mean.value_eV, variance_eV2=share**2 * mean.variance_eV2)
 
@@ -198,6 +199,7 @@ def _of_swaps(
     n_atoms: int,
     sublattices: Array | None = None,
     rates: Array | None = None,
+    kappa_kT: float = KAPPA_KT,
 ) -> Mean:
     """∂g/∂x per atom that swaps, at the mean fraction.
 
@@ -208,10 +210,10 @@ def _of_swaps(
     shares, y = np.array([[1.0], [x]]) if sublattices is None else sublattices
     # the second and third cumulant of ideal mixing on each
     second, third = shares @ (y * (1 - y)) + 1e-12, shares @ (y * (1 - y) * (1 - 2 * y))
-    stiffness = 2 * KAPPA_KT + 1 / second  # with the constraint, in kT
-    slope_eV = mu_eV - 2 * KAPPA_KT * kT_eV * (x - planned.fraction)
+    stiffness = 2 * kappa_kT + 1 / second  # with the constraint, in kT
+    slope_eV = mu_eV - 2 * kappa_kT * kT_eV * (x - planned.fraction)
     # the constraint takes away fluctuations, which the infinite solution has
-    slope_eV -= kT_eV * third / (2 * n_atoms * second**2) * 2 * KAPPA_KT / stiffness
+    slope_eV -= kT_eV * third / (2 * n_atoms * second**2) * 2 * kappa_kT / stiffness
     stencil = Stencil.at(planned._replace(fraction=x)).differentiate(FRACTION)
     if rates is not None and rates.sum(axis=0).min() > _LEAST_RATE:
         # Bennett's ratio is the force that is left on x, whose mean is 0 by detailed balance

@@ -12,10 +12,11 @@ from ...arrays import Array, Integers
 from ...units import thermal_energy_eV
 from .._grid import State
 from .box import Box
-from .swaps import changes_eV
+from .swaps import KAPPA_KT, changes_eV
 
 _N_CHANGED = 8  # atoms whose element is changed on trial, in each direction
 _MOST_STEP_KT = 2.0  # of μ, for the ideal mixing of the antisites
+_WIDTHS_IN_EXCESS = 8.0  # the excess, in standard deviations of x that the constraint allows
 
 
 class Occupancies:
@@ -67,6 +68,17 @@ class Occupancies:
         self.loss_eV = float(there_eV.mean() + back_eV.mean()) / 2
         mu_eV = np.sign(0.5 - side) * (there_eV.mean() - self.loss_eV)
         return np.array([0.0, mu_eV + self._compute_ideal_eV(self._excess)])
+
+    def list_kappas_kT(self) -> list[float]:
+        """Return the κ with which μ is tuned in turn. The last one stays.
+
+        The guess of μ may be 10 kT off, and so many antisites would destroy the order. With the
+        first κ, each kT adds only one. The last one keeps a small excess from gathering more.
+        """
+        n_atoms = sum(map(len, self._sites))
+        first_kT = max(n_atoms / 2, KAPPA_KT)
+        last_kT = (_WIDTHS_IN_EXCESS / self._excess) ** 2 / (2 * n_atoms) if self._excess else 0.0
+        return sorted({first_kT, float(np.clip(last_kT, KAPPA_KT, first_kT))}, reverse=True)
 
     def _compute_ideal_eV(self, excess: float) -> float:
         """Return the part of μ that is due to the ideal mixing of these antisites alone."""

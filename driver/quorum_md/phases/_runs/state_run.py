@@ -22,7 +22,16 @@ from .box import Bench, Box
 from .restraint import OrderRestraint, may_restrain
 from .start import ANGLE, ideal_frame, relax_volume, square_forces, stiffness_of, warm_up
 from .store import Block, has_fixed_fraction, pack_frames
-from .swaps import EVERY, NO_SWAPS, Exchanges, Swaps, changes_eV, mark_types
+from .swaps import (
+    EVERY,
+    KAPPA_KT,
+    NO_SWAPS,
+    Exchanges,
+    Swaps,
+    changes_eV,
+    mark_types,
+    read_kappa_kT,
+)
 
 ROW_STEPS = EVERY  # steps between two rows
 _LOOK_ROWS = 10  # rows between two looks at the density waves
@@ -244,35 +253,41 @@ class _Run:
             mu_eV = start["mu_eV"] if start and "mu_eV" in start else self._guess_mu_eV(self.swaps)
         box.start_langevin(move, kelvin, generator)
         if self.swaps:
-            self.swaps.start(mu_eV if np.ndim(mu_eV) else np.array([0.0, mu_eV]))
+            mu_eV = mu_eV if np.ndim(mu_eV) else np.array([0.0, mu_eV])
+            self.swaps.start(mu_eV, read_kappa_kT(start or {}))
         if self.exchanges:
             self.exchanges.start(state.temperature_K, generator, is_scaled=False)
         box.set_up()
 
     def settle(self, tunes: bool) -> None:
         """Let the phase forget its start; if it `tunes`, find the μ that gives its composition."""
-        for _ in range(_MOST_TUNINGS if self.swaps and tunes else 0):
-            assert self.swaps is not None
+        n_steps = settling_steps(self.phase)
+        if self.swaps and tunes:
+            kappas_kT = self.occupancies.list_kappas_kT() if self.occupancies else [KAPPA_KT]
+            for kappa_kT in kappas_kT:
+                self._tune_mu(self.swaps, kappa_kT)
+            if self.phase.axis and not self.phase.is_melt:
+                n_steps -= _TUNING_STEPS  # its volume has settled meanwhile
+        for k in range(n_steps // ROW_STEPS):
+            self._row(k)
+
+    def _tune_mu(self, swaps: Swaps, kappa_kT: float) -> None:
+        """Change μ until swaps with this κ give the composition of the state."""
+        if kappa_kT != swaps.kappa_kT:
+            swaps.start(swaps.mu_eV, kappa_kT)
+            self.box.set_up()
+        for _ in range(_MOST_TUNINGS):
             frames = [self._row(k)[0] for k in range(_TUNING_STEPS // ROW_STEPS)]
-            fractions = np.mean([self.swaps.count(x.types) for x in frames[5:]], axis=0)
-            mu_eV, tolerance = self.swaps.slopes_eV(fractions), 0.015
+            fractions = np.mean([swaps.count(x.types) for x in frames[5:]], axis=0)
+            mu_eV = swaps.slopes_eV(fractions)
+            tolerance = 0.015
             if self.occupancies:
                 mu_eV += self.occupancies.find_step_eV(fractions[1])
                 tolerance = min(tolerance, self.occupancies.tolerance)
-            self.swaps.start(mu_eV)
+            swaps.start(mu_eV, kappa_kT)
             self.box.set_up()
-            if np.sqrt(np.mean((fractions - self.swaps.targets) ** 2)) < tolerance:
+            if np.sqrt(np.mean((fractions - swaps.targets) ** 2)) < tolerance:
                 break
-        n_steps = settling_steps(self.phase)
-        if (
-            self.swaps
-            and tunes
-            and self.phase.axis
-            and not (self.phase.is_melt or self.occupancies)
-        ):
-            n_steps -= _TUNING_STEPS  # its volume has settled meanwhile
-        for k in range(n_steps // ROW_STEPS):
-            self._row(k)
 
     def _row(self, number: int) -> tuple[Frame, np.ndarray]:
         """Run to the next row, and return its frame and forces; raises `PhaseChanged`."""
@@ -375,6 +390,8 @@ class _Run:
         block["stiffness_eV_A2"] = stiffness_of(squares, last.types, kelvin)
         if swaps:
             block["mu_eV"] = swaps.mu_eV
+        if swaps and swaps.kappa_kT != KAPPA_KT:
+            block["kappa_kT"] = swaps.kappa_kT
         if self._fixed_types is not None:
             block["fixed_fraction"] = np.nanmean(mark_types(self._fixed_types, last.types)[1])
         if self.restraint:

@@ -22,6 +22,7 @@ from ...lammps._hybrid import list_parts
 from ...units import thermal_energy_eV
 from .box import Box, seed_of
 from .local_swaps import Constraint, find_swap_tables, sum_rates, sweep
+from .store import Block
 
 KAPPA_KT = 20.0
 EVERY = 10  # steps between two sets of trials
@@ -32,6 +33,11 @@ _SAME_EV = 1e-7  # per atom
 # exchanges that evaluate the whole box: steps between two sets, and trials per atom in each
 _EVERY_WHOLE, _TRIALS_WHOLE = 50, 0.4
 _MEMORY = 0.4  # largest correlation, beyond chance, of two arrangements that count as different
+
+
+def read_kappa_kT(block: Block) -> float:
+    """Return the κ with which a block has run."""
+    return float(block.get("kappa_kT", KAPPA_KT))
 
 
 def renew_lists_at_swaps(box: Box, types: Sequence[int]) -> None:
@@ -138,7 +144,7 @@ class Swaps:
     ) -> None:
         self._box, self._kelvin, self._generator = box, kelvin, generator
         self._types, self.targets = box.bench.types_of([*targets]), np.array([*targets.values()])
-        self._kappa_eV = KAPPA_KT * thermal_energy_eV(kelvin)
+        self.kappa_kT = KAPPA_KT
         self._is_native = box.bench.potential.is_model_alone
         self._is_on = False
         self.has_rates = False
@@ -146,6 +152,10 @@ class Swaps:
         self.mu_eV = np.zeros(len(targets))
         renew_lists_at_swaps(box, self._types.tolist())
         self._tables = find_swap_tables(box, self._types)
+
+    @property
+    def _kappa_eV(self) -> float:
+        return self.kappa_kT * thermal_energy_eV(self._kelvin)
 
     def guess_mu_eV(self) -> Array:
         """∂g/∂c of an ideal solution, with the mean energy of changing a few single atoms."""
@@ -163,9 +173,10 @@ class Swaps:
         slopes_eV = self.mu_eV - self._kappa_eV * (fractions - self.targets)
         return np.asarray(slopes_eV - slopes_eV[0])
 
-    def start(self, mu_eV: Array) -> None:
-        """Switch the swaps on, or give them another μ. `Box.set_up` must follow."""
+    def start(self, mu_eV: Array, kappa_kT: float | None = None) -> None:
+        """Switch the swaps on, or give them another μ and κ. `Box.set_up` must follow."""
         box, self.mu_eV = self._box, mu_eV - mu_eV[0]
+        self.kappa_kT = kappa_kT or self.kappa_kT
         if self._tables:
             return
         mus, half = self.mu_eV / box.units.energy_eV, self._kappa_eV / box.units.energy_eV / 2
