@@ -18,7 +18,15 @@ from quorum_md import Diagram, QuorumError
 from quorum_md import phases as workflow
 from quorum_md._from_dft.result.free_energies import read_widened_fractions
 from quorum_md._io.files import read_json, write_json
-from quorum_md._material.stability import BOILS, DOES_NOT_FLOW, MELTS, SEPARATES, SHEARS, Watch
+from quorum_md._material.stability import (
+    BOILS,
+    DOES_NOT_FLOW,
+    MELTS,
+    ORDERS,
+    SEPARATES,
+    SHEARS,
+    Watch,
+)
 from quorum_md.diagram._boundaries.continuation import continue_phase
 from quorum_md.diagram._combination import LinearCombination
 from quorum_md.diagram._domain import SampledRange
@@ -357,6 +365,17 @@ def test_a_solution_is_not_extrapolated_below_the_other_element(run, monkeypatch
     assert crystal(pure) == pytest.approx(silver(pure) + 1e-3, abs=1e-9)
     assert (continue_phase(crystal.original, (0, 1))(pure) < silver(pure) - 0.5).all()
     assert all(field.fractions[1] < 0.51 for field in diagram.unknown_fields)
+
+
+@pytest.mark.parametrize(("change", "passes"), [(ORDERS, False), (SHEARS, True)])
+def test_a_solution_that_orders_is_not_extrapolated_past_a_compound(run, change, passes):
+    solution = replace(regular(-0.5), change=lambda T, P, x: change if x > 0.15 else "")
+    compound = Model(lambda T, P, x: regular(0.0).excess(T, P, x) - 0.15)
+    phases = 'fcc = { structure = "fcc", formula = "CuAg", fractions = [0, 0.2] }\n'
+    phases += COMPOUND + PURE.partition("\n")[2]
+    diagram = run({"fcc": solution, "B2": compound, "Ag": regular(0.0)}, phases, [600, 800])
+    first, *_ = diagram._landscape.binary.extrapolated.find_fields(800)
+    assert (first.high > 0.51) == passes and first.high > 0.49 and diagram.unknown_fields
 
 
 @pytest.mark.parametrize("failure", [NO_SWAPS, SEPARATES])

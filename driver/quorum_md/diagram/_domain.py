@@ -100,6 +100,7 @@ class SampledRange:
     # (columns,) of an ordered phase: the lowest temperature at which it lost its order, or infinity
     disorder_K: Array | None = None
     melting_K: Array | None = None  # the same for the melting of a crystal with a range of x
+    has_ordered: bool = False  # a solid solution has formed a superlattice, or has separated
 
     def has_disordered(self, states: Array) -> Any:
         """Return True for the states (…, 3) at and above those at which the order was lost."""

@@ -129,7 +129,7 @@ def continue_phase(
 ) -> ContinuedFreeEnergy:
     """Return a free energy for all temperatures; that of a solution also for a span of x.
 
-    `beside` are the phases of its diagram, whose pure crystals bound it from below.
+    `beside` are the phases of its diagram, whose crystals bound it.
     """
     given = {field.name: getattr(phase, field.name) for field in fields(FreeEnergy)}
     for kind in (x for x in ("shifts", "third") if given[x] is not None):
@@ -141,7 +141,26 @@ def continue_phase(
         ends = np.where(has_failed, phase.fractions, np.clip([x / 2, (1 + x) / 2], *span))
         given["fractions"] = tuple(ends.tolist())
     others = tuple(x for x in beside if x is not phase)
+    if phase.sampled.has_ordered:
+        given["fractions"] = _end_at_compounds(given["fractions"], phase, others)
     return ContinuedFreeEnergy(**given, original=phase, others=others)
+
+
+def _end_at_compounds(
+    span: tuple[float, float], phase: FreeEnergy, others: Sequence[FreeEnergy]
+) -> tuple[float, float]:
+    """Return the span of a solution that orders: it ends at the next compounds beyond its own x.
+
+    What its lattice becomes beyond those is no longer this phase.
+    """
+    crystals = (x for x in others if not x.is_melt)
+    places = [x.stoichiometry if x.is_solution else x.fractions[0] for x in crystals]
+    compounds = [x for x in places if x is not None and 0 < x < 1]
+    low, high = phase.fractions
+    return (
+        max([span[0], *(x for x in compounds if x <= low)]),
+        min([span[1], *(x for x in compounds if x >= high)]),
+    )
 
 
 def find_passed_end(phase: FreeEnergy, fraction: float) -> int | None:

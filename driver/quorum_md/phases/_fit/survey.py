@@ -376,10 +376,13 @@ class Survey:
         )
         # a pure crystal that melts before it should gets a larger box instead
         melting_K[[not self.phase.has_swaps_at(x) for _, x in self.columns]] = np.inf
+        kinds = {kind_of(x) for column in self.columns.values() for x in column.changes.values()}
+        is_solid_solution = self.phase.is_solution and not self.phase.is_melt
         return SampledRange(
             axis,
             places,
             np.array([x.limits_K() for x in self.columns.values()]),
             disorder_K if self.phase.is_ordered else None,
-            melting_K if self.phase.is_solution and not self.phase.is_melt else None,
+            melting_K if is_solid_solution else None,
+            is_solid_solution and bool(Kind.ORDERS in kinds or self.restrained_states),
         )
