@@ -3,6 +3,7 @@
 import re
 import signal
 from dataclasses import replace
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -13,6 +14,7 @@ from quorum_md import QuorumError
 from quorum_md._material.stability import BOILS, FREEZES, MELTS, SEPARATES
 from quorum_md.phases import _workflow, analyse, run
 from quorum_md.phases._fit.columns import Column
+from quorum_md.phases._fit.survey import Survey
 from quorum_md.phases._grid import State
 
 GOAL = "[goal]\nerror_K = 30\n"
@@ -62,6 +64,17 @@ def test_the_ends_come_first_and_correct_a_guess_that_is_twice_off(monkeypatch, 
     assert np.divide(diagram.temperatures_K, scale) == pytest.approx([900, 1450], abs=100)
     for job in (x for x in first if x.kind == "anchor"):
         assert job.state in diagram._landscape.get_survey(job.phase).anchors
+
+
+def test_a_melt_on_its_way_down_to_the_range_gets_no_further_anchor():
+    hot, warm, cold = (State(kelvin, 0.0, 0.5) for kelvin in (3770.0, 2380.0, 1190.0))
+    survey = object.__new__(Survey)
+    survey.phase = SimpleNamespace(is_melt=True)
+    survey.store = SimpleNamespace(blocks=lambda *_: [{"recorded_steps": 1000}])
+    survey.rungs_K = [1100.0, 1500.0]
+    survey.anchors = {hot: None}
+    assert survey._prefer_anchors([warm, hot])[0] == hot
+    assert survey._prefer_anchors([cold, warm, hot])[0] == cold
 
 
 @pytest.mark.slow

@@ -324,10 +324,12 @@ class Survey:
     def _prefer_anchors(self, states: list[State]) -> list[State]:
         """Return states of a growing column, beginning with the anchors that serve the first one.
 
-        A melt that needed further steps to flow would make slow switches, so it comes last.
+        A melt that needed further steps to flow would make slow switches, so it comes last. One
+        that is still on its way down to the range gets no further anchor.
         """
         states = sorted(states, key=lambda x: self.store.blocks("state", x)[0]["recorded_steps"])
-        near = (x for x in states if abs(np.log(x[0] / states[0][0])) < _NEAR_ANCHOR)
+        is_on_way = self.phase.is_melt and all(x[0] > self.rungs_K[-1] for x in states)
+        near = (x for x in states if is_on_way or abs(np.log(x[0] / states[0][0])) < _NEAR_ANCHOR)
         return [*(x for x in near if x in self.anchors), *states]
 
     def _is_too_cold(self, state: State) -> bool:
