@@ -400,6 +400,7 @@ def test_a_compound_that_disorders_below_the_range_is_left_out_at_once(run, monk
     diagram = run(models, phases + B2.replace("] }", "], widen = true }\n") + MELT, None)
     assert not diagram.shortfalls and any("B2 is left out" in note for note in diagram.notes)
     assert len(diagram._landscape.surveys[1].find_column(0.5).changes) <= 2
+    assert not any("antisites" in note for note in diagram.notes)
 
 
 def test_boiling_is_reported_once_with_its_remedy(monkeypatch, tmp_path):

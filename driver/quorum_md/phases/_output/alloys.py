@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any
 
 import numpy as np
@@ -36,7 +36,7 @@ def alloy_numbers(system: System, phase: Phase) -> dict[str, Any] | None:
     return composition.numbers() if composition else None
 
 
-def describe_compositions(system: System) -> Iterator[str]:
+def describe_compositions(system: System, left_out: Container[str] = ()) -> Iterator[str]:
     """Write the atomic and weight per cent of each alloy, and which elements share a site."""
     shown = []
     for phase in sorted(system.phases, key=lambda x: x.is_melt):
@@ -45,10 +45,10 @@ def describe_compositions(system: System) -> Iterator[str]:
             shown.append(phase.composition)
             yield composition.describe(phase.name)
     if system.axis:
-        yield _describe_axis(system)
+        yield _describe_axis(system, left_out)
 
 
-def _describe_axis(system: System) -> str:
+def _describe_axis(system: System, left_out: Container[str]) -> str:
     """Write what x means, in weight per cent too, and on which sites the elements mix."""
     first_Da, second_Da = (
         sum(n * mass_Da(element) for element, n in _counts_of(x).items()) for x in system.components
@@ -60,7 +60,7 @@ def _describe_axis(system: System) -> str:
         f"{', '.join(map(str, _CONVERTED))} are {', '.join(f'{x:.3g}' for x in percents)} wt% of "
         f"{system.components[1]}"
     ]
-    crystals = [x for x in system.phases if x.is_solution and not x.is_melt]
+    crystals = [x for x in system.phases if x.is_solution and not (x.is_melt or x.name in left_out)]
     if names := ", ".join(x.name for x in crystals if not x.is_ordered):
         shares = f"{' and '.join(system.axis)} share one sublattice"
         clauses.append(
@@ -90,7 +90,8 @@ def box_notes(system: System) -> Iterator[str]:
 
 def alloy_notes(diagram: Landscape) -> Iterator[str]:
     """Remarks on compositions, on random alloys, and on T₀."""
-    yield from describe_compositions(diagram.system)
+    left_out = [x.phase.name for x in diagram.surveys if x.is_dispensable]
+    yield from describe_compositions(diagram.system, left_out)
     for survey in (x for x in diagram.surveys if x.phase.is_quenched and x.anchors):
         n_periods = sum(x.n_periods for x in survey.anchors.values())
         scatter_meV = 1e3 * survey.scatter_eV
