@@ -31,7 +31,7 @@ from quorum_md.diagram._boundaries.continuation import continue_phase
 from quorum_md.diagram._combination import LinearCombination
 from quorum_md.diagram._domain import SampledRange
 from quorum_md.diagram._surface import make_states
-from quorum_md.phases import _additions, analyse
+from quorum_md.phases import _additions, _advice, analyse
 from quorum_md.phases._fit.survey import Survey
 from quorum_md.phases._runs.swaps import NO_SWAPS
 from quorum_md.phases._system import read_system
@@ -90,6 +90,18 @@ def test_a_eutectic_below_the_end_of_the_melt_is_found_and_doubted(run, tmp_path
         (field,) = own.unknown_fields
         assert field.phases == ("melt",) and "atoms = " in field.sentence
         assert field.temperatures_K == pytest.approx((point.mean, 1050), abs=50)
+
+
+def test_an_end_of_the_range_that_is_to_stay_gets_no_further_room(run, monkeypatch):
+    """Extrapolated phases may reach both ends, where further temperatures would not help."""
+    diagram = run(CRYSTALS | {"melt": LIQUID}, PURE + MELT, None)._landscape
+    low_K, high_K = diagram.system.temperatures_K
+    monkeypatch.setattr(diagram.binary, "find_cut_ends", lambda: {0: "melt", 1: "Cu"})
+    monkeypatch.setattr(_advice, "estimate_melting_limits_K", lambda *_: [low_K, 0.9 * high_K])
+    assert _advice.other_range(diagram) is None
+    monkeypatch.setattr(_advice, "estimate_melting_limits_K", lambda *_: [low_K, 1.2 * high_K])
+    new_K = _advice.other_range(diagram)[0].temperatures_K
+    assert new_K[0] == low_K and new_K[1] > 1.2 * high_K
 
 
 def test_an_unknown_field_is_empty_and_a_vague_point_invalid(run, tmp_path):

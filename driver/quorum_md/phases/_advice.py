@@ -140,7 +140,8 @@ def _extend_binary(diagram: Landscape) -> Change | None:
         new = _around(choices, *kelvins)
         if diagram.system.is_near_hull and diagram.binary:  # a new end needs new states
             cut = diagram.binary.find_cut_ends() or (0, 1)
-            ends_K = [*choices.temperatures_K, *(new.temperatures_K[end] for end in cut)]
+            moved = (end for end in cut if kelvins[end] != choices.temperatures_K[end])
+            ends_K = [*choices.temperatures_K, *(new.temperatures_K[end] for end in moved)]
             new = replace(new, temperatures_K=(min(ends_K), max(ends_K)))
         if new.temperatures_K != choices.temperatures_K:
             return _going_on(new, "the melting reaches beyond the range")
