@@ -6,6 +6,7 @@ import re
 from collections import defaultdict
 from pathlib import Path
 
+import binary_checks
 import binary_survey
 import large_boxes
 import numpy as np
@@ -67,6 +68,18 @@ def format_binaries() -> list[str]:
     return lines
 
 
+def format_tie_lines() -> list[str]:
+    """Return the lines of a table with every check of a tie line."""
+    lines = ["| system | T / K | phase | our x | x by coexistence |", "|---" * 5 + "|"]
+    for row in survey.read_rows(binary_checks.STORED):
+        for end, name in (("crystal", row["crystal"]), ("melt", "melt")):
+            keys = f"ours_{end}", f"coexistence_{end}"
+            cells = (f"{float(row[x]):.3f} ± {float(row[f'{x}_error']):.3f}" for x in keys)
+            place = [name_binary(row["job"]), row["T_K"]] if end == "crystal" else ["", ""]
+            lines.append(f"| {' | '.join([*place, name, *cells])} |")
+    return lines
+
+
 def draw_binaries(path: Path) -> None:
     """Draw the last figure of every binary on one sheet."""
     pictures = sorted(binary_survey.PICTURES.glob("*.png"))
@@ -100,10 +113,11 @@ def fill_page(page: str) -> str:
     texts = {
         "survey": "\n".join([*lines, "", ""]),
         "binaries": "\n".join(["", "", *format_binaries(), "", ""]),
+        "tie-lines": "\n".join(["", "", *format_tie_lines(), "", ""]),
         "checks": f"{mean.replace('-', '−')} on average, with an rms z of {score:.2f}",
     }
     return re.sub(
-        r"(?s)(<!-- (survey|binaries|checks) -->).*?(?=<!-- end)",
+        r"(?s)(<!-- (survey|binaries|tie-lines|checks) -->).*?(?=<!-- end)",
         lambda x: x[1] + texts[x[2]],
         page,
     )

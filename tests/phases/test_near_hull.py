@@ -16,6 +16,7 @@ from quorum_md.phases import _workflow, analyse, run
 from quorum_md.phases._fit.columns import Column
 from quorum_md.phases._fit.survey import Survey
 from quorum_md.phases._grid import State
+from quorum_md.phases._widening import list_steps_to_threats
 
 GOAL = "[goal]\nerror_K = 30\n"
 LINE = SOLUTIONS.split("\n")[1] + '\nfcc = { structure = "fcc", formula = "Cu" }'
@@ -64,6 +65,17 @@ def test_the_ends_come_first_and_correct_a_guess_that_is_twice_off(monkeypatch, 
     assert np.divide(diagram.temperatures_K, scale) == pytest.approx([900, 1450], abs=100)
     for job in (x for x in first if x.kind == "anchor"):
         assert job.state in diagram._landscape.get_survey(job.phase).anchors
+
+
+def test_a_point_just_beyond_the_last_state_gets_another(monkeypatch, tmp_path):
+    use_in_memory(monkeypatch, {"fcc": regular(0.0), "melt": molten(0.0, 1300, 700)})
+    landscape = diagram_of(tmp_path, LINE, "temperatures_K = [700, 1800]", GOAL)._landscape
+    assert not list_steps_to_threats(landscape)
+    last = landscape.get_survey("fcc").find_column(0).held[-1]
+    moved = replace(landscape.transitions[0], mean=last.temperature_K + 1)
+    monkeypatch.setitem(vars(landscape), "transitions", [moved])
+    steps = [x.state for x in list_steps_to_threats(landscape) if x.survey.phase.name == "fcc"]
+    assert len(steps) == 1 and last < steps[0]
 
 
 def test_a_melt_on_its_way_down_to_the_range_gets_no_further_anchor():

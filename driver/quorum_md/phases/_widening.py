@@ -10,9 +10,12 @@ from itertools import pairwise
 import numpy as np
 
 from .._messages.reasons import Reason
+from ..arrays import Array
+from ..diagram._boundaries.binary import Binary
 from ..diagram._boundaries.continuation import continue_phase, find_passed_end
 from ..diagram._boundaries.hull import Hulls
-from ..diagram._surface import FRACTION, make_states
+from ..diagram._free_energy import FreeEnergy
+from ..diagram._surface import FRACTION, TEMPERATURE, make_states
 from ._ends import Step
 from ._fit.columns import Column
 from ._fit.survey import Survey
@@ -23,9 +26,7 @@ from ._phase import Phase
 
 _BELOW_SOLIDUS = 0.93  # the lower end of a new range, over the lowest temperature of the melt
 _WIDEST_ORDERING_GAP = 0.07  # in x
-_THREAT_STRIDE = (
-    10  # over the temperatures of the hulls, which gives those of the printed tie lines
-)
+_THREAT_STRIDE = 10  # over the temperatures of the hulls; it gives those of the printed tie lines
 
 
 def estimate_melting_limits_K(diagram: Landscape, factor: float) -> list[float]:
@@ -138,23 +139,31 @@ def _refine_gap(
     return [state for state, _ in middle.lacking] if middle else []
 
 
-def list_steps_to_threats(diagram: Landscape) -> list[Step]:
-    """Return states of the phases that may replace an equilibrium where they were not sampled."""
-    if diagram.binary is None or not diagram.system.is_near_hull:
-        return []
-    hulls = diagram.binary.hulls
+def _list_decisive_states(diagram: Landscape, binary: Binary) -> Iterator[tuple[FreeEnergy, Array]]:
+    """Yield the states of the invariant points, and those that may replace an equilibrium."""
+    hulls = binary.hulls
+    for point in diagram.transitions:
+        for name, x in zip(point.phases, point.fractions, strict=True):
+            yield diagram.phase(name), make_states(point.mean, hulls.pressure_GPa, x)
     kelvins = [*hulls.kelvins[::_THREAT_STRIDE], *(x.mean for x in diagram.transitions)]
-    wanted_K: dict[tuple[str, float], list[float]] = defaultdict(list)  # by phase and column
     for kelvin in np.clip(kelvins, *diagram.system.temperatures_K):
         for left, right in pairwise(hulls.find_fields(kelvin)):
             states = make_states(kelvin, hulls.pressure_GPa, [left.high, right.low])
-            numbers = left.phase, right.phase
-            for phase, state, *_ in diagram.binary.extrapolation.find_threats(numbers, states):
-                x = state[FRACTION]
-                if phase.fractions[0] <= x <= phase.fractions[1] and not phase.has_held(state):
-                    places = phase.sampled.places
-                    for place in (*places[places <= x + 1e-9][-1:], *places[places > x - 1e-9][:1]):
-                        wanted_K[phase.name, place].append(kelvin)
+            for threat in binary.extrapolation.find_threats((left.phase, right.phase), states):
+                yield threat.phase, threat.state
+
+
+def list_steps_to_threats(diagram: Landscape) -> list[Step]:
+    """Return states of the phases that decide an equilibrium where they were not sampled."""
+    if diagram.binary is None or not diagram.system.is_near_hull:
+        return []
+    wanted_K: dict[tuple[str, float], list[float]] = defaultdict(list)  # by phase and column
+    for phase, state in _list_decisive_states(diagram, diagram.binary):
+        x = state[FRACTION]
+        if phase.fractions[0] <= x <= phase.fractions[1] and not phase.has_held(state):
+            places = phase.sampled.places
+            for place in (*places[places <= x + 1e-9][-1:], *places[places > x - 1e-9][:1]):
+                wanted_K[phase.name, place].append(state[TEMPERATURE])
     steps: list[Step] = []
     for (name, place), own_K in wanted_K.items():
         survey = diagram.get_survey(name)
