@@ -11,7 +11,9 @@ from made_up_phases import Alone, use, write
 from test_phases_ranks import MODELS, PHASES, RANGE
 
 from quorum_md._processes import cores
+from quorum_md._processes.programs import ProcessGroup
 from quorum_md.cli import main
+from quorum_md.cli._phases import _signals_as_ctrl_c
 from quorum_md.phases import _progress, _ranks, _workflow, run
 from quorum_md.phases._runs.box import StoppedError
 
@@ -101,6 +103,21 @@ def test_no_more_ranks_than_are_useful(monkeypatch, tmp_path, capsys):
     assert 8 < _ranks.choose_ranks(path) < 32 and _ranks.choose_ranks(path, 3) == 3
     assert main(["phases", path, "--ranks", "all"]) == 2
     assert '--ranks: got "all", expected a whole number or "auto"' in capsys.readouterr().err
+
+
+def test_a_signal_during_the_start_of_a_program_ends_it(monkeypatch):
+    started = []
+    start = subprocess.Popen.__init__
+
+    def start_interrupted(process, *arguments, **options):
+        start(process, *arguments, **options)
+        started.append(process)
+        signal.raise_signal(signal.SIGUSR1)
+
+    monkeypatch.setattr(subprocess.Popen, "__init__", start_interrupted)
+    with pytest.raises(KeyboardInterrupt), _signals_as_ctrl_c():
+        ProcessGroup(["sleep", "30"])
+    assert started[0].poll() == -signal.SIGTERM
 
 
 def test_own_ranks_stop_at_a_signal_and_resume(tmp_path):

@@ -5,8 +5,9 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Sequence
-from contextlib import suppress
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -54,6 +55,26 @@ def signal_group(leader: int, signum: int) -> None:
         os.killpg(leader, signum)
 
 
+@contextmanager
+def _defer_signals() -> Iterator[None]:
+    """Run Python's handlers of stop signals only after a block. Children would inherit a mask."""
+    numbers = signal.SIGINT, signal.SIGTERM, signal.SIGUSR1, signal.SIGHUP
+    is_main = threading.current_thread() is threading.main_thread()
+    noted: list[int] = []
+    handlers = {
+        number: signal.signal(number, lambda received, _: noted.append(received))
+        for number in numbers
+        if is_main and callable(signal.getsignal(number))
+    }
+    try:
+        yield
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+        for received in noted:
+            signal.raise_signal(received)
+
+
 class ProcessGroup(subprocess.Popen[bytes]):
     """A program with all that it starts: pip's `lmp` and `mpiexec` are only starters.
 
@@ -62,11 +83,16 @@ class ProcessGroup(subprocess.Popen[bytes]):
     """
 
     def __init__(self, words: Sequence[str], **options: Any) -> None:
-        super().__init__(words, start_new_session=True, **options)
-        guard = ["/bin/sh", "-c", f"read -r _; kill -s TERM -- -{self.pid}"]
-        self._guard = subprocess.Popen(
-            guard, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, start_new_session=True
-        )
+        # an interruption between both starts would leave the program running without a guard
+        with ExitStack() as on_failure:
+            with _defer_signals():
+                super().__init__(words, start_new_session=True, **options)
+                guard = ["/bin/sh", "-c", f"read -r _; kill -s TERM -- -{self.pid}"]
+                self._guard = subprocess.Popen(
+                    guard, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, start_new_session=True
+                )
+                on_failure.callback(self.end)
+            on_failure.pop_all()
 
     def send_signal(self, sig: int) -> None:
         """Send a signal to all processes of the group."""
