@@ -22,6 +22,7 @@ from kim_potentials import Potential
 from PIL import Image
 
 from quorum_md import Diagram
+from quorum_md.diagram import UnknownField
 from quorum_md.models import load_potential
 
 STORED = survey.HERE / "binary_survey.csv"
@@ -70,6 +71,17 @@ def write_input(job: Job, work: Path) -> None:
     (work / "phases.toml").write_text("\n".join([*lines, ""]))
 
 
+def reaches_melt(diagram: Diagram, field: UnknownField) -> bool:
+    """Return False if only crystals are stable just above a grey field."""
+    kelvin = min(1.02 * field.temperatures_K[1], diagram.temperatures_K[1])
+    lines = diagram.tie_lines(kelvin)
+    names = [name for line in lines for name in line.phases]
+    first, last = np.searchsorted(
+        [x.mean for line in lines for x in line.fractions], field.fractions
+    )
+    return not names or "melt" in (*names[max(first - 1, 0) : last + 1], *field.phases)
+
+
 def judge_melting(diagram: Diagram) -> dict[str, Any]:
     """Return how many of the points and tie lines with the melt are *ok*, and the grey fields."""
     points = [x.verdict for x in diagram.transitions if "melt" in x.phases]
@@ -81,6 +93,7 @@ def judge_melting(diagram: Diagram) -> dict[str, Any]:
         "tie_lines": len(lines),
         "ok_tie_lines": sum(all(end.verdict == "ok" for end in x.fractions) for x in lines),
         "unknown_fields": len(diagram.unknown_fields),
+        "unknown_melting": sum(reaches_melt(diagram, x) for x in diagram.unknown_fields),
         "remark": "; ".join(diagram.shortfalls[:1]),
     }
 

@@ -233,12 +233,20 @@ def test_solutions_on_one_lattice_are_not_widened_into_each_other(run):
     assert diagram.unknown_fields and not diagram.tie_lines(950)
 
 
-@pytest.mark.parametrize(("restrained", "expected"), [([], 0.5), (["a state"], 0.35)])
-def test_a_solution_that_orders_is_not_widened_into_its_compound(tmp_path, restrained, expected):
+@pytest.mark.parametrize(
+    ("restrained", "disorder_K", "expected"),
+    [([], np.inf, 0.5), (["a state"], np.inf, 0.35), (["a state"], 700, 0.5)],
+)
+def test_a_solution_that_orders_is_widened_only_into_a_compound_that_disorders(
+    run, monkeypatch, tmp_path, restrained, disorder_K, expected
+):
+    models = {"B2": Ordered(regular(0.0).excess, highest_K=disorder_K)}
+    use_ordered(monkeypatch, models)
+    compounds = run(models, B2, [600, 749])._landscape.free_energies
     solution = 'bcc = { structure = "bcc", formula = "CuAg", fractions = [0, 0.35] }\n'
     system = read_system(write(tmp_path, solution + B2, "temperatures_K = [800, 900]"))
-    survey = SimpleNamespace(phase=system.phases[0], restrained_states=restrained)
-    assert _step_outwards(survey, 1, SimpleNamespace(system=system), {}) == expected
+    survey = SimpleNamespace(phase=system.phases[0], restrained_states=restrained, system=system)
+    assert _step_outwards(survey, 1, compounds, {}) == expected
 
 
 @pytest.mark.parametrize(

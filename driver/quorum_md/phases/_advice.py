@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -18,14 +18,22 @@ from ..diagram._boundaries.missed import (
     find_unseen_transitions,
 )
 from ..diagram._domain import RUNG
+from ..diagram._free_energy import FreeEnergy
 from ._choices import BoxChoice, Choices, read_choices, write_choices
 from ._fit.columns import TOO_HOT
+from ._fit.free_energy import PhaseFit
 from ._fit.survey import Survey
 from ._grid import find_dilute_fraction, nearest_rung_K, temperatures
 from ._guess import guess_of_melting_K
 from ._landscape import Landscape
+from ._near_hull import OpenEnd
 from ._system import System, is_open
-from ._widening import estimate_melting_limits_K, find_fatal_changes, widen_fractions
+from ._widening import (
+    estimate_melting_limits_K,
+    find_fatal_changes,
+    find_open_ends,
+    widen_fractions,
+)
 
 _SOLID_PART = 2 / 3  # of the melting point, where a transition between crystals is sought first
 _WIDTH = 1.15  # factor from the middle of a range to its ends
@@ -145,7 +153,25 @@ def _extend_binary(diagram: Landscape) -> Change | None:
             new = replace(new, temperatures_K=(min(ends_K), max(ends_K)))
         if new.temperatures_K != choices.temperatures_K:
             return _going_on(new, "the melting reaches beyond the range")
-    if not (wider := widen_fractions(diagram)):
+    return _widen(choices, find_open_ends(diagram), diagram.free_energies)
+
+
+def widen_early(system: System, ends: Sequence[OpenEnd], fits: Sequence[PhaseFit]) -> Change | None:
+    """Return wider fractions within the first pass.
+
+    Disordered solutions come first, as they may well cover the ends of the ordered phases.
+    """
+    if sum(x.survey.steps for x in fits) >= system.file.settings.goal.most_steps:
+        return None
+    phases = [x.free_energy for x in fits]
+    disordered = [x for x in ends if not x.survey.phase.is_ordered]
+    return _widen(system.choices, disordered, phases) or _widen(system.choices, ends, phases)
+
+
+def _widen(
+    choices: Choices, ends: Sequence[OpenEnd], phases: Sequence[FreeEnergy]
+) -> Change | None:
+    if not (wider := widen_fractions(ends, phases)):
         return None
     parts = " and ".join(
         f"{name} from x = {low:g} to {high:g}" for name, (low, high) in wider.items()
@@ -169,6 +195,17 @@ def estimated_range(system: System, kelvin: float | None) -> Change | None:
     if kelvin is None:
         return None
     return _moved(system, [kelvin], f"the melting point should lie near {kelvin:.0f} K")
+
+
+def bound_low_meltings_K(surveys: Sequence[Survey]) -> list[float]:
+    """Return a guess for each element whose crystals have melted at all states that were tried."""
+    kelvins = []
+    for end in (0.0, 1.0):
+        crystals = (x for x in surveys if not x.phase.is_melt and end in x.end_fractions)
+        columns = [x.find_column(end) for x in crystals]
+        if columns and all(kind_of(x.changes.get(x.states[0], "")) == Kind.MELTS for x in columns):
+            kelvins.append(columns[0].states[0].temperature_K / _LIMITS[Kind.MELTS])
+    return kelvins
 
 
 def range_of_ends(system: System, kelvins: list[float]) -> Change | None:

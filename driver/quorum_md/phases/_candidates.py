@@ -16,6 +16,7 @@ from .._material.symmetry import symmetry_of
 from .._messages.reasons import Kind
 from ..arrays import Array
 from ..averages._rounding import rounded
+from ..diagram._boundaries.continuation import continue_phase
 from ..diagram._boundaries.rivals import RESOLVED
 from ..diagram._combination import LinearCombination
 from ..diagram._free_energy import FreeEnergy
@@ -147,6 +148,8 @@ def _estimate_heights_eV(diagram: Landscape, candidate: FreeEnergy, state: State
         return not phase.is_known(own), abs(own[FRACTION] - x), float(phase(own))
 
     crystal = min(_list_crystals(diagram), key=rank)
+    if diagram.binary:  # it may have been sampled in only a small part of the range
+        crystal = continue_phase(crystal, crystal.fractions)
     kelvins = np.unique(np.linspace(*diagram.system.temperatures_K, _N_POINTS))
     place = np.clip(x, *crystal.fractions)
     same_K = np.full_like(kelvins, kelvin)

@@ -111,7 +111,11 @@ def _seek_references(survey: Survey) -> Iterator[Step]:
 
 
 def estimate_meltings(fits: Sequence[PhaseFit]) -> list[Melting]:
-    """Return the highest melting point at each end, as far as it lies among the states."""
+    """Return the highest melting point at each end, as far as it lies among the states.
+
+    A compound that melts below both outer ends is left to the hull. It is usually metastable there,
+    and would draw the whole range down.
+    """
     found = []
     crystals = [x for x in fits if not x.free_energy.is_melt]
     for melt in (x for x in fits if x.free_energy.is_melt):
@@ -120,7 +124,9 @@ def estimate_meltings(fits: Sequence[PhaseFit]) -> list[Melting]:
             ends = (x for x in crystal.survey.end_fractions if low - 1e-9 <= x <= high + 1e-9)
             found += [_estimate_melting(Melting(np.nan, x, crystal, melt)) for x in ends]
     rising = sorted(filter(None, found), key=lambda x: (x.fraction, x.temperature_K))
-    return [*{x.fraction: x for x in rising}.values()]
+    highest = [*{x.fraction: x for x in rising}.values()]
+    outer_K = [x.temperature_K for x in (*highest[:1], *highest[-1:])]
+    return [x for x in highest if x.temperature_K >= min(outer_K)]
 
 
 def _estimate_melting(melting: Melting) -> Melting | None:

@@ -28,7 +28,7 @@ class Events:
         """Log a block that has left its phase or lost its swaps."""
         where = job.state.words(phase, self._system)
         if has_fixed_fraction(block) and not job.number:
-            self._log(f"{phase.name} runs without swaps at {where}")
+            self.log(f"{phase.name} runs without swaps at {where}")
             fact = f"{' and '.join(phase.axis)} differ too much for swaps at {where}"
             self._tell_once(
                 phase, Kind.NO_SWAPS, f"{fact}; {phase.name} continues at fixed compositions"
@@ -38,7 +38,7 @@ class Events:
         kind = kind_of(block["change"])
         what = _EXPECTED.get(job.kind) or failure(job.kind)
         sentence = f"{phase.name} {what} at {where}: {block['change']}"
-        self._log(sentence)
+        self.log(sentence)
         if kind == Kind.BOILS:
             sentence += (
                 "; if the diagram needs such states, give pressure_GPa in [state] above the vapour "
@@ -47,7 +47,8 @@ class Events:
         if kind in (Kind.BOILS, Kind.RUN_FAILS) or job.kind not in _EXPECTED:
             self._tell_once(phase, kind, sentence)
 
-    def _log(self, sentence: str) -> None:
+    def log(self, sentence: str) -> None:
+        """Add a line to the log file."""
         path = self._system.file.folder / FILE
         with writing(path, CONTINUE), path.open("a", encoding="utf-8") as log:
             log.write(f"{sentence}\n")

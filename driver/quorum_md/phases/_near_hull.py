@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -36,6 +36,13 @@ _MOST_TRIES = 3  # of a column with swaps that has held nowhere
 _COLUMNS_AT_ONCE = 2  # next to one that has held
 
 
+class OpenEnd(NamedTuple):
+    """An end of the fractions of a solution, beyond which it may be stable."""
+
+    survey: Survey
+    end: int  # 0 for the lower one, 1 for the upper one
+
+
 @dataclass(frozen=True)
 class _Heights:
     """A phase above the hull, in kT on a grid (temperatures, fractions)."""
@@ -60,6 +67,16 @@ class _Heights:
         is_needed = self.mean_kT <= np.maximum(2 * self.error_kT.clip(max=_MOST_ERROR_KT), least_kT)
         return is_needed & ~self.fit.free_energy.has_held(self.states)
 
+    def list_stable_ends(self) -> Iterator[tuple[int, Array]]:
+        """Yield each end of its fractions that may widen and is on the hull, with those states."""
+        survey = self.fit.survey
+        phase = survey.phase
+        for end in (0, 1) if phase.table.widen else ():
+            states = self.states[:, -end]
+            is_stable = (self.mean_kT[:, -end] < 1e-6) & _mark_usable(survey, states)
+            if is_stable.any() and phase.fractions[end] != phase.widest_fractions[end]:
+                yield end, states[is_stable]
+
     def list_columns(self) -> Iterator[tuple[Column, Array]]:
         """Yield each column, and how many columns away from it each fraction lies."""
         places = _locate(self.fit.survey, self.states[0, :, FRACTION])
@@ -73,17 +90,49 @@ class _Heights:
 
 def list_steps_near_hull(surveys: Sequence[Survey], fits: Sequence[PhaseFit]) -> list[Step]:
     """Return the next states of a diagram whose reference states have run, if it needs any."""
+    return plan_near_hull(surveys, fits)[0]
+
+
+def plan_near_hull(
+    surveys: Sequence[Survey], fits: Sequence[PhaseFit]
+) -> tuple[list[Step], list[OpenEnd]]:
+    """Return the next states, and the ends of solutions that should be widened before these.
+
+    A solution that is too narrow leaves a gap in the hull, into which the melt would be cooled.
+    """
     if not surveys[0].is_near_hull:
-        return []
+        return [], []
     steps = list_steps_at_ends(surveys, fits)
     steps = steps or [step for x in surveys if x.phase.is_melt for step in _begin_melt(x)]
     if steps or not fits:
-        return steps
+        return steps, []
     every = _measure_heights(fits)
-    for rule in (_begin_columns, _extend_columns, _close_gaps):
-        if steps := [step for heights in every for step in rule(heights)]:
-            return [*dict.fromkeys(steps)]
-    return []
+
+    def apply(rule: Callable[[_Heights], Iterator[Step]]) -> list[Step]:
+        return [*dict.fromkeys(step for heights in every for step in rule(heights))]
+
+    if steps := apply(_begin_columns) or apply(_heat_open_ends):
+        return steps, []
+    open_ends = [
+        OpenEnd(heights.fit.survey, end)
+        for heights in every
+        for end, states in heights.list_stable_ends()
+        if heights.fit.free_energy.is_known(states).any()
+    ]
+    return apply(_extend_columns) or apply(_close_gaps), open_ends
+
+
+def _heat_open_ends(heights: _Heights) -> Iterator[Step]:
+    """Yield states that take the last column of a solution up to where it ceases to be stable.
+
+    The next column begins there, where it is least likely to order.
+    """
+    survey = heights.fit.survey
+    for end, states in heights.list_stable_ends():
+        column = survey.find_column(survey.phase.fractions[end])
+        hottest = states[-1]
+        if column.held and not heights.fit.free_energy.is_known(hottest):
+            yield from step_towards(survey, column, hottest[TEMPERATURE], may_bisect=False)
 
 
 def _begin_melt(survey: Survey) -> Iterator[Step]:

@@ -163,6 +163,8 @@ class Aim(NamedTuple):
 def aims_of(diagram: Landscape) -> list[Aim]:
     """The stable transitions, tie lines and free energies for which the run file has a goal."""
     goal = diagram.system.file.settings.goal
+    melts = {x.name for x in diagram.free_energies if x.is_melt}
+    sought = melts if diagram.system.seeks_only_melting else {*diagram.phases}
     aims = [
         Aim(
             x.origin.name,
@@ -172,7 +174,7 @@ def aims_of(diagram: Landscape) -> list[Aim]:
             bool(goal.error_K or (x.unit == "GPa" and goal.error_GPa)),
         )
         for x in diagram.transitions
-        if x.is_stable and x.kind != "critical" and not x.is_extrapolated
+        if x.is_stable and x.kind != "critical" and not x.is_extrapolated and sought & {*x.phases}
     ]
     for x in diagram.metastable_phases:
         # as for a rival, with a difference in entropy of k
@@ -196,11 +198,11 @@ def aims_of(diagram: Landscape) -> list[Aim]:
     for end in (end for x in diagram.partitions for end in x.ends if not end.is_vague):
         goal_K = (1 - COMPOSITION_PART) ** 0.5 * goal_of_temperature(diagram, end.temperature)
         aims.append(Aim(end.temperature.origin.name, "K", end.balance, goal_K, False))
-    melts = {x.name for x in diagram.free_energies if x.is_melt}
     for kelvin in np.linspace(
         *diagram.system.temperatures_K, _N_TIE_LINES if diagram.binary else 0
     ):
-        for line in (x for x in diagram.tie_lines(kelvin) if not _is_critical(x, diagram)):
+        lines = (x for x in diagram.tie_lines(kelvin) if sought & {*x.phases})
+        for line in (x for x in lines if not _is_critical(x, diagram)):
             # in a diagram of melting, the other boundaries have far less of a latent heat
             is_aside = diagram.system.is_near_hull and sum(x in melts for x in line.phases) != 1
             part = _DEFAULT_PART / (_LEAST_ENTROPY_K if is_aside else 1)
@@ -443,10 +445,14 @@ def further_jobs(diagram: Landscape, aims: list[Aim]) -> tuple[list[Job], int]:
                 temperatures(*diagram.system.temperatures_K)
             )
     allowed = np.maximum(wanted, sum(floors))
-    if (sum(share.variances for share in shares) <= allowed).all():
-        jobs = [job for phase in diagram.fits for job in _confirm_doubts(phase)]
-        steps = sum(job.steps for job in jobs)
-        return (jobs, steps) if steps <= most else ([], 0)
+    is_met = (sum(share.variances for share in shares) <= allowed).all()
+    # near the hull, the goals might leave no steps for a phase whose runs disagree
+    doubted = (x for x in diagram.fits if is_met or (diagram.system.is_near_hull and x.is_uneven))
+    jobs = [job for phase in doubted for job in _confirm_doubts(phase)]
+    if 0 < (steps := sum(job.steps for job in jobs)) <= most:
+        return jobs, steps
+    if is_met:
+        return [], 0
     total, of_round = 0.0, [share.added.copy() for share in shares]
     while total < 1e3 * spent:
         excess = sum(share.variances for share in shares) / allowed

@@ -62,6 +62,12 @@ class System:
         return self.choices.is_near_hull
 
     @property
+    def seeks_only_melting(self) -> bool:
+        """True for a T–x diagram without a range or a goal, which refines only its melting."""
+        has_goal = self.file.settings.goal.error_K or wants_all_states(self.file)
+        return self.is_near_hull and self.finds_range and not has_goal
+
+    @property
     def has_chosen_range(self) -> bool:
         """True if a run has chosen the range, even if the user has widened it since."""
         low_K, high_K = self.temperatures_K

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
 
@@ -12,8 +12,12 @@ import numpy as np
 from .._messages.reasons import Reason
 from ..arrays import Array
 from ..diagram._boundaries.binary import Binary
-from ..diagram._boundaries.continuation import continue_phase, find_passed_end
-from ..diagram._boundaries.hull import Hulls
+from ..diagram._boundaries.continuation import (
+    continue_phase,
+    find_passed_end,
+    locate_lasting_compounds,
+)
+from ..diagram._boundaries.hull import Field, Hulls
 from ..diagram._free_energy import FreeEnergy
 from ..diagram._surface import FRACTION, TEMPERATURE, make_states
 from ._ends import Step
@@ -21,7 +25,7 @@ from ._fit.columns import Column
 from ._fit.survey import Survey
 from ._grid import State, find_next_fraction
 from ._landscape import Landscape
-from ._near_hull import step_to_reach
+from ._near_hull import OpenEnd, step_to_reach
 from ._phase import Phase
 
 _BELOW_SOLIDUS = 0.93  # the lower end of a new range, over the lowest temperature of the melt
@@ -53,36 +57,46 @@ def estimate_melting_limits_K(diagram: Landscape, factor: float) -> list[float]:
     return [float(_BELOW_SOLIDUS * solidus_K), float(liquidus_K)]
 
 
-def widen_fractions(diagram: Landscape) -> dict[str, tuple[float, ...]]:
-    """Return one more step for the `fractions` of each solution that may be stable beyond them."""
+def find_open_ends(diagram: Landscape) -> list[OpenEnd]:
+    """Return the ends that may widen, and beyond which an extrapolation may be stable."""
+    return [
+        OpenEnd(fit.survey, end)
+        for number, fit in enumerate(diagram.fits)
+        if fit.survey.phase.table.widen and diagram.binary
+        for end in diagram.binary.extrapolation.find_reached_ends(number)
+    ]
+
+
+def widen_fractions(
+    open_ends: Sequence[OpenEnd], phases: Sequence[FreeEnergy]
+) -> dict[str, tuple[float, ...]]:
+    """Return the `fractions` of some solutions with one more step at their open ends."""
     wider: dict[str, tuple[float, ...]] = {}
-    for number, survey in enumerate(fit.survey for fit in diagram.fits):
+    for survey, end in open_ends:
         phase = survey.phase
-        if phase.table.widen and diagram.binary:
-            ends = [*phase.fractions]
-            for end in diagram.binary.extrapolation.find_reached_ends(number):
-                ends[end] = _step_outwards(survey, end, diagram, wider)
-            if (*ends,) != phase.fractions:
-                wider[phase.name] = (*ends,)
+        ends = [*wider.get(phase.name, phase.fractions)]
+        ends[end] = _step_outwards(survey, end, phases, wider)
+        if (*ends,) != phase.fractions:
+            wider[phase.name] = (*ends,)
     return wider
 
 
 def _step_outwards(
-    survey: Survey, end: int, diagram: Landscape, wider: dict[str, tuple[float, ...]]
+    survey: Survey, end: int, phases: Sequence[FreeEnergy], wider: dict[str, tuple[float, ...]]
 ) -> float:
     """Return the next x beyond an end. It stays clear of a solution on the same lattice.
 
-    Nor does it pass a compound if the solution had to be kept from ordering.
+    If the solution had to be kept from ordering, it passes only compounds that disorder.
     """
     phase = survey.phase
     sign = 2 * end - 1
     place = find_next_fraction(phase, end)
-    compounds = (x.stoichiometry for x in diagram.system.phases if x.has_own_sites)
+    compounds = locate_lasting_compounds(phases)
     if survey.restrained_states and any(
-        sign * phase.fractions[end] < sign * x <= sign * place for x in compounds if 0 < x < 1
+        sign * phase.fractions[end] < sign * x <= sign * place for x in compounds
     ):
         return phase.fractions[end]
-    for twin in (x for x in diagram.system.phases if _name_lattice(x) == _name_lattice(phase)):
+    for twin in (x for x in survey.system.phases if _name_lattice(x) == _name_lattice(phase)):
         ends = wider.get(twin.name, twin.fractions)
         if sign * phase.fractions[end] <= sign * ends[1 - end] <= sign * place:
             return phase.fractions[end]
@@ -107,6 +121,9 @@ def find_states_in_gaps(diagram: Landscape) -> list[tuple[Survey, State]]:
         places += [(need.phase, need.fraction) for need in extrapolation.find_needs(kelvin)]
         for number, x in places:
             survey = diagram.get_survey(hulls.phases[number].name)
+            has_order = survey.phase.is_ordered or survey.restrained_states
+            if diagram.system.seeks_only_melting and has_order and _is_solid(hulls, row, x):
+                continue
             has_held = hulls.phases[number].has_held(np.array([kelvin, hulls.pressure_GPa, x]))
             for low, high in pairwise(survey.columns.values()):
                 if low.states[0].fraction <= x <= high.states[0].fraction:
@@ -115,6 +132,13 @@ def find_states_in_gaps(diagram: Landscape) -> list[tuple[Survey, State]]:
     if diagram.system.is_near_hull:  # a new column grows from one state
         return [*{(survey, state.fraction): (survey, state) for survey, state in wanted}.values()]
     return [*wanted]
+
+
+def _is_solid(hulls: Hulls, row: Sequence[Field], fraction: float) -> bool:
+    """Return whether a composition lies clear of all fields and tie lines of a melt."""
+    below = [x for x in row if x.low < fraction - 1e-9][-1:]
+    above = [x for x in row if x.high > fraction + 1e-9][:1]
+    return not any(hulls.phases[x.phase].is_melt for x in (*below, *above))
 
 
 def _refine_gap(
@@ -140,11 +164,15 @@ def _refine_gap(
 
 
 def _list_decisive_states(diagram: Landscape, binary: Binary) -> Iterator[tuple[FreeEnergy, Array]]:
-    """Yield the states of the invariant points, and those that may replace an equilibrium."""
+    """Yield the states of all equilibria, and those of phases that may replace one."""
     hulls = binary.hulls
     for point in diagram.transitions:
         for name, x in zip(point.phases, point.fractions, strict=True):
             yield diagram.phase(name), make_states(point.mean, hulls.pressure_GPa, x)
+    for kelvin, row in zip(hulls.kelvins, hulls.rows, strict=True):
+        for number, *ends in row:
+            for state in make_states(kelvin, hulls.pressure_GPa, ends):
+                yield hulls.phases[number], state
     kelvins = [*hulls.kelvins[::_THREAT_STRIDE], *(x.mean for x in diagram.transitions)]
     for kelvin in np.clip(kelvins, *diagram.system.temperatures_K):
         for left, right in pairwise(hulls.find_fields(kelvin)):
@@ -160,6 +188,9 @@ def list_steps_to_threats(diagram: Landscape) -> list[Step]:
     wanted_K: dict[tuple[str, float], list[float]] = defaultdict(list)  # by phase and column
     for phase, state in _list_decisive_states(diagram, diagram.binary):
         x = state[FRACTION]
+        if diagram.get_survey(phase.name).phase.table.widen:  # it widens where its end has held
+            x = np.clip(x, *phase.fractions)
+            state = np.r_[state[:FRACTION], x]
         if phase.fractions[0] <= x <= phase.fractions[1] and not phase.has_held(state):
             places = phase.sampled.places
             for place in (*places[places <= x + 1e-9][-1:], *places[places > x - 1e-9][:1]):

@@ -10,7 +10,7 @@ import contextlib
 import tempfile
 import time
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -23,12 +23,14 @@ from ..diagram._output.files import write_tables
 from ..errors import QuorumError
 from ._additions import first_additions, further_additions, has_spent, runner, start_of
 from ._advice import (
+    bound_low_meltings_K,
     early_range,
     estimated_range,
     first_range,
     keep_to_line,
     next_change,
     range_of_ends,
+    widen_early,
 )
 from ._candidates import is_time_for_candidates, judge_candidates, plan_candidate
 from ._choices import Choices, read_choices, write_choices
@@ -39,7 +41,7 @@ from ._fit.survey import Survey
 from ._input import PhasesFile, PhasesInput, read_phases
 from ._landscape import Landscape, fit_phases, surveys_of
 from ._molecular.anchor import molecular_start, run_molecular_anchor
-from ._near_hull import list_steps_near_hull
+from ._near_hull import plan_near_hull
 from ._nuclei.term import Nuclei
 from ._output.report import describe, first_pass, standing
 from ._pairs.cycle import run_pair_cycle
@@ -58,7 +60,18 @@ from ._spread import cost_of, spread
 from ._system import System, system_with
 
 Tell = Callable[[str], None]
+_KnownFacts = dict[tuple[Path, float], dict[str, Any]]  # by folder and lowest temperature
 _CLOCK_STEPS = 50  # between two looks at the clock
+
+
+@dataclass
+class _Memory:
+    """The state that a command keeps when it begins again with other choices."""
+
+    facts: _KnownFacts = field(default_factory=dict)
+    told: set[tuple[str, float]] = field(default_factory=set)  # crystal and x of printed meltings
+    progress: PassProgress = field(default_factory=PassProgress)
+    is_first_pass: bool = True
 
 
 class _Workflow(Groups):
@@ -73,6 +86,7 @@ class _Workflow(Groups):
         tell: Tell,
         began: float | None,
         after_pass: Callable[[], None],
+        memory: _Memory,
     ) -> None:
         self.system, self.potential, self.facts, self.tell = system, potential, facts, tell
         file, name = system.file, Path(system.file.path).name
@@ -83,11 +97,10 @@ class _Workflow(Groups):
         }
         super().__init__(file, world, potential.files | own, began)
         self._since, self._unseen = time.monotonic(), 0
-        self._progress = PassProgress()
+        self._memory = memory
+        self._progress = memory.progress
         self._events = Events(system, tell)
         self._after_pass = after_pass
-        self.told: set[tuple[str, float]] = set()  # crystals and their x, whose melting is printed
-        self._is_first_pass = True
         self._has_run = False
         self._has_news = False  # the last plan has found new results
         self._candidates: list[Survey] = []  # once their estimates have begun
@@ -97,7 +110,6 @@ class _Workflow(Groups):
         names = [x.name for x in self.system.phases if only in (None, x.name)]
         with contextlib.ExitStack() as stack:
             stack.enter_context(self.stop)
-            stack.callback(self._progress.end_pass)
             surveys = []
             if self.world.rank == 0:
                 for name in names:
@@ -130,7 +142,7 @@ class _Workflow(Groups):
         if jobs:
             self._has_run = True
             self._progress.begin_round(
-                first_pass(surveys) if self._is_first_pass else "further runs",
+                first_pass(surveys) if self._memory.is_first_pass else "further runs",
                 [measure_work(job, by_name[job.phase]) for job in hands[0]],
                 [work for survey in surveys for work in list_later_work(survey, jobs)],
                 self.n_groups,
@@ -160,12 +172,14 @@ class _Workflow(Groups):
             jobs += first_additions(Nuclei(survey, self.facts[survey.phase.name]["masses_Da"]))
         if jobs or only:
             return jobs
-        self._is_first_pass = False
+        self._memory.is_first_pass = False
         self._has_news = not self._candidates
         self._progress.end_pass()
         diagram = Landscape(self.system, self.potential, surveys, is_rough=True)
         jobs = self._plan_further(diagram)
-        if not self.choices and (self._has_news or not jobs):
+        # the database of ordered phases takes as long as many states, so it waits for the end
+        is_quick = not (self.system.is_near_hull and any(x.is_ordered for x in self.system.phases))
+        if not self.choices and ((self._has_news and is_quick) or not jobs):
             write_tables(diagram, self.system.file.folder)
         return jobs
 
@@ -193,12 +207,18 @@ class _Workflow(Groups):
         if has_only_ends(surveys) and not list_steps_at_ends(surveys, fits):
             meltings = estimate_meltings(fits)
             for melting in meltings if self._has_run else ():
-                if (melting.crystal.name, melting.fraction) not in self.told:
-                    self.told.add((melting.crystal.name, melting.fraction))
+                if (melting.crystal.name, melting.fraction) not in self._memory.told:
+                    self._memory.told.add((melting.crystal.name, melting.fraction))
                     self.tell(describe_melting(melting))
-            if change := range_of_ends(self.system, [x.temperature_K for x in meltings]):
+            kelvins = [x.temperature_K for x in meltings] + bound_low_meltings_K(surveys)
+            if change := range_of_ends(self.system, kelvins):
                 return self._end_for(*change)
-        return [first_state_job(*step) for step in list_steps_near_hull(surveys, fits)]
+        steps, open_ends = plan_near_hull(surveys, fits)
+        if open_ends and (change := widen_early(self.system, open_ends, fits)):
+            choices, why = change
+            self._events.log(why)
+            return self._end_for(choices, "")
+        return [first_state_job(*step) for step in steps]
 
     def _plan_candidates(self, diagram: Landscape) -> list[Job]:
         """Return the next jobs of the estimates, or end the run for their outcome."""
@@ -312,25 +332,29 @@ def run(
         file = replace(file, settings=replace(file.settings, run=table))
     names_files = world.rank == 0
     home = Path.cwd()
-    told: set[tuple[str, float]] = set()
+    memory = _Memory()
 
     def after_pass_at_home() -> None:
         with contextlib.chdir(home):
             after_pass()
 
-    while choices is not None:
-        system, potential, facts = checked(file, choices, world)
-        for line in potential.describe_files() if names_files else ():
-            report(line)
-        names_files = False
-        if system.choices.middles_K != choices.middles_K and world.rank == 0:
-            report("beginning from {:g} to {:g} K".format(*system.temperatures_K))
-        with contextlib.chdir(file.root):  # paths in scripts are relative to phases.toml
-            workflow = _Workflow(system, potential, facts, world, report, began, after_pass_at_home)
-            workflow.told = told
-            if code := workflow.run(only):
-                return code
-        choices = workflow.choices
+    try:
+        while choices is not None:
+            system, potential, facts = checked(file, choices, world, memory.facts)
+            for line in potential.describe_files() if names_files else ():
+                report(line)
+            names_files = False
+            if system.choices.middles_K != choices.middles_K and world.rank == 0:
+                report("beginning from {:g} to {:g} K".format(*system.temperatures_K))
+            with contextlib.chdir(file.root):  # paths in scripts are relative to phases.toml
+                workflow = _Workflow(
+                    system, potential, facts, world, report, began, after_pass_at_home, memory
+                )
+                if code := workflow.run(only):
+                    return code
+            choices = workflow.choices
+    finally:
+        memory.progress.end_pass()
     return 0
 
 
@@ -367,7 +391,7 @@ def _split(world: Any) -> Any:
 
 
 def checked(
-    file: PhasesFile, choices: Choices, world: Any
+    file: PhasesFile, choices: Choices, world: Any, known: _KnownFacts | None = None
 ) -> tuple[System, ForceField, dict[str, dict[str, Any]]]:
     """The phases of a run file, its potential, and their facts by `check`; raises `QuorumError`.
 
@@ -376,21 +400,27 @@ def checked(
     system = system_with(file, choices)
     potential = read_potential(system.file)
     with contextlib.chdir(file.root):
-        facts = check(system, potential, world)
+        facts = check(system, potential, world, known)
     if system.finds_range and not choices.middles_K:
-        return checked(file, first_range(system, facts), world)
+        return checked(file, first_range(system, facts), world, known)
     return system, potential, facts
 
 
-def check(system: System, potential: ForceField, world: Any) -> dict[str, dict[str, Any]]:
+def check(
+    system: System, potential: ForceField, world: Any, known: _KnownFacts | None = None
+) -> dict[str, dict[str, Any]]:
     """Try every phase in LAMMPS, in the folder of the run file; returns their facts by name.
 
-    The first rank does this alone. Raises `QuorumError` there.
+    The first rank does this alone. Raises `QuorumError` there. `known` keeps the facts of one
+    potential between calls.
     """
+    known = {} if known is None else known
     alone = _split(world)
     facts = {}
     for phase in system.phases if world.rank == 0 else ():
         store = Store(system, phase)
         store.facts(system.fixed(potential, phase))
-        facts[phase.name] = checked_facts(Bench(system, potential, store, alone))
+        if (key := (store.path, system.temperatures_K[0])) not in known:
+            known[key] = checked_facts(Bench(system, potential, store, alone))
+        facts[phase.name] = known[key]
     return dict(world.bcast(facts))

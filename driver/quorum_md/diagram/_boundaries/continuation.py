@@ -146,6 +146,18 @@ def continue_phase(
     return ContinuedFreeEnergy(**given, original=phase, others=others)
 
 
+def locate_lasting_compounds(phases: Sequence[FreeEnergy]) -> list[float]:
+    """Return x of the compounds that keep their order. The others need a solution when hot."""
+    places = []
+    for phase in (x for x in phases if not x.is_melt):
+        place = phase.stoichiometry if phase.is_solution else phase.fractions[0]
+        if place is not None and 0 < place < 1:
+            hottest = make_states(*phase.domain.ranges[:, 1], place)
+            if not phase.sampled.has_disordered(hottest):
+                places.append(place)
+    return places
+
+
 def _end_at_compounds(
     span: tuple[float, float], phase: FreeEnergy, others: Sequence[FreeEnergy]
 ) -> tuple[float, float]:
@@ -153,9 +165,7 @@ def _end_at_compounds(
 
     What its lattice becomes beyond those is no longer this phase.
     """
-    crystals = (x for x in others if not x.is_melt)
-    places = [x.stoichiometry if x.is_solution else x.fractions[0] for x in crystals]
-    compounds = [x for x in places if x is not None and 0 < x < 1]
+    compounds = locate_lasting_compounds(others)
     low, high = phase.fractions
     return (
         max([span[0], *(x for x in compounds if x <= low)]),

@@ -212,6 +212,15 @@ class Extrapolation:
             is_tried = np.where(phase.is_known(tried), is_rival, is_followed)
             if not np.ptp(states[:, FRACTION]):  # one composition has no common tangent
                 is_tried &= np.abs(tried[:, FRACTION] - states[0, FRACTION]) < 1e-9
+            # The slope of a short tie line is vague. But a phase beside it that lies well above the
+            # hull of its own composition lies above every tangent.
+            x = tried[:, FRACTION]
+            is_beside = is_tried & (np.abs(x.clip(*states[:, FRACTION]) - x) > 1e-9)
+            if is_beside.any() and rows.any():
+                is_wanted = np.outer(rows, is_beside)
+                errors_eV = self._estimate_errors_eV(number, is_wanted)
+                is_close = self.heights_eV[number][is_wanted] < 2 * errors_eV
+                is_tried[is_beside] = is_close.reshape(rows.sum(), -1).any(axis=0)
             if not is_tried.any():
                 continue
             height = measure_height(phase, tried[is_tried], ends, states)

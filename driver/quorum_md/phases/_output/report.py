@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import Any
 
 import numpy as np
@@ -139,6 +140,7 @@ def status(diagram: Landscape) -> list[str]:
     ]
 
 
+@lru_cache(1)  # it plans a whole round, and the text, the JSON and the exit code each need it
 def _left(diagram: Landscape) -> str:
     if not diagram.has_first_pass:
         names = ", ".join(x.name for x in diagram.system.untried)

@@ -1,0 +1,120 @@
+"""T–x diagrams whose ranges are left to the run: no work in vain, and no needless doubt."""
+
+from dataclasses import replace
+
+import numpy as np
+from made_up_phases import Alone, K, Model, diagram_of, use_in_memory, write
+from test_phases_binary import molten, regular
+from test_phases_extrapolation import COMPOUND, MELT, PURE, shift_ends
+
+from quorum_md._material.stability import MELTS
+from quorum_md.diagram._boundaries.hull import Field
+from quorum_md.phases import _workflow, analyse, run
+from quorum_md.phases._candidates import _estimate_heights_eV
+from quorum_md.phases._fit.free_energy import PhaseFit
+from quorum_md.phases._grid import State
+from quorum_md.phases._plan import aims_of, further_jobs
+from quorum_md.phases._widening import _is_solid
+
+GOAL = "[goal]\nerror_K = 30\n"
+FCC = 'fcc = { structure = "fcc", formula = "CuAg", fractions = [0, 1] }\n'
+BCC = FCC.replace("fcc", "bcc")
+COPPER = 'fcc = { structure = "fcc", formula = "Cu" }\n'
+LENS = {"fcc": regular(0.0), "melt": molten(0.0, 1400, 1300)}
+
+
+def assert_lens(diagram):
+    assert not (diagram.unknown_fields or diagram.shortfalls)
+    points = [x for x in diagram.transitions if x.kind == "transition"]
+    for point, exact_K in zip(points, (1300, 1400), strict=True):
+        assert point.verdict == "ok" and abs(point.mean - exact_K) < 3 * point.sampling_error
+
+
+def test_a_metastable_compound_does_not_draw_the_range_down(monkeypatch, tmp_path):
+    def compute_excess_eV(T, P, x):
+        return LENS["melt"].excess(T, P, 0.5) - K * T * np.log(2) + 2 * K * (T - 700)
+
+    use_in_memory(monkeypatch, LENS | {"B2": Model(compute_excess_eV)})
+    diagram = diagram_of(tmp_path, FCC + COMPOUND + MELT, "", GOAL)
+    assert_lens(diagram)
+    assert diagram.temperatures_K[0] > 1050
+    assert min(diagram._landscape.get_survey("melt").states).temperature_K > 1000
+
+
+def test_an_element_that_melts_far_below_the_guess_is_among_the_first_results(
+    monkeypatch, tmp_path
+):
+    silver = replace(regular(0.0), change=lambda T, P, x: MELTS if T > 340 else "")
+    use_in_memory(monkeypatch, {"Cu": regular(0.0), "Ag": silver, "melt": molten(0.0, 1400, 290)})
+    lines = []
+    run(write(tmp_path, PURE + MELT, "", GOAL + "most_steps = 1"), Alone(), report=lines.append)
+    (words,) = (x.split() for x in lines if x.startswith("first estimate: Ag"))
+    assert abs(float(words[5]) - 290) < 3 * float(words[7]) < 40
+
+
+def test_a_narrow_solution_widens_before_the_melt_is_cooled_into_the_gap(monkeypatch, tmp_path):
+    use_in_memory(monkeypatch, LENS)
+    facts = _workflow.checked_facts(None)
+    checked = []
+    monkeypatch.setattr(_workflow, "checked_facts", lambda x: checked.append(x) or facts)
+    narrow = FCC.replace("1]", "0.2], widen = true")
+    path = write(tmp_path, narrow + MELT, "temperatures_K = [700, 1500]", GOAL)
+    passes = []
+    run(path, Alone(), after_pass=lambda: passes.append(1))
+    diagram = analyse(path)
+    assert_lens(diagram)
+    assert min(diagram._landscape.get_survey("melt").states).temperature_K > 1000
+    assert len(checked) == 2 and len(passes) < 2
+    assert "fcc from x = 0 to 1" in (tmp_path / "phases" / "events.log").read_text()
+
+
+def test_a_far_phase_does_not_threaten_a_very_short_tie_line(monkeypatch, tmp_path):
+    use_in_memory(monkeypatch, LENS | {"bcc": shift_ends(regular(0.0), 0.02, 0.02)})
+    diagram = diagram_of(tmp_path, FCC + BCC + MELT, "temperatures_K = [1200, 1500]", GOAL)
+    low_K, *_, high_K = (x.mean for x in diagram.transitions)
+    for kelvin in np.linspace(low_K + 0.3, high_K - 0.3, 9):
+        (line,) = diagram.tie_lines(kelvin)
+        assert [x.verdict for x in line.fractions] == ["ok", "ok"]
+
+
+def test_without_a_range_and_a_goal_only_the_melting_is_refined(monkeypatch, tmp_path):
+    use_in_memory(monkeypatch, LENS | {"bcc": shift_ends(regular(0.0), 0.01, -0.01)})
+
+    def count_solid_aims(diagram):
+        aims = aims_of(diagram._landscape)
+        assert aims
+        return sum("melt" not in x.balance.stencils for x in aims)
+
+    phases = FCC + BCC + MELT
+    diagram = diagram_of(tmp_path, phases, "")
+    assert not count_solid_aims(diagram)
+    (line,) = diagram.tie_lines(1250)
+    exact = 1 / (1 + np.exp(np.array([0.01, -0.01]) / (K * 1250)))
+    assert all(
+        abs(x.mean - y) < 3 * x.sampling_error for x, y in zip(line.fractions, exact, strict=True)
+    )
+    assert count_solid_aims(analyse(write(tmp_path, phases, "", GOAL)))
+    given = f"temperatures_K = {[*diagram.temperatures_K]}"
+    assert count_solid_aims(analyse(write(tmp_path, phases, given)))
+    row = [Field(2, 0.0, 0.1), Field(0, 0.2, 0.4), Field(1, 0.5, 1.0)]
+    are_solid = [_is_solid(diagram._landscape.binary.hulls, row, x) for x in (0.15, 0.2, 0.4, 1.0)]
+    assert are_solid == [False, False, True, True]
+
+
+def test_a_doubt_is_tested_before_the_goals_take_all_steps(monkeypatch, tmp_path):
+    use_in_memory(monkeypatch, LENS)
+    runs = diagram_of(tmp_path, COPPER + MELT, "temperatures_K = [1300, 1500]", GOAL)._landscape
+    monkeypatch.setattr(PhaseFit, "is_uneven", property(lambda x: x.name == "melt"))
+    jobs, _ = further_jobs(runs, [x._replace(goal=x.error / 2) for x in aims_of(runs)])
+    assert {x.phase for x in jobs} == {"melt"}
+    assert {x.state for x in jobs} == {*runs.get_survey("melt").states}
+
+
+def test_a_candidate_is_not_judged_by_a_polynomial_far_from_its_states(monkeypatch, tmp_path):
+    """The candidate is the crystal itself, which has run only at the cold end of the range."""
+    models = {"fcc": regular(0.0), "melt": molten(0.0, 750, 500)}
+    use_in_memory(monkeypatch, models)
+    runs = diagram_of(tmp_path, COPPER + MELT, "temperatures_K = [700, 2000]", GOAL)._landscape
+    heights_eV, errors_eV = _estimate_heights_eV(runs, runs.phase("fcc"), State(749.0, 0.0, 0.0))
+    exact_eV = 1.1 * K * (2000 - 750)
+    assert abs(heights_eV[-1] - exact_eV) < 3 * errors_eV[-1] < exact_eV
