@@ -68,6 +68,17 @@ def test_a_narrow_solution_widens_before_the_melt_is_cooled_into_the_gap(monkeyp
     assert "fcc from x = 0 to 1" in (tmp_path / "phases" / "events.log").read_text()
 
 
+def test_two_solutions_of_a_search_that_meet_become_one(monkeypatch, tmp_path):
+    use_in_memory(monkeypatch, LENS | dict.fromkeys(("Cu-fcc", "Ag-fcc"), LENS["fcc"]))
+    (tmp_path / "phases" / "search").mkdir(parents=True)
+    phases = "Cu-" + FCC.replace("0, 1]", "0, 0.35], widen = true")
+    phases += "Ag-" + FCC.replace("0, 1]", "0.65, 1], widen = true")
+    diagram = diagram_of(tmp_path, phases + MELT, "temperatures_K = [1200, 1500]", GOAL)
+    assert_lens(diagram)
+    assert diagram.phases == ("Ag-fcc", "melt")
+    assert "Ag-fcc includes Cu-fcc, as both are one solution" in diagram.notes
+
+
 def test_a_far_phase_does_not_threaten_a_very_short_tie_line(monkeypatch, tmp_path):
     use_in_memory(monkeypatch, LENS | {"bcc": shift_ends(regular(0.0), 0.02, 0.02)})
     diagram = diagram_of(tmp_path, FCC + BCC + MELT, "temperatures_K = [1200, 1500]", GOAL)

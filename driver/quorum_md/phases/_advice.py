@@ -372,6 +372,8 @@ def chosen_notes(system: System) -> Iterator[str]:
         yield "the run has chosen the range {:g} to {:g} K".format(*system.temperatures_K)
     for phase in (x for x in system.phases if x.table.widen and x.name in system.choices.fractions):
         yield "the run has widened {} to x = {:g} … {:g}".format(phase.name, *phase.fractions)
+    for name, twin in system.absorbed:
+        yield f"{name} includes {twin}, as both are one solution"
     for phase in (x for x in system.phases if x.name in system.choices.lines and not x.is_solution):
         yield f"{phase.name} is a line compound, as it {_LACKS_RANGE}"
     for phase in (x for x in system.phases if x.name in system.choices.boxes):

@@ -22,6 +22,7 @@ from ._choices import BoxChoice, Choices, read_choices
 from ._input import PhasesFile
 from ._phase import Phase
 from ._search.search import add_found_phases, read_finished_search
+from ._search.selection import FOLDER as SEARCH_FOLDER
 from ._search.selection import Search
 
 # Blocks of version 1 lack the kind of their change, and the fraction of steps outside the data.
@@ -42,6 +43,9 @@ class System:
     choices: Choices = Choices()  # those that apply; `file` has them as if the user had made them
     finds_range: bool = False  # the user has given no temperatures
     candidates: tuple[Phase, ...] = ()  # those that have not become phases
+    absorbed: tuple[
+        tuple[str, str], ...
+    ] = ()  # names of a solution and of one that it has replaced
     search: Search | None = None  # only in a system that is read for its results
 
     def identify(self, candidate: Phase) -> str:
@@ -55,6 +59,18 @@ class System:
         """The candidates that lack an estimate for the present ranges."""
         known = {(name, x.of) for name, x in self.choices.estimates.items()}
         return [x for x in self.candidates if (x.name, self.identify(x)) not in known]
+
+    def may_absorb(self, phase: Phase, twin: Phase) -> bool:
+        """Return whether a solution replaces that of the other element once it spans all x.
+
+        A search parts the two if a compound lies between them, but that may disorder when hot.
+        """
+        settings = self.file.settings
+        lattice = phase.table.structure
+        has_search = (self.file.folder / SEARCH_FOLDER).is_dir()
+        are_twins = {phase.name, twin.name} == {f"{element}-{lattice}" for element in self.axis}
+        is_measured = any(x.phase == twin.name for x in settings.measured.values())
+        return self.is_near_hull and has_search and are_twins and not is_measured
 
     @property
     def is_near_hull(self) -> bool:
@@ -191,7 +207,24 @@ def system_with(file: PhasesFile, choices: Choices) -> System:
     # a folder that has begun with all states keeps to them
     is_new = not (wants_all_states(file) or any(file.folder.glob(f"*/{FACTS}")))
     choices = replace(choices, is_near_hull=(choices.is_near_hull or is_new) and _can_grow(file))
-    return System(file, tuple(phases.values()), choices, finds_range, tuple(candidates))
+    return _drop_absorbed(System(file, (*phases.values(),), choices, finds_range, (*candidates,)))
+
+
+def _drop_absorbed(system: System) -> System:
+    """Return a system without the phases and candidates that a widened solution has replaced."""
+    by_whom: dict[str, str] = {}
+    for phase in (x for x in system.phases if x.fractions == (0, 1) and x.name not in by_whom):
+        twins = (x for x in (*system.phases, *system.candidates) if system.may_absorb(phase, x))
+        by_whom |= {twin.name: phase.name for twin in twins}
+    settings = system.file.settings
+    tables = {name: table for name, table in settings.phases.items() if name not in by_whom}
+    return replace(
+        system,
+        file=replace(system.file, settings=replace(settings, phases=tables)),
+        phases=tuple(x for x in system.phases if x.name not in by_whom),
+        candidates=tuple(x for x in system.candidates if x.name not in by_whom),
+        absorbed=tuple((name, twin) for twin, name in by_whom.items()),
+    )
 
 
 def wants_all_states(file: PhasesFile) -> bool:

@@ -84,7 +84,7 @@ def widen_fractions(
 def _step_outwards(
     survey: Survey, end: int, phases: Sequence[FreeEnergy], wider: dict[str, tuple[float, ...]]
 ) -> float:
-    """Return the next x beyond an end. It stays clear of a solution on the same lattice.
+    """Return the next x beyond an end. A solution on the same lattice is absorbed or avoided.
 
     If the solution had to be kept from ordering, it passes only compounds that disorder.
     """
@@ -99,7 +99,7 @@ def _step_outwards(
     for twin in (x for x in survey.system.phases if _name_lattice(x) == _name_lattice(phase)):
         ends = wider.get(twin.name, twin.fractions)
         if sign * phase.fractions[end] <= sign * ends[1 - end] <= sign * place:
-            return phase.fractions[end]
+            return float(end) if survey.system.may_absorb(phase, twin) else phase.fractions[end]
     return place
 
 
@@ -121,10 +121,11 @@ def find_states_in_gaps(diagram: Landscape) -> list[tuple[Survey, State]]:
         places += [(need.phase, need.fraction) for need in extrapolation.find_needs(kelvin)]
         for number, x in places:
             survey = diagram.get_survey(hulls.phases[number].name)
-            has_order = survey.phase.is_ordered or survey.restrained_states
-            if diagram.system.seeks_only_melting and has_order and _is_solid(hulls, row, x):
-                continue
             has_held = hulls.phases[number].has_held(np.array([kelvin, hulls.pressure_GPa, x]))
+            has_order = survey.phase.is_ordered or survey.restrained_states
+            is_aside = has_order and (has_held or _is_solid(hulls, row, x))
+            if is_aside and diagram.system.seeks_only_melting:
+                continue
             for low, high in pairwise(survey.columns.values()):
                 if low.states[0].fraction <= x <= high.states[0].fraction:
                     states = _refine_gap(survey, low, high, kelvin, has_held)
