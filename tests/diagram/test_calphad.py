@@ -74,7 +74,10 @@ def test_the_database_has_the_free_energies_their_range_and_their_misfit(tmp_pat
     for order in range(9):
         found += x * (1 - x) * (2 * x - 1) ** order * values.get(f"BCC,AG,CU;{order}", 0)
     own = diagram.free_energy("bcc", kelvin, fraction=x) * EV_J_MOL
-    misfit = re.search(r"bcc: largest misfit (\S+) J/mol; computed for x\(Ag\) = 0 to 0.4", text)
+    misfit = re.search(
+        r"bcc: largest misfit (\S+) J/mol; computed for x\(Ag\) = 0 to (0.\d+)", text
+    )
+    assert float(misfit[2]) == diagram._equilibria.phase("bcc").held_states[:, FRACTION].max()
     is_sampled = diagram._equilibria.phase("bcc").is_known(make_states(kelvin, 0, x))
     assert is_sampled[:5].all()
     assert np.abs(found - own.mean)[is_sampled].max() < 1.1 * float(misfit[1])

@@ -7,8 +7,13 @@ from made_up_phases import Alone, K, Model, diagram_of, use_in_memory, write
 from test_phases_binary import molten, regular
 from test_phases_extrapolation import COMPOUND, MELT, PURE, shift_ends
 
-from quorum_md._material.stability import MELTS
-from quorum_md.diagram._boundaries.hull import Field
+from quorum_md._material.stability import MELTS, SHEARS
+from quorum_md.diagram._bases import Constant
+from quorum_md.diagram._boundaries.continuation import advise_on_end
+from quorum_md.diagram._boundaries.hull import Field, Hulls
+from quorum_md.diagram._correction import Term
+from quorum_md.diagram._output.regions import keep_known, mark_vague, trace_regions
+from quorum_md.diagram._surface import Surface
 from quorum_md.phases import _workflow, analyse, run
 from quorum_md.phases._candidates import _estimate_heights_eV
 from quorum_md.phases._fit.free_energy import PhaseFit
@@ -86,6 +91,27 @@ def test_a_far_phase_does_not_threaten_a_very_short_tie_line(monkeypatch, tmp_pa
     for kelvin in np.linspace(low_K + 0.3, high_K - 0.3, 9):
         (line,) = diagram.tie_lines(kelvin)
         assert [x.verdict for x in line.fractions] == ["ok", "ok"]
+
+
+def test_a_field_is_grey_only_if_its_error_spans_both_axes(monkeypatch, tmp_path):
+    use_in_memory(monkeypatch, LENS)
+    runs = diagram_of(tmp_path, COPPER + MELT, "temperatures_K = [1300, 1500]", GOAL)._landscape
+    crystal, melt = runs.free_energies
+    grid = np.linspace(1300, 1500, 41), np.linspace(0, 1, 101)
+    for error_eV, is_grey in ((0.003, False), (0.3, True)):
+        term = Term("offset", "offset", Surface(Constant(1.0), np.zeros(1), np.array([[error_eV]])))
+        hulls = Hulls(runs.domain, [replace(crystal, own_terms=(*crystal.own_terms, term)), melt])
+        regions = trace_regions(hulls)
+        is_vague = mark_vague(hulls, regions, *grid)
+        assert is_vague[5, 3] == is_grey and not is_vague[:, 20:].any()
+        assert any(len(x.phases) == 2 for x in keep_known(regions, *grid, is_vague)) != is_grey
+
+
+def test_wider_fractions_are_no_advice_beyond_a_column_that_has_failed(monkeypatch, tmp_path):
+    crystal = replace(regular(0.0), change=lambda T, P, x: SHEARS if x > 0.15 else "")
+    use_in_memory(monkeypatch, {"fcc": crystal})
+    diagram = diagram_of(tmp_path, FCC.replace("1]", "0.2]"), "temperatures_K = [800, 850]", GOAL)
+    assert advise_on_end(diagram._landscape.phase("fcc"), 0.3).startswith("add the phase")
 
 
 def test_without_a_range_and_a_goal_only_the_melting_is_refined(monkeypatch, tmp_path):

@@ -183,7 +183,8 @@ def find_passed_end(phase: FreeEnergy, fraction: float) -> int | None:
 
 def advise_on_end(phase: FreeEnergy, fraction: float) -> str:
     """Return the remedy for a phase that is needed at this x, where it is not known."""
-    if find_passed_end(phase, fraction) is None:
+    end = find_passed_end(phase, fraction)
+    if end is None or np.isnan(phase.sampled.limits_K[-end, 0]):  # it ends before its fractions do
         return f"add the phase that {phase.name} turns into there, or {phase.how_to_keep}"
     return f"give {phase.name} wider fractions, or widen = true"
 

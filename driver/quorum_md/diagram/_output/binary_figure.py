@@ -24,7 +24,15 @@ from .labels import write_labels
 from .marks import BANDS, Mark, draw_marks, judge_for_mark, name_bands, shade_unknown
 from .measured import read_points
 from .names import format_label, typeset
-from .regions import Region, keep_known, list_boundaries, list_points, outline_bands, trace_regions
+from .regions import (
+    Region,
+    keep_known,
+    list_boundaries,
+    list_points,
+    mark_vague,
+    outline_bands,
+    trace_regions,
+)
 from .selection import list_table_temperatures_K
 from .view import View, name_components
 
@@ -60,8 +68,11 @@ class BinaryFigure:
         self._convert = partial(view.convert, diagram.domain)
         kelvins = np.linspace(*diagram.domain.temperatures_K, 301)
         fractions = np.linspace(*self._binary.span, 401)
-        self._unknown = kelvins, fractions, self._binary.mark_unknown(kelvins, fractions)
-        self._regions = keep_known(trace_regions(self._binary.hulls), *self._unknown)
+        regions = trace_regions(self._binary.hulls)
+        is_unknown = self._binary.mark_unknown(kelvins, fractions)
+        is_unknown |= mark_vague(self._binary.hulls, regions, kelvins, fractions)
+        self._unknown = kelvins, fractions, is_unknown
+        self._regions = keep_known(regions, *self._unknown)
         self._points = [*filter(self._binary.is_determined, diagram.transitions_in_range)]
         self._lines: list[Array] = []  # these and the markers are in the units of the axes
         self._markers: list[Array] = []

@@ -20,6 +20,7 @@ from .._surface import TEMPERATURE, make_states
 
 _N_ROWS = 150  # temperatures of the whole range
 _JUMP = 0.02  # in x; the ends of one two-phase field move by less at a change of other phases
+_SHORTEST = 1e-4  # in x, of a tie line whose errors are computed
 _N_NODES = 13  # of a boundary, at which its errors are computed
 
 
@@ -111,6 +112,26 @@ def trace_regions(hulls: Hulls) -> list[Region]:
     return regions
 
 
+def mark_vague(hulls: Hulls, regions: list[Region], kelvins: Array, fractions: Array) -> Any:
+    """Return True (temperatures, fractions) in two-phase fields whose errors span the diagram."""
+    is_vague = np.zeros((len(kelvins), len(fractions)), dtype=bool)
+    for numbers, side, own_K, ends in list_boundaries(hulls, regions):
+        middle = len(own_K) // 2
+        states = make_states(own_K[middle], hulls.pressure_GPa, ends[middle])
+        if np.ptp(ends[middle]) < _SHORTEST:
+            continue
+        response = make_end_response([hulls.phases[k] for k in numbers], states, side)
+        # a flat boundary has a large error in x, and is well placed all the same
+        run = response.slope(TEMPERATURE)[0] * np.ptp(hulls.kelvins)
+        if response.sampling_error[0] > np.hypot(1, run) / 2:
+            first, last = np.searchsorted(kelvins, own_K[[0, -1]])
+            rows = slice(first, last + 1)
+            lows, highs = (np.interp(kelvins[rows, None], own_K, x) for x in ends.T)
+            step = 2 * np.diff(fractions).max()
+            is_vague[rows] |= (fractions > lows - step) & (fractions < highs + step)
+    return is_vague
+
+
 def keep_known(
     regions: list[Region], kelvins: Array, fractions: Array, is_unknown: Any
 ) -> list[Region]:
@@ -150,7 +171,7 @@ def outline_bands(hulls: Hulls, boundary: Boundary) -> list[Array]:
     points = boundary.points
     lengths = np.r_[0, np.hypot(*(np.diff(points, axis=0) / scales).T).cumsum()]
     inner = np.flatnonzero(
-        (np.diff(boundary.ends)[:, 0] > 1e-4) & (np.diff(lengths, prepend=-1) > 0)
+        (np.diff(boundary.ends)[:, 0] > _SHORTEST) & (np.diff(lengths, prepend=-1) > 0)
     )
     if len(inner) < 4:
         return [np.empty((0, 2))] * 2
