@@ -138,6 +138,20 @@ def test_without_a_range_and_a_goal_only_the_melting_is_refined(monkeypatch, tmp
     assert are_solid == [False, False, True, True]
 
 
+def test_a_small_melt_and_the_limit_of_steps_are_named_in_time(monkeypatch, tmp_path):
+    use_in_memory(monkeypatch, LENS)
+    phases = COPPER + 'melt = { melt = "Cu", atoms = 96 }'
+    path = write(
+        tmp_path, phases, "temperatures_K = [1300, 1500]", "[goal]\nerror_K = 1\nmost_steps = 25000"
+    )
+    assert "atoms = 200" in _workflow.describe_input(path, Alone())[-1]
+    lines = []
+    run(path, Alone(), report=lines.append)
+    assert "atoms = 200" in lines[0]
+    words = next(x.split() for x in lines if x.startswith("after"))
+    assert int(words[1]) + int(words[-1]) == 25000
+
+
 def test_a_doubt_is_tested_before_the_goals_take_all_steps(monkeypatch, tmp_path):
     use_in_memory(monkeypatch, LENS)
     runs = diagram_of(tmp_path, COPPER + MELT, "temperatures_K = [1300, 1500]", GOAL)._landscape

@@ -352,8 +352,8 @@ def test_a_solution_is_not_extrapolated_to_where_it_has_melted(run, monkeypatch)
 
 @pytest.mark.slow
 def test_a_phase_is_sampled_where_its_extrapolation_may_replace_others(run, monkeypatch):
-    """It is tried only where it melts, and lies too high for the margin of the hull."""
-    compound = Model(lambda T, P, x: regular(0.0).excess(T, P, x) + 0.008)
+    """It is tried only when hot, and approaches the hull without coming within its margin."""
+    compound = Model(lambda T, P, x: regular(0.0).excess(T, P, x) + 0.008 + 1e-5 * (T - 300))
     start_surveys = Survey.__init__
 
     def begin_compound_hot(survey, system, store):

@@ -5,7 +5,6 @@ from ._boxes import tight_box
 from ._carry import carry_free_energies
 from ._child import OUTPUT, entries_of, run_as_child, text_of
 from ._choices import read_choices
-from ._fit.free_energy import judge_box
 from ._fit.survey import Survey
 from ._grid import State, nearest_rung_K
 from ._guess import guess_of_melting_K
@@ -24,7 +23,15 @@ from ._input import (
 from ._landscape import Landscape, read_landscape
 from ._output.alloys import describe_compositions
 from ._output.crystals import describe_crystals
-from ._output.report import lines, missing_phases, numbers, status, why_none, write_results
+from ._output.report import (
+    lines,
+    list_box_warnings,
+    missing_phases,
+    numbers,
+    status,
+    why_none,
+    write_results,
+)
 from ._pairs.switches import PAIR_ANGLE as ANGLE_OF_PAIRS
 from ._phase import Phase
 from ._ranks import choose_ranks, describe_idle_cores
@@ -78,9 +85,9 @@ __all__ = [
     "entries_of",
     "find_phases",
     "guess_of_melting_K",
-    "judge_box",
     "kept_search",
     "lines",
+    "list_box_warnings",
     "list_pressures_GPa",
     "measure_above_hull_eV",
     "missing_phases",

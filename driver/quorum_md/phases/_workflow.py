@@ -43,7 +43,7 @@ from ._landscape import Landscape, fit_phases, surveys_of
 from ._molecular.anchor import molecular_start, run_molecular_anchor
 from ._near_hull import plan_near_hull
 from ._nuclei.term import Nuclei
-from ._output.report import describe, first_pass, standing
+from ._output.report import describe, first_pass, list_box_warnings, standing
 from ._pairs.cycle import run_pair_cycle
 from ._pairs.trial import add_frames, make_trial_start, run_trial
 from ._plan import Job, aims_of, first_jobs, first_state_job, further_jobs
@@ -330,7 +330,7 @@ def run(
     if only and choices and not choices.is_near_hull:  # one phase alone does not know the hull
         table = replace(file.settings.run, states="all")
         file = replace(file, settings=replace(file.settings, run=table))
-    names_files = world.rank == 0
+    is_first_start = world.rank == 0
     home = Path.cwd()
     memory = _Memory()
 
@@ -341,9 +341,10 @@ def run(
     try:
         while choices is not None:
             system, potential, facts = checked(file, choices, world, memory.facts)
-            for line in potential.describe_files() if names_files else ():
+            lines = *potential.describe_files(), *list_box_warnings(system)
+            for line in lines if is_first_start else ():
                 report(line)
-            names_files = False
+            is_first_start = False
             if system.choices.middles_K != choices.middles_K and world.rank == 0:
                 report("beginning from {:g} to {:g} K".format(*system.temperatures_K))
             with contextlib.chdir(file.root):  # paths in scripts are relative to phases.toml
@@ -373,7 +374,12 @@ def describe_input(path: str, world: Any) -> list[str]:
             file = replace(file, settings=replace(file.settings, output=output))
         file = find_phases(file, alone, lines.append)
         system, potential, facts = checked(file, read_choices(file.folder), alone)
-    return [*lines, *describe(system, facts), *potential.describe_files()]
+    return [
+        *lines,
+        *describe(system, facts),
+        *potential.describe_files(),
+        *list_box_warnings(system),
+    ]
 
 
 def find_phases(file: PhasesFile, world: Any, tell: Tell) -> PhasesFile:

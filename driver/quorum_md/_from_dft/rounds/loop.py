@@ -42,7 +42,7 @@ from ...phases._inner import (
     Landscape,
     Search,
     guess_of_melting_K,
-    judge_box,
+    list_box_warnings,
     nearest_rung_K,
     read_landscape,
 )
@@ -214,8 +214,7 @@ class DiagramLoop(Loop):
         """Return sentences on input that should keep a run without rounds from a sound result."""
         if self.state.rounds and not self.state.changes:
             return []
-        doubts = (x for phase in self.system.phases for x in judge_box(phase, self.system.per))
-        warnings = [f"warning: the result will be doubtful, as {doubt}" for doubt in doubts]
+        warnings = list_box_warnings(self.system)
         n_needed = self.n_usual + (self.labels.n_done if self.state.changes else 0)
         if self.settings.dft._budget < n_needed:
             advice = f"give calculations = {n_needed} or more in [dft]"

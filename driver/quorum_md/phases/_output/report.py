@@ -28,11 +28,12 @@ from ...diagram._output.text import format_diagram
 from .._additions import has_spent
 from .._advice import chosen_notes, describe_glass, other_range
 from .._alloy.terms import BIAS, ROUNDING
+from .._fit.free_energy import judge_box
 from .._fit.reference import LEAST_MELT
 from .._fit.survey import Survey
 from .._grid import expect_n_states, first_columns
 from .._landscape import Landscape
-from .._plan import Aim, aims_of, further_jobs, has_spent_default
+from .._plan import Aim, aims_of, count_allowed_steps, further_jobs, has_spent_default
 from .._runs.anchor_run import AGAINST_STICKING
 from .._spread import useful_ranks
 from .._system import System
@@ -100,6 +101,12 @@ def describe(system: System, facts: Mapping[str, Mapping[str, Any]]) -> list[str
     ]
 
 
+def list_box_warnings(system: System) -> list[str]:
+    """Return a warning for each box that is too small for a sound result."""
+    doubts = (x for phase in system.phases for x in judge_box(phase, system.per))
+    return [f"warning: the result will be doubtful, as {doubt}" for doubt in doubts]
+
+
 def first_pass(surveys: Sequence[Survey]) -> str:
     """Return the title of the progress bar of the first pass."""
     columns = [column for survey in surveys for column in survey.columns.values()]
@@ -118,9 +125,11 @@ def standing(diagram: Landscape, aims: Sequence[Aim], steps: int) -> str:
     found = [x.mean for x in diagram.transitions if x._balance is aim.balance]
     value = f" {rounded(found[0], aim.error, np.nan, 0.0)[0]}" if found else ""
     errors = f"± {aim.error:.2g} {aim.unit}".rstrip() + f", goal {aim.goal:.2g}"
-    return (
+    line = (
         f"after {spent} steps: {aim.name}{value} {errors}; about {float(f'{steps:.2g}'):.0f} more"
     )
+    n_allowed = count_allowed_steps(diagram) - spent
+    return f"{line}, but the limit allows only {n_allowed}" if n_allowed < steps else line
 
 
 def status(diagram: Landscape) -> list[str]:
