@@ -1,7 +1,8 @@
 """Check one tie line of a job of binary_survey.py by coexistence, without free energies.
 
 A rule picks it: the solution of an element that has the most *ok* tie lines with the melt, and the
-middle one of these. Only jobs with an EAM are fast enough.
+middle one of these. A line that is shorter than two of its errors does not count, as one phase
+may vanish. Only jobs with an EAM are fast enough.
 """
 
 from __future__ import annotations
@@ -32,7 +33,11 @@ def choose_line(diagram: Diagram) -> tuple[str, TieLine] | None:
     lines = defaultdict(list)
     for kelvin in np.linspace(*diagram.temperatures_K, N_KELVINS):
         for line in diagram.tie_lines(kelvin):
-            if line.phases.count("melt") == 1 and all(x.verdict == "ok" for x in line.fractions):
+            length = line.fractions[1].mean - line.fractions[0].mean
+            is_sound = all(
+                x.verdict == "ok" and 2 * x.sampling_error < length for x in line.fractions
+            )
+            if line.phases.count("melt") == 1 and is_sound:
                 lines[line.phases].append(line)
     for names in sorted(lines, key=lambda x: -len(lines[x])):
         crystal = names[1 - names.index("melt")]
@@ -72,7 +77,7 @@ def main() -> None:
     if not job.potential:
         parser.error(f"job {options.number} has no EAM; give an even number")
     if not (row := check_job(job, options.attempt)):
-        parser.error(f"{job.name} has no ok tie line between the melt and an element's crystal")
+        parser.error(f"{job.name} has no long ok tie line between melt and an element's crystal")
     survey.append_row(STORED, row)
 
 

@@ -54,16 +54,31 @@ def name_binary(job: str) -> str:
     return f"{first}–{second}, {source}"
 
 
+def is_whole(row: dict[str, str]) -> bool:
+    """Return whether a binary has ended without a shortfall, and no grey field reaches its melt."""
+    return row["code"] == "0" and row["unknown_melting"] == "0"
+
+
+def count_binaries() -> str:
+    """Return a sentence on the first tries of the binaries."""
+    rows = [x for x in survey.read_rows(binary_survey.STORED) if x["attempt"] == "1"]
+    whole = [*filter(is_whole, rows)]
+    n_ok = sum(all(x[key] == x[f"ok_{key}"] for key in ("points", "tie_lines")) for x in whole)
+    return f"{len(whole)} of {len(rows)} jobs are whole, and {n_ok} of these are *ok* throughout"
+
+
 def format_binaries() -> list[str]:
     """Return the lines of a table with every attempt at a binary."""
-    lines = ["| system | ended | *ok* points | *ok* tie lines | grey fields | minutes |"]
+    lines = ["| system | outcome | *ok* points | *ok* tie lines | grey fields | minutes |"]
     lines.append("|---" * 6 + "|")
-    for x in survey.read_rows(binary_survey.STORED):
+    rows = survey.read_rows(binary_survey.STORED)
+    for x in sorted(rows, key=lambda x: (name_binary(x["job"]), x["attempt"])):
         name = name_binary(x["job"]) + ("" if x["attempt"] == "1" else f", attempt {x['attempt']}")
         counts = (
             f"{x[f'ok_{key}']} of {x[key]}" if x[key] else "" for key in ("points", "tie_lines")
         )
-        cells = name, ENDS[x["code"]], *counts, x["unknown_fields"], f"{int(x['seconds']) / 60:.0f}"
+        outcome = "whole" if is_whole(x) else ENDS[x["code"]]
+        cells = name, outcome, *counts, x["unknown_fields"], f"{int(x['seconds']) / 60:.0f}"
         lines.append(f"| {' | '.join(cells)} |")
     return lines
 
@@ -74,7 +89,9 @@ def format_tie_lines() -> list[str]:
     for row in survey.read_rows(binary_checks.STORED):
         for end, name in (("crystal", row["crystal"]), ("melt", "melt")):
             keys = f"ours_{end}", f"coexistence_{end}"
-            cells = (f"{float(row[x]):.3f} ± {float(row[f'{x}_error']):.3f}" for x in keys)
+            cells = [f"{float(row[x]):.3f} ± {float(row[f'{x}_error']):.3f}" for x in keys]
+            if np.isnan(float(row[keys[1]])):
+                cells[1] = "one phase vanished"
             place = [name_binary(row["job"]), row["T_K"]] if end == "crystal" else ["", ""]
             lines.append(f"| {' | '.join([*place, name, *cells])} |")
     return lines
@@ -113,11 +130,12 @@ def fill_page(page: str) -> str:
     texts = {
         "survey": "\n".join([*lines, "", ""]),
         "binaries": "\n".join(["", "", *format_binaries(), "", ""]),
+        "whole": count_binaries(),
         "tie-lines": "\n".join(["", "", *format_tie_lines(), "", ""]),
         "checks": f"{mean.replace('-', '−')} on average, with an rms z of {score:.2f}",
     }
     return re.sub(
-        r"(?s)(<!-- (survey|binaries|tie-lines|checks) -->).*?(?=<!-- end)",
+        r"(?s)(<!-- (survey|binaries|whole|tie-lines|checks) -->).*?(?=<!-- end)",
         lambda x: x[1] + texts[x[2]],
         page,
     )

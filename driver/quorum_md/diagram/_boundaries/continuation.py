@@ -152,8 +152,8 @@ def locate_lasting_compounds(phases: Sequence[FreeEnergy]) -> list[float]:
     for phase in (x for x in phases if not x.is_melt):
         place = phase.stoichiometry if phase.is_solution else phase.fractions[0]
         if place is not None and 0 < place < 1:
-            hottest = make_states(*phase.domain.ranges[:, 1], place)
-            if not phase.sampled.has_disordered(hottest):
+            highest_K, pressure_GPa = phase.domain.ranges[:, 1]
+            if not phase.sampled.has_disordered(make_states(highest_K, pressure_GPa, place)):
                 places.append(place)
     return places
 
