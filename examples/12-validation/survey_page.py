@@ -64,7 +64,7 @@ def count_binaries() -> str:
     rows = [x for x in survey.read_rows(binary_survey.STORED) if x["attempt"] == "1"]
     whole = [*filter(is_whole, rows)]
     n_ok = sum(all(x[key] == x[f"ok_{key}"] for key in ("points", "tie_lines")) for x in whole)
-    return f"{len(whole)} of {len(rows)} jobs are whole, and {n_ok} of these are *ok* throughout"
+    return f"{len(whole)} of {len(rows)} jobs are whole, and in {n_ok} of these all melting is *ok*"
 
 
 def format_binaries() -> list[str]:

@@ -126,5 +126,9 @@ def run_coexistence(
     run_script(work, "in.tie-line", steps=steps, kelvin=kelvin, n_half=len(box) // 2)
     frames = ase.io.read(work / "tie-line.dump", ":", "lammps-dump-text")
     late = np.array([measure_fractions(frame, wave) for frame in frames[len(frames) // 3 :]])
+    # a thin phase may vanish by chance; the frames before that count, if they are most
+    n_coexisting = np.isfinite(late).all(axis=1).cumprod().sum()
+    if n_coexisting > len(late) / 2:
+        late = late[:n_coexisting]
     blocks = [block.mean(axis=0) for block in np.array_split(late, N_BLOCKS)]
     return np.transpose([np.mean(blocks, axis=0), sem(blocks)]).tolist()

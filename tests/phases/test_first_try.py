@@ -3,17 +3,18 @@
 from dataclasses import replace
 
 import numpy as np
+import pytest
 from made_up_phases import Alone, K, Model, diagram_of, use_in_memory, write
 from test_phases_binary import molten, regular
 from test_phases_extrapolation import COMPOUND, MELT, PURE, shift_ends
 
 from quorum_md._material.stability import MELTS, SHEARS
 from quorum_md.diagram._bases import Constant
-from quorum_md.diagram._boundaries.continuation import advise_on_end
+from quorum_md.diagram._boundaries.continuation import advise_on_end, continue_phase
 from quorum_md.diagram._boundaries.hull import Field, Hulls
 from quorum_md.diagram._correction import Term
 from quorum_md.diagram._output.regions import keep_known, mark_vague, trace_regions
-from quorum_md.diagram._surface import Surface
+from quorum_md.diagram._surface import Surface, make_states
 from quorum_md.phases import _workflow, analyse, run
 from quorum_md.phases._candidates import _estimate_heights_eV
 from quorum_md.phases._fit.free_energy import PhaseFit
@@ -163,9 +164,12 @@ def test_a_doubt_is_tested_before_the_goals_take_all_steps(monkeypatch, tmp_path
 
 def test_a_candidate_is_not_judged_by_a_polynomial_far_from_its_states(monkeypatch, tmp_path):
     """The candidate is the crystal itself, which has run only at the cold end of the range."""
-    models = {"fcc": regular(0.0), "melt": molten(0.0, 750, 500)}
+    crystal = Model(lambda T, P, x: regular(0.0).excess(T, P, x) - 0.002 * np.cos(T / 40))
+    models = {"fcc": crystal, "melt": molten(0.0, 750, 500)}
     use_in_memory(monkeypatch, models)
     runs = diagram_of(tmp_path, COPPER + MELT, "temperatures_K = [700, 2000]", GOAL)._landscape
-    heights_eV, errors_eV = _estimate_heights_eV(runs, runs.phase("fcc"), State(749.0, 0.0, 0.0))
-    exact_eV = 1.1 * K * (2000 - 750)
-    assert abs(heights_eV[-1] - exact_eV) < 3 * errors_eV[-1] < exact_eV
+    heights_eV, _ = _estimate_heights_eV(runs, runs.phase("fcc"), State(749.0, 0.0, 0.0))
+    hottest = make_states(2000, 0, 0)
+    continued_eV = continue_phase(runs.phase("fcc"), (0, 0))(hottest)
+    assert abs(runs.phase("fcc")(hottest) - continued_eV) > 0.1
+    assert heights_eV[-1] == pytest.approx(continued_eV - runs.phase("melt")(hottest), abs=1e-3)
