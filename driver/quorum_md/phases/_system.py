@@ -43,9 +43,7 @@ class System:
     choices: Choices = Choices()  # those that apply; `file` has them as if the user had made them
     finds_range: bool = False  # the user has given no temperatures
     candidates: tuple[Phase, ...] = ()  # those that have not become phases
-    absorbed: tuple[
-        tuple[str, str], ...
-    ] = ()  # names of a solution and of one that it has replaced
+    absorbed: tuple[tuple[str, str], ...] = ()  # names of a solution and of its replaced twin
     search: Search | None = None  # only in a system that is read for its results
 
     def identify(self, candidate: Phase) -> str:
