@@ -20,6 +20,7 @@ from test_phases_pseudo_binary import SALT, make_salts, use_salts
 
 from described_keys import undescribed
 from quorum_md._from_dft.sampling.runs import ShortRuns
+from quorum_md.cli import main
 
 pytestmark = pytest.mark.filterwarnings("default::quorum_md.errors.QuorumWarning")
 METAL = {"fcc": 0.3, "melt": 0.8}  # states per eV and atom
@@ -85,6 +86,15 @@ def test_a_new_guess_costs_a_round_only_if_it_has_no_data(
     result = numbers["transitions"][0]["dft"]
     assert (code, numbers["n_rounds"]) == (0, n_rounds)
     assert abs(result["mean"] - find_melting_point_K(dft)) < 3 * result["sampling_error"]
+
+
+def test_a_crystal_gets_all_its_short_runs_in_a_range_far_above_its_melting(prepare):
+    dft = MadeUpDft()
+    prepare(dft, "calculations = 60", more="[state]\ntemperatures_K = [1000, 6000]")
+    main(["phases", "phases.toml"])
+    wanted = read("phases/round-02/wanted.extxyz", ":")
+    kelvins = [x.info["temperature_K"] for x in wanted if x.info["config_type"] == "fcc"]
+    assert len(kelvins) == 6 and max(kelvins) < 1600
 
 
 def test_a_tight_goal_is_met_by_steps_that_keep_the_committee(prepare, capsys):

@@ -32,7 +32,8 @@ _N_RUNS = {False: 3, True: 6}  # of a phase in a round, by `is_melt`, with dear 
 _HELD_OUT = 3  # one in so many runs judges the fits
 # the temperatures of the runs reach from these factors on the two ends of a range, by `is_melt`
 _BEYOND = {False: (0.95, 1.02), True: (1.05, 1.17)}
-_RETRY, _MOST_TRIES = 1.15, 3  # factor on the temperature of a run that has left its phase
+_RETRY = 1.15  # factor on the temperature of a run that has left its phase
+_LEAST_TRIES = 3
 _SWELLING = 0.7  # relative change of the volume at which a run is halted
 _CLOSEST = 0.6  # least distance in a structure for DFT, over the least one in the crystals
 # In so short a run a small crystal melts at about this factor on its melting point. The search for
@@ -120,7 +121,8 @@ class ShortRuns:
             for k, (x, pressure_GPa) in enumerate(self.cells.states(phase, n_runs, rng)):
                 atoms = self.cells.sites(phase, x, pressure_GPa, rng)
                 atoms = _molten(atoms, phase, known, rng) if phase.is_melt else atoms
-                tasks.append((k, phase, atoms, kelvins[k], pressure_GPa, _seed(rng)))
+                tries_K = list_tries_K(kelvins[k], range_K, phase.is_melt)
+                tasks.append((k, phase, atoms, tries_K, pressure_GPa, _seed(rng)))
         structures: list[Atoms] = []
         with (
             ThreadPoolExecutor(self.n_at_once) as pool,
@@ -136,13 +138,18 @@ class ShortRuns:
         return structures
 
     def _frames(
-        self, number: int, phase: Phase, atoms: Atoms, kelvin: float, pressure_GPa: float, seed: int
+        self,
+        number: int,
+        phase: Phase,
+        atoms: Atoms,
+        tries_K: Sequence[float],
+        pressure_GPa: float,
+        seed: int,
     ) -> list[Atoms]:
-        for _ in range(_MOST_TRIES):
+        for kelvin in tries_K:
             outcome = self._run(f"{phase.name}-{number}", phase, atoms, kelvin, pressure_GPa, seed)
             if outcome.has_held or outcome.is_halted:
                 break
-            kelvin *= _RETRY if phase.is_melt else 1 / _RETRY
         else:
             return []
         if outcome.is_halted:
@@ -190,6 +197,18 @@ def n_runs_of(phase: Phase, pressures_GPa: Sequence[float], is_quick: bool) -> i
     """The short runs of a phase in a round; each gives two structures."""
     factors = [5 / 3] * is_quick + [2] * phase.is_solution + [1.5] * (len({*pressures_GPa}) > 1)
     return round(_N_RUNS[phase.is_melt] * float(np.prod(factors)))
+
+
+def list_tries_K(first_K: float, range_K: Sequence[float], is_melt: bool) -> list[float]:
+    """Return the temperatures at which a short run is tried until it stays in its phase.
+
+    They lead to the hot end of the range for a melt, and to the cold end for a crystal, since a
+    phase may exist in only a small part of a T–x diagram.
+    """
+    factor = _RETRY if is_melt else 1 / _RETRY
+    end_K = max(range_K) if is_melt else min(range_K)
+    n_tries = max(_LEAST_TRIES, 1 + int(np.log(end_K / first_K) / np.log(factor)))
+    return [first_K * factor**k for k in range(n_tries)]
 
 
 def _seed(rng: Generator) -> int:
