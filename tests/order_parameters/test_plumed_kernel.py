@@ -5,6 +5,7 @@ import pytest
 
 from order_tools import LJ, MORE, REFERENCE, ZINCBLENDE, restrained, shaken, skewed, structure
 from plumed_tools import need_actions, needs_kernel
+from quorum_md._processes.plumed import describe, find_kernel
 from quorum_md.errors import QuorumError
 from quorum_md.order_parameters import open_variables
 
@@ -95,7 +96,7 @@ def test_masses_and_charges_are_those_of_the_structure(tmp_path):
     )
     atoms = structure("gaas")[:6]
     atoms.pbc = False
-    with pytest.raises(QuorumError, match="not passed to plumed; give the structures"):
+    with pytest.raises(QuorumError, match="d: PLUMED says nan .* structures initial_charges"):
         open_variables(path).evaluate(atoms)
     atoms.set_initial_charges(np.linspace(-1, 1.5, 6))
     answer = open_variables(path).evaluate(atoms)
@@ -106,6 +107,19 @@ def test_masses_and_charges_are_those_of_the_structure(tmp_path):
     # of a group with a charge: by the mean charge taken off
     dipole = np.linalg.norm((charges - charges.mean()) @ atoms.positions)
     assert answer.values["d"] == pytest.approx(dipole, rel=1e-10)
+
+
+def test_an_action_on_many_atoms_needs_no_charges(tmp_path):
+    path = tmp_path / "plumed.dat"
+    path.write_text(
+        "UNITS LENGTH=A\nr: POSITION ATOMS=1-6 NOPBC\nx: SUM ARG=r.x PERIODIC=NO\n"
+        "PRINT ARG=x FILE=COLVAR\n"
+    )
+    if describe(find_kernel(), ["SUM"])[1]:
+        pytest.skip("this PLUMED kernel has no actions on vectors")
+    atoms = structure("gaas")
+    answer = open_variables(path).evaluate(atoms)
+    assert answer.values["x"] == pytest.approx(atoms.positions[:6, 0].sum())
 
 
 def test_cutoff_beyond_half_the_cell_is_refused(tmp_path):

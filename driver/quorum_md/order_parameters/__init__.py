@@ -257,8 +257,9 @@ class KernelVariables:
             "setBox": np.array(atoms.cell.array) if atoms.pbc.all() else np.zeros((3, 3)),
             "setVirial": virial,
         }
-        if atoms.has("initial_charges"):
-            arguments["setCharges"] = atoms.get_initial_charges()
+        # PLUMED 2.10 aborts without charges in any action on a list of atoms, even if it uses none
+        has_charges = atoms.has("initial_charges")
+        arguments["setCharges"] = np.where(has_charges, atoms.get_initial_charges(), np.nan)
         for command, value in arguments.items():
             self._run(command, value)
         self._run("calc")
@@ -267,9 +268,11 @@ class KernelVariables:
         values = self._values()
         invalid = [name for name, value in values.items() if not np.isfinite(value)]
         if invalid or not np.isfinite(forces).all():
+            advice = "; if it needs charges, give the structures initial_charges"
             raise QuorumError(
                 f"{file}: {invalid[0] if invalid else 'forces'}: PLUMED says nan or inf, as for an "
-                "atom without neighbours; the native backend counts it as 0"
+                "atom without neighbours, which the native backend counts as 0"
+                + ("" if has_charges else advice)
             )
         return PlumedResult(values, float(bias[0]), forces, virial, {})
 
@@ -320,8 +323,6 @@ class KernelVariables:
                 inner = inner.__cause__
             reason = str(inner).replace(str(self._folder / _MIRROR), "")
             reason = " ".join(reason.split())[-300:]
-            if "charges were not passed" in reason:
-                reason += "; give the structures initial_charges"
             raise QuorumError(f"{place}: PLUMED refuses {command}: {reason}") from error
 
     def _values(self) -> dict[str, float]:
