@@ -10,6 +10,7 @@ mgo        the melting point of MgO with rigid ions to 1 %, without a given rang
 silicon    that of Stillinger and Weber's silicon to 0.5 %, likewise
 cuag       the diagram of Cu-Ag to 6 K, of examples/15-phase-diagrams/binary
 agpd       that of Ag-Pd to 15 K with hea25v2, in boxes of 108 atoms
+alsi       that of Al-Si from SevenNet-0, of examples/20-from-a-foundation-model; needs sevenn
 pd, nacl   verified melting points, with the classical potentials of the validation as DFT
 binary     the eutectic diagram of two kinds of spheres, of examples/15-phase-diagrams/binary
 cdte       the melting point of CdTe to 1 %, with CdTe.sw as DFT; 0.2.0 takes `quorum learn`
@@ -250,6 +251,12 @@ def agpd() -> dict[str, float]:
     return melting_costs("diagram of Ag-Pd to 15 K, hea25v2", AGPD)
 
 
+def alsi() -> dict[str, float]:
+    folder = EXAMPLES / "20-from-a-foundation-model"
+    shutil.copy(folder / "dft.py", ".")
+    return melting_costs("diagram of Al-Si from SevenNet-0", (folder / "alsi.toml").read_text())
+
+
 def verified(name: str) -> dict[str, float]:
     job = validation_job("from_dft", name)
     script = job.get("script") or validation_job("first_tries", job["like"])["script"]
@@ -277,9 +284,8 @@ def cdte() -> dict[str, float]:
     return {"CdTe, verified / min": minutes_of("phases" if has_route else "learn", "run.toml")}
 
 
-MEASURES = {
-    x.__name__: x for x in (steps, structure, copper, hea25, mgo, silicon, cuag, agpd, binary, cdte)
-}
+MEASURES = {x.__name__: x for x in (steps, structure, copper, hea25, mgo, silicon, cdte)}
+MEASURES |= {x.__name__: x for x in (cuag, agpd, alsi, binary)}
 MEASURES |= {name: partial(verified, name) for name in ("pd", "nacl")}
 
 
