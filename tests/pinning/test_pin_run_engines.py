@@ -4,15 +4,17 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from ase.build import bulk
 
 from lammps_tools import environment
 from pin_tools import EPSILON_EV, LJ, PLUMED, SIGMA_A, read
 from plumed_tools import needs_kernel
+from quorum_md._messages.alarm_terms import EVERY, LOOKS
 from quorum_md.errors import QuorumError
 from quorum_md.order_parameters.pinned import FourierMode, Restraint, named
 from quorum_md.pinning.crystal import build_box
 from quorum_md.pinning.jobs import ROW, Stage
-from quorum_md.units import EV_A3_GPA
+from quorum_md.units import EV_A3_GPA, KCAL_MOL_EV
 
 KELVIN = 100.0
 ENGINES = ("lammps", "i-pi")
@@ -34,17 +36,17 @@ def engine(tmp_path, model):
 
     opened = []
 
-    def make(name, variable, thermostat="langevin", where="job", **more):
-        from quorum_md.pinning.engines import IpiEngine, LammpsEngine
+    def make(name, variable, thermostat="langevin", where="job", crystal=None, **more):
+        from quorum_md.pinning._ipi_with_lammps import choose_engine
 
         folder = tmp_path / f"{where}-{name}"
         folder.mkdir(exist_ok=True)
         potential = {"engine": name, "model": str(model), "timestep_fs": 10.0}
         potential |= {"script": str(tmp_path / "in.lj"), **more}
         run = {"thermostat": thermostat, "thermostat_steps": 50, "barostat_steps": 200}
-        file = read(tmp_path, state={"pressure_GPa": 0.1}, potential=potential, run=run)
-        kind = {"lammps": LammpsEngine, "i-pi": IpiEngine}[name]
-        opened.append(kind(file, variable, MPI.COMM_SELF, folder, name))
+        tables = {"state": {"pressure_GPa": 0.1}, "crystal": crystal or {}}
+        file = read(tmp_path, potential=potential, run=run, **tables)
+        opened.append(choose_engine(file)(file, variable, MPI.COMM_SELF, folder, name))
         return opened[-1], folder
 
     yield make
@@ -84,10 +86,53 @@ def test_the_same_numbers(tmp_path, engine):
     np.testing.assert_allclose(ipi[n:] / column(ipi, "potential_eV"), [0.985, 1.015], rtol=1e-6)
 
 
+@pytest.mark.parametrize(
+    ("units", "unit_eV", "timestep"), [("metal", 1, 0.01), ("real", KCAL_MOL_EV, 10)]
+)
+def test_i_pi_has_the_same_run_with_the_forces_of_lammps(
+    tmp_path, engine, units, unit_eV, timestep
+):
+    """The script gives the members, the mass and the time step; the box moves."""
+    style = f"0.5 lj/cut {2.5 * SIGMA_A}"
+    lines = [f"pair_style hybrid/scaled {style} {style}"]
+    for k, factor in enumerate((0.985, 1.015), 1):
+        lines.append(f"pair_coeff 1 1 lj/cut {k} {factor * EPSILON_EV / unit_eV} {SIGMA_A}")
+    lines += ["pair_modify shift yes", "mass 1 60", f"timestep {timestep}"]
+    (tmp_path / "in.members").write_text("\n".join(lines))
+    by_script = {"script": str(tmp_path / "in.members"), "model": None, "timestep_fs": None}
+    stage = Stage("one", 12, KELVIN, "z", kappa_eV=0.04, center=9.0)
+    rows = []
+    for k, keys in enumerate(({"masses_Da": [60]}, by_script | {"units": units})):
+        one, folder = engine("i-pi", FourierMode((8, 0, 0)), where=str(k), **keys)
+        state = folder / "state.npz"
+        one.begin(shaken(tmp_path), KELVIN, 1, state)
+        for block in range(2):
+            assert one.open(stage, state, 2 + block, not block) == (2, pytest.approx(10))
+            one.advance(6)
+            rows.append(one.row())
+            one.save(state)
+    assert abs(column(rows[1], "lz_A") - column(rows[0], "lz_A")) > 1e-3
+    np.testing.assert_allclose(rows[2:], rows[:2], rtol=1e-5)
+
+
+@pytest.mark.parametrize(("lattice_A", "is_outside"), [(3.3, False), (2.6, True)])
+def test_lammps_tells_i_pi_that_a_run_extrapolates(
+    tmp_path, engine, monkeypatch, lattice_A, is_outside
+):
+    monkeypatch.setenv("LAMMPS_PLUGIN_PATH", environment()["LAMMPS_PLUGIN_PATH"])
+    script = tmp_path / "in.model"
+    script.write_text("pair_style quorum nbmotaw2\npair_coeff * * Nb\ntimestep 0.001\n")
+    keys = {"script": str(script), "model": None, "elements": ["Nb"]}
+    one, folder = engine("i-pi", FourierMode((6, 0, 0)), crystal={"formula": "Nb"}, **keys)
+    state = folder / "state.npz"
+    one.begin(bulk("Nb", a=lattice_A, cubic=True).repeat(3), KELVIN, 1, state)
+    one.open(Stage("one", 100, KELVIN, "fixed", recorded=True), state, 2, True)
+    one.advance(LOOKS * EVERY)
+    assert bool(one._departures()) == is_outside
+
+
 def test_real_units(tmp_path, engine):
     """LAMMPS in kcal/mol, fs and atm: the same eV, fs and GPa, and the same bias."""
-    from quorum_md.units import KCAL_MOL_EV
-
     atoms = shaken(tmp_path)
     script = LJ.replace(f"{EPSILON_EV:.10g}", f"{EPSILON_EV / KCAL_MOL_EV:.10g}")
     (tmp_path / "in.real").write_text(script.replace("timestep 0.010", "timestep 10.0"))

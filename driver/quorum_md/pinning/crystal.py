@@ -145,7 +145,7 @@ def identity_of(file: PinFile, atoms: Atoms) -> str:
 
 def _with_found_lattice(file: PinFile, box: Box) -> Box:
     """A box whose lengths are a guess, scaled to those that its potential gives a warm crystal."""
-    if file.settings.potential.engine != "lammps":
+    if not file.settings.potential._uses_lammps:
         raise file.error("crystal", "lattice_A: this key is missing; i-PI needs a guess of it")
     from mpi4py import MPI
 

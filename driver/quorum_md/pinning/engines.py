@@ -10,6 +10,7 @@ import contextlib
 import io
 import json
 import os
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -23,7 +24,7 @@ from ..arrays import Array
 from ..errors import QuorumError
 from ..lammps import scripts
 from ..lammps._forces import read_forces, write_forces
-from ..lammps.replica import F, Replica, X, check_masses
+from ..lammps.replica import F, Replica, SystemFacts, X, check_masses
 from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, Restraint
 from ..runs._departures import Departure, of_looks
 from .input import PinFile, _force_field
@@ -43,20 +44,17 @@ def _read_member_count(folder: Path) -> int | None:
     return None
 
 
-class LammpsEngine:
-    """One configuration that LAMMPS moves, on the ranks of a communicator."""
-
-    suffix = ".restart"  # of the files that hold a configuration
+class _LammpsInstance:
+    """LAMMPS with the potential of a job. `columns` are the words of thermo_style to measure."""
 
     def __init__(
-        self, file: PinFile, variable: PinnedVariable, comm: Any, folder: Path, label: str
+        self, file: PinFile, comm: Any, folder: Path, label: str, columns: Sequence[str]
     ) -> None:
-        self.file, self.variable, self.comm, self.folder = file, variable, comm, folder
-        self.potential, self.label = file.settings.potential, label
-        self._stage: Any = None
-        columns = ["lx", "ly", "lz", "pxx", "pyy", "pzz"]  # of thermo_style
-        if isinstance(variable, PlumedVariable):
-            columns += [f"f_{_BIAS}[{variable.place + 1}]", f"f_{_BIAS}"]
+        self.file = file
+        self.comm = comm
+        self.folder = folder
+        self.label = label
+        self.potential = file.settings.potential
         self._replica = Replica(
             comm, label, variables={}, arguments=self.potential.arguments, columns=tuple(columns),
             log=folder / _LOG, pressure_GPa=file.settings.state.pressure_GPa,
@@ -81,19 +79,58 @@ class LammpsEngine:
         ]
         self._replica.begin(self._write("in.start", "\n".join(script) + "\n"), path)
 
-    def open(self, stage: Stage, path: Path, seed: int, first: bool) -> tuple[int, float]:
-        """Start a block (`first` of its stage); return number of members and time step in fs."""
-        self._stage = stage
+    def _build(self, path: Path, script: str, seed: int, forces: Array | None) -> SystemFacts:
+        """Start LAMMPS from a restart file and the text of a script."""
         self._replica.close()
         log = self._replica.log
         self._log_start = log.stat().st_size if self.comm.rank == 0 and log.exists() else 0
-        script = self._write("in.stage", self._script(stage, seed, first))
-        # without stored forces, which a checkpoint may lack, the first half step has no noise
-        stored = not first and path.with_suffix(".forces").exists()
-        self._replica.build(path, script, seed, read_forces(path) if stored else None)
+        self._replica.build(path, self._write("in.stage", script), seed, forces)
         self._first_step = self._replica.step
         facts = self._replica.facts()
         check_masses(f"{self.label}: elements", self.potential.elements, facts.masses)
+        return facts
+
+    def _departures(self) -> list[Departure]:
+        """Stretches outside the data of the model, in steps since `open`; for the first rank."""
+        with reading(self._replica.log, CONTINUE), open(self._replica.log, "rb") as log:
+            log.seek(self._log_start)
+            lines = log.read().decode(errors="replace").splitlines()
+        return [stretch.moved(-self._first_step) for stretch in of_looks(lines)]
+
+    def close(self) -> None:
+        """End the engine; it can be opened again."""
+        self._replica.close()
+
+    def _write(self, name: str, text: str) -> str:
+        """Write a file into the job's folder; all ranks wait until it is there."""
+        if self.comm.rank == 0:
+            write_atomically(self.folder / name, text)
+        self.comm.Barrier()
+        return str(self.folder / name)
+
+
+class LammpsEngine(_LammpsInstance):
+    """One configuration that LAMMPS moves, on the ranks of a communicator."""
+
+    suffix = ".restart"  # of the files that hold a configuration
+
+    def __init__(
+        self, file: PinFile, variable: PinnedVariable, comm: Any, folder: Path, label: str
+    ) -> None:
+        self.variable = variable
+        self._stage: Any = None
+        columns = ["lx", "ly", "lz", "pxx", "pyy", "pzz"]
+        if isinstance(variable, PlumedVariable):
+            columns += [f"f_{_BIAS}[{variable.place + 1}]", f"f_{_BIAS}"]
+        super().__init__(file, comm, folder, label, columns)
+
+    def open(self, stage: Stage, path: Path, seed: int, first: bool) -> tuple[int, float]:
+        """Start a block (`first` of its stage); return number of members and time step in fs."""
+        self._stage = stage
+        # without stored forces, which a checkpoint may lack, the first half step has no noise
+        stored = not first and path.with_suffix(".forces").exists()
+        script = self._script(stage, seed, first)
+        facts = self._build(path, script, seed, read_forces(path) if stored else None)
         return facts.n_members, facts.timestep_fs
 
     def advance(self, steps: int) -> None:
@@ -113,30 +150,12 @@ class LammpsEngine:
         state = sample.kinetic_K, sample.energy_eV, sample.volume_A3
         return np.array([*state, *lengths, *pressures, q, bias, *sample.members_eV])
 
-    def _departures(self) -> list[Departure]:
-        """Stretches outside the data of the model, in steps since `open`; for the first rank."""
-        with reading(self._replica.log, CONTINUE), open(self._replica.log, "rb") as log:
-            log.seek(self._log_start)
-            lines = log.read().decode(errors="replace").splitlines()
-        return [stretch.moved(-self._first_step) for stretch in of_looks(lines)]
-
     def save(self, path: Path) -> None:
         """Write the configuration. Call `open` before advancing again."""
         forces = self._replica.configuration().rows[:, F]
         if self.comm.rank == 0:
             write_forces(path, forces)
         self._replica.save(path)
-
-    def close(self) -> None:
-        """End the engine; it can be opened again."""
-        self._replica.close()
-
-    def _write(self, name: str, text: str) -> str:
-        """Write a file into the job's folder; all ranks wait until it is there."""
-        if self.comm.rank == 0:
-            write_atomically(self.folder / name, text)
-        self.comm.Barrier()
-        return str(self.folder / name)
 
     def _script(self, stage: Stage, seed: int, first: bool) -> str:
         run, kelvin = self.file.settings.run, f"{stage.temperature_K:.17g}"
@@ -217,6 +236,7 @@ class IpiEngine:
         self._simulation: Any = None
         self._stage: Any = None
         self._template, self._log = folder / "template.xyz", folder / "log.i-pi"
+        self._timestep_fs = file.settings.potential.timestep_fs
         name = file.settings.potential.model
         # a relative path: the working folder's name may have characters that break i-PI's input
         self._model = os.path.relpath(file.place(name)) if file.place(name).exists() else name
@@ -228,10 +248,9 @@ class IpiEngine:
         _save(path, positions, cell, _momenta(atoms, temperature_K, seed), np.zeros((3, 3)))
 
     def open(self, stage: Stage, path: Path, seed: int, first: bool) -> tuple[int, float]:
-        from ..ipi._lookout import Lookout
         from ..ipi.patches import load_to_step
 
-        self.close()
+        self._stop_simulation()
         with np.load(path) as file:
             state = dict(file)
         self._atoms = atoms = read(self._template, parallel=False)
@@ -244,15 +263,31 @@ class IpiEngine:
         write_atomically(self.folder / "stage.xml", text)
         with open(self._log, "a", encoding="utf-8") as log, contextlib.redirect_stdout(log):
             self._simulation = load_to_step(text, str(self.folder / "RESTART"))
-        self._alarms: list[str] = []
-        if stage.recorded:
-            Lookout(self._simulation, _fail, self._alarms.append)
+        self._connect(stage)
         system = self._simulation.syslist[0]
         if stage.box != "fixed":
             barostat = system.motion.barostat
             barostat.p = state["barostat"].flat[: np.size(barostat.p)].reshape(np.shape(barostat.p))
-        n_members = np.size(system.forces.extras["committee_pot"])
-        return n_members, self.file.settings.potential.timestep_fs
+        return len(self._compute_members_eV()), self._timestep_fs
+
+    def _connect(self, stage: Stage) -> None:
+        """Join a new simulation before its first step, to watch for extrapolation."""
+        from ..ipi._lookout import Lookout
+
+        self._alarms: list[str] = []
+        if stage.recorded:
+            Lookout(self._simulation, _fail, self._alarms.append)
+
+    def _compute_members_eV(self) -> Array:
+        extras = self._simulation.syslist[0].forces.extras
+        return np.ravel(extras["committee_pot"]) * units.HARTREE_EV
+
+    def _format_force_field(self, folder: Path) -> str:
+        """Return the XML of the force field with the name "model"."""
+        parameters = f"model: {self._model}, template: {folder / 'template.xyz'}"
+        if extensions := self.file.settings.potential.extensions:
+            parameters += f", extensions: {extensions}"
+        return _ffdirect("model", "quorum_ipi_pes.py", parameters)
 
     def advance(self, steps: int) -> None:
         simulation = self._simulation
@@ -277,7 +312,7 @@ class IpiEngine:
         kelvin = kinetic.sum() / freedom / units.thermal_energy_eV(1.0)
         virial = np.diagonal(forces.vir) * units.HARTREE_EV - np.diagonal(bias.strain_eV)
         pressures = (kinetic + virial) / volume * units.EV_A3_GPA
-        members = np.ravel(forces.extras["committee_pot"]) * units.HARTREE_EV
+        members = self._compute_members_eV()
         state = kelvin, forces.pot * units.HARTREE_EV, volume, *atoms.cell.lengths()
         return np.array([*state, *pressures, bias.q, bias.energy_eV, *members])
 
@@ -293,6 +328,9 @@ class IpiEngine:
         _save(path, q, np.array(system.cell.h).T, p, barostat)
 
     def close(self) -> None:
+        self._stop_simulation()
+
+    def _stop_simulation(self) -> None:
         if self._simulation is not None:
             for field in self._simulation.fflist.values():
                 field.stop()
@@ -301,10 +339,7 @@ class IpiEngine:
     def _input(self, stage: Stage, seed: int, state: dict[str, Array], atoms: Atoms) -> str:
         """Input of i-PI for a stage. `state` has the arrays of a state file, in atomic units."""
         settings, run = self.file.settings, self.file.settings.run
-        folder, step_fs = Path(os.path.relpath(self.folder)), settings.potential.timestep_fs
-        model = f"model: {self._model}, template: {folder / 'template.xyz'}"
-        if settings.potential.extensions:
-            model += f", extensions: {settings.potential.extensions}"
+        folder, step_fs = Path(os.path.relpath(self.folder)), self._timestep_fs
         pin = bias = barostat = pressure = ""
         if stage.kappa_eV:
             pin = _ffdirect("pin", *self._bias(stage, folder))
@@ -334,7 +369,7 @@ class IpiEngine:
  <output prefix='{folder / "i-pi"}'></output>
  <total_steps>1000000000</total_steps>
  <prng><seed>{seed}</seed></prng>
- {_ffdirect("model", "quorum_ipi_pes.py", model)}
+ {self._format_force_field(folder)}
  {pin}
  <system>
   <beads natoms='{n}' nbeads='1'>

@@ -188,12 +188,12 @@ class PotentialTable:
 
     # element of each atom type, in order; by default those of the crystal, if no order is in doubt
     elements: tuple[Element, ...] = ()
-    engine: Annotated[str, either(ENGINES)] = "lammps"  # program: lammps or i-pi
+    engine: Annotated[str, either(ENGINES)] = "lammps"  # what moves the atoms: lammps or i-pi
     script: FilePath = ""  # LAMMPS script: pair style, masses, time step; no box and no fixes
     units: Annotated[str, either(LAMMPS_UNITS)] = "metal"  # units of the script: metal or real
     # atom style of LAMMPS: atomic, or charge if the script sets charges (set type 1 charge 1.0)
     atom_style: Annotated[str, either(ATOM_STYLES)] = "atomic"
-    model: FilePath = ""  # or a model, as for pair_style quorum; i-PI needs one
+    model: FilePath = ""  # or a model, as for pair_style quorum; i-PI runs it without LAMMPS
     extensions: FilePath = ""  # for i-PI, the folder of native code that the model needs
     timestep_fs: float = 0.0  # time step, unless the script has one
     arguments: tuple[str, ...] = ()  # options of LAMMPS's command line, ["-sf", "omp"]
@@ -203,16 +203,19 @@ class PotentialTable:
 
     def __post_init__(self) -> None:
         one_of("engine", self.engine, ENGINES)
-        if self.engine == "i-pi" and not self.model:
-            raise QuorumError('model: this key is missing; engine "i-pi" needs it')
         has_script = bool(self._shared().script)  # this checks the other keys
         good = 0 < self.timestep_fs < math.inf or (has_script and not self.timestep_fs)
         expect(good, "timestep_fs", self.timestep_fs, "a time step in fs, such as 2")
 
+    @property
+    def _uses_lammps(self) -> bool:
+        """True if LAMMPS computes the forces, for itself or for i-PI."""
+        return self.engine == "lammps" or not self.model
+
     def _shared(self) -> shared.PotentialTable:
         """The keys that all run files have. Of a script and a model, LAMMPS runs the script."""
         keys = {x.name: getattr(self, x.name) for x in fields(shared.PotentialTable)}
-        keys["model" if self.script and self.engine == "lammps" else "script"] = ""
+        keys["model" if self.script and self._uses_lammps else "script"] = ""
         return shared.PotentialTable(**keys)
 
     def _with_masses(self, atoms: Atoms) -> Atoms:
@@ -411,7 +414,7 @@ def _cell_of_file(file: PinFile) -> Atoms:
 def _force_field(file: PinFile) -> shared.ForceField:
     """The potential as commands of LAMMPS, with its time step; raises `QuorumError`."""
     table = file.settings.potential
-    if table.engine == "lammps":
+    if table._uses_lammps:
         return shared.read_force_field(file, table._shared(), "pin", table.timestep_fs)
     path = file.place(table.model)
     model = path if path.is_file() else find_model(table.model)
@@ -423,13 +426,13 @@ def _force_field(file: PinFile) -> shared.ForceField:
 def _warn_of_unused_keys(file: PinFile) -> None:
     """Warn of each key of pin.toml that another one leaves without effect."""
     settings, potential, warn_if_given = file.settings, file.settings.potential, file._warn_if_given
-    if potential.engine == "i-pi":
+    if not potential._uses_lammps:
         warn_if_given(
             "potential", ("script", "units", "atom_style", "arguments"), "i-PI runs the model"
         )
     else:
-        warn_if_given("potential", ("extensions",), "it is for i-PI")
-    if potential.engine == "lammps" and potential.script:
+        warn_if_given("potential", ("extensions",), "it is for a model in i-PI")
+    if potential._uses_lammps and potential.script:
         warn_if_given("potential", ("model",), f"LAMMPS runs the script {potential.script}")
         if shared.read_force_field(file, potential._shared(), "pin").has("timestep"):
             warn_if_given("potential", ("timestep_fs",), f"{potential.script} has a `timestep`")

@@ -30,8 +30,9 @@ from ..order_parameters import PlumedInput
 from ..order_parameters.pinned import FourierMode, PinnedVariable, PlumedVariable, density_of, named
 from ..structures._lengths import MOST_GROWTH
 from ..units import ATOMIC_TIME_FS, BOHR_A, DALTON_ELECTRON_MASSES, HARTREE_EV, thermal_energy_eV
+from ._ipi_with_lammps import choose_engine
 from .crystal import Box, _with_found_lattice, build_box, identity_of, scaled
-from .engines import ENGINES, check_script
+from .engines import check_script
 from .input import PinFile, _force_field, _unit_of, _warn_of_unused_keys
 from .jobs import Job, JobFolder, Planned, Stage, planned_jobs, words
 
@@ -75,8 +76,9 @@ def make_ready(file: PinFile) -> Ready:
         variable = density_of(box.atoms)
     if len(settings.potential.elements) < 2 and settings.liquid.fractions:
         raise file.error("liquid", "fractions: got a melt of other composition of one element")
-    if settings.potential.engine == "lammps":
+    if settings.potential._uses_lammps:
         check_script(file)
+    if settings.potential.engine == "lammps":
         if isinstance(variable, FourierMode) and variable.waves[2]:
             text = f"rhok: got a wave along z, {list(order.rhok)}, which LAMMPS cannot scale with"
             raise file.error("order_parameter", f'{text} L_z; expected 0, or engine = "i-pi"')
@@ -120,7 +122,7 @@ def _fixed(file: PinFile, box: Box, variable: PinnedVariable) -> dict[str, Any]:
     }
     if isinstance(variable, PlumedVariable):
         fixed["plumed"] = variable.digests()
-    if potential.engine == "lammps":
+    if potential._uses_lammps:
         force_field = _force_field(file)
         lines = [*force_field.lines]
         if potential.script:  # with the scripts that it includes
@@ -456,7 +458,7 @@ def _step_s(ready: Ready, group: Any) -> float:
     job = Planned("solid", ready.file.settings.state.first_K[0])
     scratch = tempfile.TemporaryDirectory(prefix="quorum-pin-") if group.rank == 0 else None
     folder = Path(group.bcast(scratch and scratch.name))
-    kind = ENGINES[ready.file.settings.potential.engine]
+    kind = choose_engine(ready.file)
     engine = kind(ready.file, ready.variable, group, folder, job.name)
     state = folder / f"state{engine.suffix}"
     try:

@@ -20,10 +20,10 @@ from .._io.files import STOPPED, GrowingFile, write_atomically
 from .._messages.checks import nearest
 from .._processes.groups import Groups
 from ..errors import QuorumError, progress
+from ._ipi_with_lammps import choose_engine
 from ._unchanged import check_folder, check_unchanged, fixed_settings
 from .bulk import bulk
 from .crystal import with_composition
-from .engines import ENGINES
 from .input import _force_field, read_pin
 from .jobs import (
     COLUMNS,
@@ -84,7 +84,7 @@ class _JobRun:
             "seed": settings.run.seeds[job.number],
         }
         variable, group = workflow.ready.variable, workflow.group
-        engine = ENGINES[settings.potential.engine]
+        engine = choose_engine(workflow.file)
         self.engine = engine(workflow.file, variable, group, folder.path, job.name)
 
     def _start(self, bulk: list[Job]) -> Atoms:
@@ -388,7 +388,7 @@ def run(
         workflow = Workflow(make_ready(file), world, report, began)
         if world.rank == 0:
             check_folder(workflow.ready)
-            if file.settings.potential.engine == "lammps":
+            if file.settings.potential._uses_lammps:
                 for line in _force_field(file).describe_files():
                     report(line)
         world.Barrier()
