@@ -28,7 +28,7 @@ _COMMANDS = {
     "lammps/": "mpiexec -n 2 lmp -in",
     "runs/run": "mpiexec -n 2 quorum remd",
     "runs/pin": "mpiexec -n 2 quorum pin run",
-    "runs/phases": "mpiexec -n 2 quorum phases",
+    "runs/phases": "quorum phases",
     "runs/learn": "quorum learn",
     "ipi/": "quorum i-pi",
 }
