@@ -7,6 +7,7 @@ import shutil
 from dataclasses import replace
 from types import SimpleNamespace
 
+import made_up_phases
 import numpy as np
 import pytest
 from ase import Atoms
@@ -347,3 +348,23 @@ def test_a_bump_narrower_than_one_antisite_is_no_miscibility_gap(width, n_fields
     vars(hulls).update(phases=[SimpleNamespace(stoichiometry=0.5)], fractions=0.5 + excess)
     vars(hulls)["_tabulate_known_eV"] = lambda _: (np.abs(excess[None]) - width) ** 2
     assert len(hulls.find_fields(1000.0)) == n_fields
+
+
+def test_antisites_are_first_sampled_hot_if_the_melt_lies_beside_a_compound(tmp_path, monkeypatch):
+    """Both elements melt below the range, as gallium does beside GaAs."""
+    compound = Ordered(lambda T, P, x: regular(0.0).excess(T, P, x) - 0.074)
+    models = {"B2": compound, "melt": molten(0.0, 400, 400)}
+    use_ordered(monkeypatch, models)
+    first_K = {}
+    draw = made_up_phases.state_block
+
+    def record(model, bench, state, *others):
+        if model is compound:
+            first_K.setdefault(state.fraction, state.temperature_K)
+        return draw(model, bench, state, *others)
+
+    monkeypatch.setattr(made_up_phases, "state_block", record)
+    use_in_memory(monkeypatch, models)
+    diagram_of(tmp_path, MELT + B2, RANGE, "[goal]\nerror_K = 50")
+    del first_K[0.5]
+    assert first_K[min(first_K, key=lambda x: abs(x - 0.5))] > 680

@@ -152,7 +152,10 @@ def _begin_columns(heights: _Heights) -> Iterator[Step]:
         if column.held or column.changes:
             continue
         nearest = min(held, key=lambda k: abs(k - number))
-        solidus_K = kelvins[heights.is_solid[:, distances.argmin()]].max(initial=kelvins[0])
+        place = distances.argmin()
+        if survey.phase.is_ordered:  # the solidus beside a compound may be too cold for swaps
+            place = np.abs(heights.states[0, :, FRACTION] - held[nearest].fraction).argmin()
+        solidus_K = kelvins[heights.is_solid[:, place]].max(initial=kelvins[0])
         low_K, high_K, *_ = held[nearest].limits_K()
         kelvin = np.clip(solidus_K, low_K, high_K)
         bounds_kT = (heights.mean_kT - 2 * heights.error_kT)[np.abs(kelvins - kelvin).argmin()]
