@@ -16,6 +16,7 @@ from quorum_md.diagram._correction import Term
 from quorum_md.diagram._output.regions import keep_known, mark_vague, trace_regions
 from quorum_md.diagram._surface import Surface, make_states
 from quorum_md.phases import _workflow, analyse, run
+from quorum_md.phases._advice import begin_search_at
 from quorum_md.phases._candidates import _estimate_heights_eV
 from quorum_md.phases._fit.free_energy import PhaseFit
 from quorum_md.phases._grid import State
@@ -56,6 +57,19 @@ def test_an_element_that_melts_far_below_the_guess_is_among_the_first_results(
     run(write(tmp_path, PURE + MELT, "", GOAL + "most_steps = 1"), Alone(), report=lines.append)
     (words,) = (x.split() for x in lines if x.startswith("first estimate: Ag"))
     assert abs(float(words[5]) - 290) < 3 * float(words[7]) < 40
+
+
+def test_the_range_of_a_committee_leaves_room_below_its_eutectic(monkeypatch, tmp_path):
+    """A correction to DFT would otherwise move the point out of the diagram."""
+    models = {"Cu": regular(0.0), "Ag": regular(0.0), "melt": molten(0.0, 1300, 1300)}
+    use_in_memory(
+        monkeypatch, {k: replace(x, offsets=lambda *_: np.zeros(4)) for k, x in models.items()}
+    )
+    exact_K = 1300 / (1 + np.log(2) / 1.1)
+    begin_search_at(tmp_path / "phases", round(0.985 * exact_K), 1400)
+    diagram = diagram_of(tmp_path, PURE + MELT, "", GOAL + "[run]\natoms = 4000")
+    assert diagram.transitions[0].mean == pytest.approx(exact_K, rel=0.01)
+    assert diagram.temperatures_K[0] < 0.95 * exact_K and diagram.temperatures_K[1] == 1400
 
 
 def test_a_narrow_solution_widens_before_the_melt_is_cooled_into_the_gap(monkeypatch, tmp_path):

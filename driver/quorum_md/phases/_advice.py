@@ -30,6 +30,7 @@ from ._near_hull import OpenEnd
 from ._system import System, is_open
 from ._widening import (
     estimate_melting_limits_K,
+    find_tight_ends,
     find_fatal_changes,
     find_open_ends,
     widen_fractions,
@@ -147,7 +148,7 @@ def _extend_binary(diagram: Landscape) -> Change | None:
     if _may_move(diagram.system) and (kelvins := estimate_melting_limits_K(diagram, _FARTHEST)):
         new = _around(choices, *kelvins)
         if diagram.system.is_near_hull and diagram.binary:  # a new end needs new states
-            cut = diagram.binary.find_cut_ends() or (0, 1)
+            cut = find_tight_ends(diagram) or (0, 1)
             moved = (end for end in cut if kelvins[end] != choices.temperatures_K[end])
             ends_K = [*choices.temperatures_K, *(new.temperatures_K[end] for end in moved)]
             new = replace(new, temperatures_K=(min(ends_K), max(ends_K)))

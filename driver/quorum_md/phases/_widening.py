@@ -29,8 +29,24 @@ from ._near_hull import OpenEnd, step_to_reach
 from ._phase import Phase
 
 _BELOW_SOLIDUS = 0.93  # the lower end of a new range, over the lowest temperature of the melt
+_ROOM_FOR_MEMBERS = 0.03  # relative distance of a committee's melting from the ends of its range
 _WIDEST_ORDERING_GAP = 0.07  # in x
 _THREAT_STRIDE = 10  # over the temperatures of the hulls; it gives those of the printed tie lines
+
+
+def find_tight_ends(diagram: Landscape) -> set[int]:
+    """Return 0 and 1 if the lowest and the highest temperature cut off the melting.
+
+    A committee also needs room there for its members, and for a correction to DFT.
+    """
+    assert diagram.binary is not None
+    ends = {*diagram.binary.find_cut_ends()}
+    melts = {x.name for x in diagram.free_energies if x.is_melt and x.shifts}
+    for point in diagram.transitions if melts and diagram.system.is_near_hull else ():
+        if melts & {*point.phases} and {*point.phases} - melts:
+            distances = np.abs(np.divide(diagram.system.temperatures_K, point.temperature_K) - 1)
+            ends.update(np.flatnonzero(distances < _ROOM_FOR_MEMBERS).tolist())
+    return ends
 
 
 def estimate_melting_limits_K(diagram: Landscape, factor: float) -> list[float]:
@@ -42,7 +58,7 @@ def estimate_melting_limits_K(diagram: Landscape, factor: float) -> list[float]:
     kinds = {phase.is_melt for phase in diagram.free_energies}
     if diagram.binary is None or len(kinds) < 2:
         return [low_K / factor, high_K] if True in kinds else [low_K, high_K * factor]
-    cut = diagram.binary.find_cut_ends()
+    cut = find_tight_ends(diagram)
     if not cut:
         return []
     domain = replace(diagram.domain, temperatures_K=(low_K / factor, high_K * factor))
