@@ -5,7 +5,8 @@ from dataclasses import replace
 import numpy as np
 import pytest
 from made_up_phases import Alone, K, Model, diagram_of, use_in_memory, write
-from test_phases_binary import molten, regular
+from scipy.optimize import fsolve
+from test_phases_binary import molten, potentials, regular
 from test_phases_extrapolation import COMPOUND, MELT, PURE, shift_ends
 
 from quorum_md._material.stability import MELTS, SHEARS
@@ -18,6 +19,7 @@ from quorum_md.diagram._surface import Surface, make_states
 from quorum_md.phases import _workflow, analyse, run
 from quorum_md.phases._advice import begin_search_at
 from quorum_md.phases._candidates import _estimate_heights_eV
+from quorum_md.phases._fit import supercooled
 from quorum_md.phases._fit.free_energy import PhaseFit
 from quorum_md.phases._grid import State
 from quorum_md.phases._plan import aims_of, further_jobs
@@ -70,6 +72,21 @@ def test_the_range_of_a_committee_leaves_room_below_its_eutectic(monkeypatch, tm
     diagram = diagram_of(tmp_path, PURE + MELT, "", GOAL + "[run]\natoms = 4000")
     assert diagram.transitions[0].mean == pytest.approx(exact_K, rel=0.01)
     assert diagram.temperatures_K[0] < 0.95 * exact_K and diagram.temperatures_K[1] == 1400
+
+
+def test_a_deep_eutectic_keeps_the_cold_melts_on_both_sides(monkeypatch, tmp_path):
+    """At x = 0.5 and 0.65, these lie 200 K below their own liquidus."""
+    melt = molten(-0.35, 2200, 1500)
+    use_in_memory(monkeypatch, {"Cu": regular(0.0), "Ag": regular(0.0), "melt": melt})
+    monkeypatch.setattr(supercooled, "misfit_of", lambda *_: np.inf)
+    more = GOAL + '[run]\nstates = "all"'
+    (point,) = diagram_of(tmp_path, PURE + MELT, "temperatures_K = [480, 1000]", more).transitions
+
+    def compute_gaps_eV(state):
+        return potentials(melt, *state) - regular(0.0).excess(state[0], 0, np.array([0, 1]))
+
+    exact_K = fsolve(compute_gaps_eV, [550, 0.57])[0]
+    assert point.verdict == "ok" and abs(point.mean - exact_K) < 3 * point.sampling_error
 
 
 def test_a_narrow_solution_widens_before_the_melt_is_cooled_into_the_gap(monkeypatch, tmp_path):

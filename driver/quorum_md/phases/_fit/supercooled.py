@@ -28,15 +28,25 @@ def without_changed_melts(system: System, phases: Sequence[PhaseFit]) -> list[Ph
 
 def _refitted(melt: PhaseFit, hulls: Hulls) -> PhaseFit:
     survey, far = melt.survey, list[State]()
-    for held in (column.held for column in survey.columns.values()):
+    columns = [*survey.columns.values()]
+    for number, held in enumerate(column.held for column in columns):
+        beside = [x.fraction for x in columns[max(number - 1, 0) : number + 2]]
         for state, warmer in zip(held[:-_LEAST_KEPT], held[1:], strict=False):
             if not (_is_below(state, _FAR_BELOW, hulls) and _is_below(warmer, _BELOW, hulls)):
                 break
+            if _has_melt_between(beside[0], beside[-1], warmer.temperature_K, hulls):
+                break  # a deep eutectic between two columns needs both of them
             far.append(state)
     if not far:
         return melt
     other = fit_phase(survey.without(far), survey.store.facts({})["masses_Da"])
     return other if other and misfit_of(other.free_energy, survey, far) > _MISFIT else melt
+
+
+def _has_melt_between(low: float, high: float, kelvin: float, hulls: Hulls) -> bool:
+    """Return whether a melt is stable anywhere between two fractions at a temperature."""
+    fields = hulls.find_fields(kelvin) if kelvin > hulls.kelvins[0] else []
+    return any(hulls.phases[x.phase].is_melt and x.low < high and x.high > low for x in fields)
 
 
 def _is_below(state: State, part: float, hulls: Hulls) -> bool:
