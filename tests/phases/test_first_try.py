@@ -50,10 +50,11 @@ def test_a_metastable_compound_does_not_draw_the_range_down(monkeypatch, tmp_pat
     assert min(diagram._landscape.get_survey("melt").states).temperature_K > 1000
 
 
+@pytest.mark.parametrize("limit_K", [340, np.inf], ids=["it melts", "it stays superheated"])
 def test_an_element_that_melts_far_below_the_guess_is_among_the_first_results(
-    monkeypatch, tmp_path
+    monkeypatch, tmp_path, limit_K
 ):
-    silver = replace(regular(0.0), change=lambda T, P, x: MELTS if T > 340 else "")
+    silver = replace(regular(0.0), change=lambda T, P, x: MELTS if T > limit_K else "")
     use_in_memory(monkeypatch, {"Cu": regular(0.0), "Ag": silver, "melt": molten(0.0, 1400, 290)})
     lines = []
     run(write(tmp_path, PURE + MELT, "", GOAL + "most_steps = 1"), Alone(), report=lines.append)

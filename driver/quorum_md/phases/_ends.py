@@ -28,6 +28,7 @@ _STRIDE_OF_MELT = 6
 _STRIDE_OF_CRYSTAL = 8
 _ROOM = 1.05  # factor by which a column passes a melting point
 _BESIDE = 0.06  # relative distance from it; the nearest rung is always closer
+_REACH = 3.0  # factor below the coldest state, down to which a melting point may set the range
 
 
 class Step(NamedTuple):
@@ -111,7 +112,7 @@ def _seek_references(survey: Survey) -> Iterator[Step]:
 
 
 def estimate_meltings(fits: Sequence[PhaseFit]) -> list[Melting]:
-    """Return the highest melting point at each end, as far as it lies among the states.
+    """Return the highest melting point at each end, as far as the states may reach it.
 
     A compound that melts below both outer ends is left to the hull. It is usually metastable there,
     and would draw the whole range down.
@@ -133,7 +134,8 @@ def _estimate_melting(melting: Melting) -> Melting | None:
     if any(x.anchors.keys().isdisjoint(column.held) for x, column in melting.columns):
         return None
     states = melting.columns[0][1].states
-    kelvins = np.geomspace(states[0].temperature_K, states[-1].temperature_K, 200)
+    reach = _REACH if melting.melt.survey.system.finds_range else 1.0
+    kelvins = np.geomspace(states[0].temperature_K / reach, states[-1].temperature_K, 200)
     gaps_eV = _measure_gap(melting, kelvins).value
     crossings = np.flatnonzero((gaps_eV[:-1] < 0) & (gaps_eV[1:] >= 0))
     if not crossings.size:
