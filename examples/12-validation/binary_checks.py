@@ -25,6 +25,7 @@ from quorum_md.diagram import TieLine
 STORED = survey.HERE / "binary_checks.csv"
 REPEATS = {"fcc": [4, 4, 16], "bcc": [5, 5, 22], "hcp": [6, 3, 14]}  # about a thousand atoms
 EXPANSION = 1.02  # of the lattice, up to its melting
+LONGER = 1.25  # factor on the length of a box with a thick melt
 N_KELVINS = 61
 
 
@@ -46,7 +47,9 @@ def choose_line(diagram: Diagram) -> tuple[str, TieLine] | None:
     return None
 
 
-def check_job(job: binary_survey.Job, attempt: int) -> dict[str, Any] | None:
+def check_job(
+    job: binary_survey.Job, attempt: int, has_thick_melt: bool = False
+) -> dict[str, Any] | None:
     """Return the row of a check; None if the job has no such tie line."""
     work = binary_survey.find_folder(job, attempt)
     if not (chosen := choose_line(Diagram.load(work / "numbers.json"))):
@@ -59,6 +62,9 @@ def check_job(job: binary_survey.Job, attempt: int) -> dict[str, Any] | None:
     cell = f"{host['formula']} {lattice} {EXPANSION * host['lattice_A']}"
     elements = tomllib.loads((work / "phases.toml").read_text())["potential"]["elements"]
     check = {"lattice": cell, "repeats": REPEATS[lattice]}
+    if has_thick_melt:
+        *across, along = REPEATS[lattice]
+        check |= {"repeats": [*across, round(LONGER * along)], "dissolves": True}
     found = compare_tie_line(work, {"elements": elements, "check": check}, line)
     row = {"job": job.name, "attempt": attempt, "crystal": crystal, "T_K": line.temperature_K}
     for source in ("ours", "coexistence"):
@@ -72,11 +78,12 @@ def main() -> None:
     parser.add_argument("number", type=int, help="of a job that has run; an even one")
     parser.add_argument("--attempt", type=int, default=1, help="of that job")
     parser.add_argument("--root", type=Path, default="/usr/lib", help="of openkim-models")
+    parser.add_argument("--thick-melt", action="store_true", help="if the usual melt has frozen")
     options = parser.parse_args()
     job = binary_survey.list_jobs(options.root)[options.number]
     if not job.potential:
         parser.error(f"job {options.number} has no EAM; give an even number")
-    if not (row := check_job(job, options.attempt)):
+    if not (row := check_job(job, options.attempt, options.thick_melt)):
         parser.error(f"{job.name} has no long ok tie line between melt and an element's crystal")
     survey.append_row(STORED, row)
 

@@ -99,7 +99,8 @@ def format_tie_lines() -> list[str]:
 
 def draw_binaries(path: Path) -> None:
     """Draw the last figure of every binary on one sheet."""
-    pictures = sorted(binary_survey.PICTURES.glob("*.png"))
+    jobs = {row["job"] for row in survey.read_rows(binary_survey.STORED)}
+    pictures = [binary_survey.PICTURES / f"{job}.png" for job in sorted(jobs, key=name_binary)]
     n_columns = min(len(pictures), 3 if len(pictures) < 10 else 4)
     n_rows = -(-len(pictures) // n_columns)
     with figures.style():
@@ -107,7 +108,10 @@ def draw_binaries(path: Path) -> None:
         figure.set_layout_engine("constrained", h_pad=0.1)
         for number, picture in enumerate(pictures, 1):
             axes = figure.add_subplot(n_rows, n_columns, number, title=name_binary(picture.stem))
-            axes.imshow(imread(picture))
+            if picture.exists():
+                axes.imshow(imread(picture))
+            else:
+                axes.text(0.5, 0.5, "stopped before its first figure", ha="center")
             axes.set_axis_off()
     figures.save(figure, path)
 

@@ -12,8 +12,8 @@ from quorum_md.pinning.prepare import make_ready
 NAMES = ("solid-0100.0K", "liquid-0100.0K", "pinned-0100.0K-0")
 
 
-@pytest.fixture(scope="module")
-def folder(tmp_path_factory):
+@pytest.fixture(scope="module", params=["model", "script"])
+def folder(request, tmp_path_factory):
     from toy_models import LennardJones, export
 
     folder = tmp_path_factory.mktemp("ipi") / (ODD_NAME + "<,}")
@@ -21,6 +21,13 @@ def folder(tmp_path_factory):
     module = LennardJones(SIGMA_A, EPSILON_EV, 2.5 * SIGMA_A, [0.985, 1.015])
     export(module, folder / "ar.pt", [18], 2.5 * SIGMA_A)
     potential = {"engine": "i-pi", "model": "ar.pt", "script": None, "timestep_fs": 10.0}
+    if request.param == "script":
+        style = f"0.5 lj/cut {2.5 * SIGMA_A}"
+        lines = [f"pair_style hybrid/scaled {style} {style}"]
+        for k, factor in enumerate((0.985, 1.015), 1):
+            lines.append(f"pair_coeff 1 1 lj/cut {k} {factor * EPSILON_EV} {SIGMA_A}")
+        (folder / "in.members").write_text("\n".join(lines))
+        potential |= {"model": None, "script": "in.members"}
     run = {
         "production_steps": 200, "equilibration_steps": 60, "bulk_steps": 160,
         "bulk_equilibration_steps": 100, "melt_steps": 80, "melt_K": 500.0,

@@ -30,9 +30,9 @@ from ._near_hull import OpenEnd
 from ._system import System, is_open
 from ._widening import (
     estimate_melting_limits_K,
-    find_tight_ends,
     find_fatal_changes,
     find_open_ends,
+    find_tight_ends,
     widen_fractions,
 )
 
