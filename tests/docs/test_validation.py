@@ -67,6 +67,8 @@ def test_the_page_has_the_numbers_of_the_survey(script, tmp_path):
     assert survey["fill_page"](page) == page and "<!-- checks -->" in page
     (counts,) = re.findall(r"(?m)^\| all \| (\d+) \| (\d+) ", page)
     assert "[{1} of {0} melting points]".format(*counts) in (ROOT / "README.md").read_text()
+    (binaries,) = re.findall(r"<!-- whole -->(\d+ of \d+)", page)
+    assert f"[{binaries} binary diagrams]" in (ROOT / "README.md").read_text()
     survey["draw_survey"](tmp_path / "survey.png")
     assert (tmp_path / "survey.png").exists()
 
