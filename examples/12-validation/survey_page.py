@@ -108,10 +108,7 @@ def draw_binaries(path: Path) -> None:
         figure.set_layout_engine("constrained", h_pad=0.1)
         for number, picture in enumerate(pictures, 1):
             axes = figure.add_subplot(n_rows, n_columns, number, title=name_binary(picture.stem))
-            if picture.exists():
-                axes.imshow(imread(picture))
-            else:
-                axes.text(0.5, 0.5, "stopped before its first figure", ha="center")
+            axes.imshow(imread(picture))
             axes.set_axis_off()
     figures.save(figure, path)
 
