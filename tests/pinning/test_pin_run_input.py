@@ -28,7 +28,7 @@ WRONG = [
     ({"state": {"pressure_bar": 1.0}}, r'did you mean "pressure_GPa"'),
     ({"potential": {"script": None}}, r"got none of the keys model and script"),
     ({"potential": {"engine": "lamps"}}, r'engine: got "lamps"; did you mean "lammps"'),
-    ({"potential": {"engine": "i-pi", "script": None}}, r"model"),
+    ({"potential": {"engine": "i-pi", "script": None}}, r"got none of the keys model and script"),
     ({"potential": {"units": "lj"}}, r'units: got "lj"'),
     ({"potential": {"atom_style": "full"}}, r'atom_style: got "full"; expected one of atomic, cha'),
     ({"potential": {"script": "in.lk"}}, r"script: in.lk: cannot be read"),
