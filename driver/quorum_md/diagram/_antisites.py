@@ -30,16 +30,20 @@ class Antisites:
     stoichiometry: float  # x of the perfect crystal: the share of the second element's sites
     pair_eV: float  # free energy of one antisite of each kind, extrapolated to 0 K
     pair_eV_K: float  # its slope
+    # Diagrams up to version 3 were fitted with the upper limit on the energy too, which is a kink.
+    has_capped_energy: bool = True
 
     def compute_pair_energy_eV(self, kelvins: Any) -> Array:
         """Return the free energy of one antisite of each kind, without the entropy of mixing."""
-        limits_eV = (limit * BOLTZMANN_EV_K * kelvins for limit in _PAIR_KT)
-        return np.asarray(np.clip(self.pair_eV + self.pair_eV_K * kelvins, *limits_eV))
+        least_eV, most_eV = (limit * BOLTZMANN_EV_K * kelvins for limit in _PAIR_KT)
+        energy_eV = np.maximum(self.pair_eV + self.pair_eV_K * kelvins, least_eV)
+        return np.asarray(np.minimum(energy_eV, most_eV) if self.has_capped_energy else energy_eV)
 
     def compute_site_fractions(self, states: Array) -> tuple[Array, Array]:
         """Return the fractions (…) of antisites on the first element's sites, and on the others."""
         kelvins = states[..., TEMPERATURE]
-        constant = np.exp(-self.compute_pair_energy_eV(kelvins) / (BOLTZMANN_EV_K * kelvins))
+        pair_kT = self.compute_pair_energy_eV(kelvins) / (BOLTZMANN_EV_K * kelvins)
+        constant = np.exp(-np.minimum(pair_kT, _PAIR_KT[1]))
         excess = np.clip(states[..., FRACTION], 0, 1) - self.stoichiometry
         # the law of mass action is a quadratic equation for the rarer kind
         rare_sites = np.where(excess > 0, self.stoichiometry, 1 - self.stoichiometry)

@@ -25,6 +25,7 @@ _STEP = 0.005  # largest step of the grid in x
 _DILUTE_STEP = 0.2  # and in ln[x/(1 − x)]
 _KINK_WIDTH = 0.001  # in x, which is less than one antisite in a box
 _MOST_DILUTE = 1e-7
+_LEAST_REACH = 2e-5  # in x, beyond the first node beside a stoichiometry
 _NEAREST_K = 1e-5  # of the range: temperatures between which a change is left
 
 
@@ -132,7 +133,9 @@ class Hulls:
     def is_open(self, kelvin: float, number: int, x: float) -> bool:
         """Return whether a solution ends at this fraction only as it is not known beyond."""
         phase = self.phases[number]
-        fractions = np.clip(x + np.linspace(-1.1, 1.1, 45) * _STEP, 0, 1)
+        dilution = min(x, 1 - x, abs(x - (phase.stoichiometry or 0)))  # the grid is finer there
+        reach = min(1.1 * _STEP, dilution + _LEAST_REACH)
+        fractions = np.clip(x + np.linspace(-reach, reach, 45), 0, 1)
         beside = make_states(kelvin, self.pressure_GPa, fractions)
         return phase.is_solution and not self._is_known(number, beside).all()
 

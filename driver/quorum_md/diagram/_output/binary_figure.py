@@ -41,6 +41,7 @@ if TYPE_CHECKING:
 
 _WIDTH_PT = 0.8  # of a boundary
 _TIP = 0.008  # in x; a congruent or a critical point is resolved to this
+_SAME_K = 0.1  # between a transition and the end of a field that it closes
 _HEADROOM = 0.2  # of the height of the boundaries: the room above them
 _MARKERS = "s^vDP*"  # of measured points; the circle is for "doubtful"
 
@@ -87,6 +88,8 @@ class BinaryFigure:
             self._plot(line)
         for point in self._points:
             self._plot(list_points(point), **_style_invariant(point))
+            for line in _list_degenerate_lines(point, self._regions):
+                self._plot(line)
             self._markers += [*self._convert(list_points(point))] * (len(point.phases) < 3)
         marks = [*map(self._convert_mark, _list_marks(self._diagram))]
         draw_marks(self._ax, self._diagram, marks)
@@ -238,6 +241,16 @@ def _list_lines(hulls: Hulls, regions: list[Region]) -> Iterator[Array]:
     for region in regions:
         if len(region.phases) == 1 and not hulls.phases[region.phases[0]].is_solution:
             yield from (region.trace_side(0)[rows] for rows in region.list_known_rows())
+
+
+def _list_degenerate_lines(point: Transition, regions: list[Region]) -> Iterator[Array]:
+    """Yield the tie lines on which a phase that dissolves nothing melts or transforms."""
+    for region in regions if point.kind == "transition" else ():
+        ends = region.ends[-1]
+        is_at_point = abs(region.kelvins[-1] - point.mean) < _SAME_K
+        is_beside = np.abs(ends - point.fractions[0]).min() < _TIP < np.ptp(ends)
+        if len(region.phases) == 2 and is_at_point and is_beside and not region.is_open[-1]:
+            yield np.column_stack([ends, [point.mean] * 2])
 
 
 def _cut_into_triangles(polygon: Array) -> Array:

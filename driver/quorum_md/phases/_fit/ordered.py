@@ -80,7 +80,8 @@ def _guess_antisites(survey: Survey) -> Antisites:
         constant = first * (1 - second) / ((1 - first) * second) + _RAREST
         energies_eV.append(-BOLTZMANN_EV_K * state.temperature_K * np.log(constant))
     unknown_eV = -BOLTZMANN_EV_K * survey.system.temperatures_K[1] * np.log(_RAREST)
-    return Antisites(survey.phase.stoichiometry, float(np.median(energies_eV or unknown_eV)), 0.0)
+    pair_eV = float(np.median(energies_eV or unknown_eV))
+    return Antisites(survey.phase.stoichiometry, pair_eV, 0.0, has_capped_energy=False)
 
 
 def _add_to_pair_energy(antisites: Antisites, change_eV: Array, basis: Polynomials) -> Antisites:
