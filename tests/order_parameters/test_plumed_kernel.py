@@ -1,5 +1,8 @@
 """The real kernel of PLUMED against its recorded values and against the native backend."""
 
+import subprocess
+import sys
+
 import numpy as np
 import pytest
 
@@ -146,3 +149,17 @@ def test_lone_atoms(tmp_path):
         )
     except QuorumError as error:
         assert "cv.mean: PLUMED says nan" in str(error)
+
+
+def test_an_instance_that_is_never_collected_ends_without_a_warning(tmp_path):
+    (tmp_path / "plumed.dat").write_text("UNITS LENGTH=A ENERGY=eV\nv: VOLUME\nPRINT ARG=v\n")
+    program = """if True:
+        import ctypes, ase.build, quorum_md.order_parameters as order
+        variables = order.open_variables("plumed.dat", "plumed")
+        ctypes.pythonapi.Py_IncRef(ctypes.py_object(variables))
+        for n in (1, 2):
+            print(round(variables.evaluate(ase.build.bulk("Cu", a=4) * n).values["v"]))
+    """
+    command = [sys.executable, "-c", program]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert (done.stdout.split(), done.stderr) == (["16", "128"], "")

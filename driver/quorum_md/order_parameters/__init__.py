@@ -8,7 +8,7 @@ import shutil
 import tempfile
 import threading
 import weakref
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import chdir, nullcontext
 from dataclasses import dataclass
 from functools import cache
@@ -198,6 +198,7 @@ class KernelVariables:
     """
 
     backend = "plumed"
+    _end_kernel: Callable[[], object] | None = None
 
     def __init__(self, path: str | Path, *, read_only: bool = False):
         self._input = parsed = PlumedInput(path)
@@ -285,6 +286,10 @@ class KernelVariables:
         if self._scratch:
             self._scratch.end_kernels()
             self._scratch.kernels.append(self._plumed)
+        else:  # i-PI keeps its drivers until the exit, where PLUMED warns of open instances
+            if self._end_kernel:
+                self._end_kernel()
+            self._end_kernel = weakref.finalize(self, self._plumed.finalize)
         self._n_atoms, self._step = n_atoms, 0
         self._read, self._fields = 0, list[str]()  # offset and columns of the file of values
         self._run("setRealPrecision", 8)
