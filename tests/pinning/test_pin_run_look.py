@@ -6,6 +6,7 @@ import pytest
 
 from pin_tools import LJ, PLUMED, read
 from quorum_md.errors import QuorumError
+from quorum_md.pinning._unchanged import warn_of_changes
 from quorum_md.pinning.jobs import Checkpoint, JobFolder, Planned
 from quorum_md.pinning.prepare import make_ready
 from quorum_md.pinning.workflow import Workflow
@@ -83,6 +84,19 @@ def test_another_potential_under_the_same_name(tmp_path):
     (tmp_path / "model.pt").write_bytes(b"weights")
     (tmp_path / "pair.inc").write_text("pair_style zero 6.0\n")
     assert "potential_files" in refused(folder, workflow_of(tmp_path, script))
+
+
+def test_an_analysis_warns_of_a_changed_potential_but_not_of_a_missing_one(tmp_path, recwarn):
+    tasks = workflow_of(tmp_path)
+    left(tasks)
+    script = tasks.ready.file.place(tasks.ready.file.settings.potential.script)
+    warn_of_changes(tasks.ready.file)
+    script.unlink()
+    warn_of_changes(tasks.ready.file)
+    assert not recwarn
+    script.write_text(LJ + "pair_modify shift no\n")
+    with pytest.warns(match=f"{script.name}, which has been changed .* former input"):
+        warn_of_changes(tasks.ready.file)
 
 
 def test_another_time_step_of_i_pi(tmp_path):

@@ -13,6 +13,7 @@ from .._parsing.toml_input import InputFile
 from .mpi import same_files
 
 Job = TypeVar("Job")
+_POLL_S = 0.002
 
 
 def dealt(jobs: Sequence[Job], cost: Callable[[Job], float], n_groups: int) -> list[list[Job]]:
@@ -58,6 +59,10 @@ class Groups:
     def _run_own(self, jobs: Sequence[Job], run: Callable[[Job], bool]) -> bool:
         """Run the jobs of this group and wait for the others; False on all if one was stopped."""
         finished = all(run(job) for job in jobs)
+        if self.world.size > 1:  # a blocking call would keep this core busy
+            others = self.world.Ibarrier()
+            while not others.Test():
+                time.sleep(_POLL_S)
         return bool(self.world.allreduce(int(not finished)) == 0)
 
     def _must_stop(self, since: float) -> bool:

@@ -558,7 +558,7 @@ def _doubts(
             Reason(
                 Kind.EXTRAPOLATED,
                 f"a melting point of {farthest:.0f} K lies outside the temperatures {where}",
-                "add runs there",
+                f"add runs near {farthest:.0f} K",
             )
         )
     return doubts

@@ -155,10 +155,15 @@ def run_pin(args: argparse.Namespace) -> int:
         make_ready,
         numbers,
         read_pin,
+        warn_of_changes,
     )
 
     if args.step == "analyse":
-        folder = path if Path(path).is_dir() else read_pin(path).folder
+        folder = path
+        if not Path(path).is_dir():
+            file = read_pin(path)
+            folder = file.folder
+            warn_of_changes(file)
         report = analyse(folder, discard=args.discard, stress_GPa=args.stress)
         if args.plot is not None:
             draw(report, args.plot)

@@ -203,5 +203,7 @@ def named(path: str | Path, value: str = "", backend: str = "") -> PlumedVariabl
         value = names[0]
     if value not in names:
         problem = f'got "{value}"' if value else "this key is missing"
-        raise QuorumError(f"{path}: value: {problem}; {nearest(value, names)}")
+        raise QuorumError(
+            f"[order_parameter] for {path}: value: {problem}; {nearest(value, names)}"
+        )
     return PlumedVariable(str(path), value, backend)

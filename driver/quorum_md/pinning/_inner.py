@@ -1,6 +1,6 @@
 """All that other packages may use of `quorum pin`, beside the names that users get."""
 
-from ._unchanged import check_folder
+from ._unchanged import check_folder, warn_of_changes
 from .crystal import _check_interface as check_interface
 from .crystal import build_box
 from .input import BoxTable, PinFile, read_pin
@@ -32,5 +32,6 @@ __all__ = [
     "read_job",
     "read_jobs",
     "read_pin",
+    "warn_of_changes",
     "write_input",
 ]

@@ -1,10 +1,12 @@
 """Refuse input that differs from that with which the jobs of a folder were begun."""
 
+from contextlib import suppress
 from typing import Any
 
-from ..errors import QuorumError
+from ..errors import QuorumError, warn
+from .input import PinFile
 from .jobs import JobFolder, Planned, _check_former_sites, planned_jobs
-from .prepare import Ready
+from .prepare import Ready, _identify_conditions
 
 
 def fixed_settings(ready: Ready, job: Planned) -> dict[str, Any]:
@@ -23,22 +25,40 @@ def check_folder(ready: Ready) -> None:
 
 
 def check_unchanged(ready: Ready, folder: JobFolder) -> None:
-    """Raise `QuorumError` if a job was begun with other input.
+    """Raise `QuorumError` if a job was begun with other input."""
+    _check_former_sites(folder.path, folder.content())
+    if change := _describe_change(folder, fixed_settings(ready, folder.job), ready.file):
+        raise QuorumError(f"{change}; change it back, or give another folder in [output]")
+
+
+def warn_of_changes(file: PinFile) -> None:
+    """Warn if the stored jobs have another potential or pressure than their input has now."""
+    with suppress(QuorumError):  # an analysis does not need the files of the potential
+        fixed = _identify_conditions(file)
+        folders = (JobFolder(file.folder, job) for job in planned_jobs(file))
+        if change := next(filter(None, (_describe_change(x, fixed, file) for x in folders)), ""):
+            warn(f"{change}; the results are those of the former input")
+
+
+def _describe_change(folder: JobFolder, fixed: dict[str, Any], file: PinFile) -> str:
+    """Return how a job differs from some settings, if it does.
 
     A job of 0.2.0 or earlier has only digests of whole scripts, and none of their commands.
     """
-    content, fixed, path = folder.content(), fixed_settings(ready, folder.job), ready.file.path
-    _check_former_sites(folder.path, content)
+    content = folder.content()
     has_same_commands = content.get("force_field", "") == fixed.get("force_field")
     for key, current in fixed.items() if content else ():
         stored = content.get(key, [] if key == "masses_Da" else current)
+        was = f"{key} {stored}, but {file.path} says {current}"
         if isinstance(stored, dict) and isinstance(current, dict):
             current = {name: current.get(name) for name in stored}  # job.json may list fewer
+            names = ", ".join(name for name in stored if stored[name] != current[name])
+            was = f"{key} {names}, which has been changed or replaced since"
         if stored == current or (has_same_commands and key in ("potential", "potential_files")):
             continue
-        was = f"{key} {stored}, but {path} says {current}"
+        if key == "potential":
+            was = f"{key} {stored.rsplit(' ', 1)[0]}, which has been changed or replaced since"
         if key == "force_field":
-            was = f"another time step or other units than [potential] of {path} has"
-        raise QuorumError(
-            f"{folder.path}: was run with {was}; change it back, or give another folder in [output]"
-        )
+            was = f"another time step or other units than [potential] of {file.path} has"
+        return f"{folder.path}: was run with {was}"
+    return ""

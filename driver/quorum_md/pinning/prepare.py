@@ -106,22 +106,26 @@ def _check_axes(file: PinFile, box: Box) -> None:
 
 
 def _fixed(file: PinFile, box: Box, variable: PinnedVariable) -> dict[str, Any]:
+    fixed: dict[str, Any] = {"n_atoms": len(box.atoms), "order_parameter": variable.text}
+    fixed |= _identify_conditions(file) | {"crystal": identity_of(file, box.atoms)}
+    if isinstance(variable, PlumedVariable):
+        fixed["plumed"] = variable.digests()
+    return fixed
+
+
+def _identify_conditions(file: PinFile) -> dict[str, Any]:
+    """Return the fixed settings of a job that are known without building its box."""
     settings, potential = file.settings, file.settings.potential
     name = potential.script or potential.model
     place, shipped = file.place(name), DATA / f"{potential.model}.pt"
     fixed = {
         "pressure_GPa": settings.state.pressure_GPa,
-        "n_atoms": len(box.atoms),
-        "order_parameter": variable.text,
         "elements": list(potential.elements),
         "engine": potential.engine,
         "masses_Da": list(potential.masses_Da),
         "potential": f"{name} {sha256_of(place)[:16]}" if place.is_file() else name,
         "interval_steps": settings.run.interval_steps,
-        "crystal": identity_of(file, box.atoms),
     }
-    if isinstance(variable, PlumedVariable):
-        fixed["plumed"] = variable.digests()
     if potential._uses_lammps:
         force_field = _force_field(file)
         lines = [*force_field.lines]

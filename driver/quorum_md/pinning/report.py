@@ -120,7 +120,9 @@ def analyse(
     jobs = read_jobs(folder)
     pinned = [job for job in jobs if job.kind == "pinned"]
     if not pinned:
-        raise QuorumError(f"{folder}: holds no pinned run, only bulk ones; run `quorum pin run`")
+        raise QuorumError(
+            f"{folder}: has recorded no pinned run, only bulk ones; run `quorum pin run`"
+        )
     kelvins = {job.temperature_K for job in pinned}
     bulks = {
         (job.kind, job.temperature_K, job.liquid_fraction): bulk(job, discard)
@@ -211,7 +213,7 @@ def lines(report: Report) -> list[str]:
         text += _wrapped(sentence, "", "  ")
     running = [r.job.name for p in report.points for r in p.runs if r.job.status == "running"]
     if running:
-        text.append(f"still running: {', '.join(running)}")
+        text.append(f"not finished: {', '.join(running)}")
     return text[:-1] if text and not text[-1] else text
 
 
