@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -133,3 +134,17 @@ def test_a_salt_that_refreezes_in_the_box_of_its_crystal_gets_a_looser_one(tmp_p
     (found,) = diagram_of(str(tmp_path / "phases.toml")).transitions
     assert scales == [1.0, _state_run._LOOSER]
     assert abs(found.mean - 1081) < 3 * np.hypot(found.sampling_error, 10) < 90
+
+
+@pytest.mark.parametrize(("change", "outside"), [("", ""), (FREEZES, "too near")])
+def test_a_melt_that_extrapolates_starts_again_in_a_looser_box(change, outside, monkeypatch):
+    """Heated in the box of its crystal, a committee of NaCl forms Cl₂, which outlasts the run."""
+    blocks = {
+        1.0: {"change": "", "outside": "too near", "steps": 1},
+        _state_run._LOOSER: {"change": change, "outside": "", "steps": 2},
+    }
+    monkeypatch.setattr(_state_run, "_attempt", lambda *given, **_: blocks[(*given, 1.0)[5]])
+    phase = SimpleNamespace(is_melt=True, freedom="volume", molecule=None)
+    bench = SimpleNamespace(store=SimpleNamespace(phase=phase))
+    block = _state_run.run_state(bench, None, 0, 1, None)
+    assert block == {"change": "", "outside": outside, "steps": 3}

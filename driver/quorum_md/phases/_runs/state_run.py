@@ -39,7 +39,7 @@ _TUNING_STEPS, _MOST_TUNINGS = 150, 12  # steps with one μ, and how many μ are
 _KEPT_FRAMES = 8  # of a block of a molecular phase, for its anchor
 _PACKED_FRAMES = 20  # of the first block of a state, for a pair potential
 _PATIENCE = 6  # a block of a slow melt goes on until it has flowed, up to this many lengths
-_LOOSER = 1.11  # factor on the lengths of a melt whose first start has frozen or failed
+_LOOSER = 1.11  # factor on the lengths of a melt whose first start has failed or extrapolated
 _LEAST_CHANGES = 5  # of the composition, in a block
 _N_CHANGED, _N_CHANGING = 12, 2  # atoms whose element is changed on trial; blocks that end so
 COMPOSITION = "composition"  # the kind of the blocks of `run_at_composition`
@@ -70,12 +70,14 @@ def run_state(bench: Bench, state: State, number: int, n_steps: int, start: Bloc
         block = {**again, "steps": block["steps"] + again["steps"]}
     scale = 1.0
     can_loosen = start is None and phase.is_melt and phase.freedom != "fixed" and not phase.molecule
-    if can_loosen and kind_of(block["change"]) in (Kind.FREEZES, Kind.RUN_FAILS, Kind.BOILS):
+    has_failed = kind_of(block["change"]) in (Kind.FREEZES, Kind.RUN_FAILS, Kind.BOILS)
+    if can_loosen and (has_failed or (not block["change"] and block["outside"])):
         # A salt expands by a third on melting. At the volume of its crystal it freezes again, or is
         # heated to pressures that its model has not seen, or overshoots when it is released.
         scale = _LOOSER
         again = _attempt(bench, state, number, n_steps, None, scale)
-        block = {**again, "steps": block["steps"] + again["steps"]}
+        kept = again if has_failed or not again["change"] else block
+        block = {**kept, "steps": block["steps"] + again["steps"]}
     if phase.is_melt and kind_of(block["change"]) == Kind.NO_SWAPS:
         # a new box, as rare swaps may have left the old one far from its composition
         again = _attempt(bench, state, number, n_steps, None, scale, is_fixed=True)
