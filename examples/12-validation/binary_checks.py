@@ -17,7 +17,8 @@ from typing import Any
 import binary_survey
 import numpy as np
 import survey
-from binaries import compare_tie_line
+from binaries import STEPS, compare_tie_line
+from first_tries import crystal_box
 
 from quorum_md import Diagram
 from quorum_md.diagram import TieLine
@@ -26,6 +27,7 @@ STORED = survey.HERE / "binary_checks.csv"
 REPEATS = {"fcc": [4, 4, 16], "bcc": [5, 5, 22], "hcp": [6, 3, 14]}  # about a thousand atoms
 EXPANSION = 1.02  # of the lattice, up to its melting
 LONGER = 1.25  # factor on the length of a box with a thick melt
+WIDER = 1.75  # factor on both short edges of a wide box, which also runs twice as long
 N_KELVINS = 61
 
 
@@ -48,7 +50,7 @@ def choose_line(diagram: Diagram) -> tuple[str, TieLine] | None:
 
 
 def check_job(
-    job: binary_survey.Job, attempt: int, has_thick_melt: bool = False
+    job: binary_survey.Job, attempt: int, has_thick_melt: bool = False, is_wide: bool = False
 ) -> dict[str, Any] | None:
     """Return the row of a check; None if the job has no such tie line."""
     work = binary_survey.find_folder(job, attempt)
@@ -61,15 +63,16 @@ def check_job(
     host = next(x for x in relaxed if x["name"] == f"{job.elements[round(fraction)]}-{lattice}")
     cell = f"{host['formula']} {lattice} {EXPANSION * host['lattice_A']}"
     elements = tomllib.loads((work / "phases.toml").read_text())["potential"]["elements"]
-    check = {"lattice": cell, "repeats": REPEATS[lattice]}
-    if has_thick_melt:
-        *across, along = REPEATS[lattice]
-        check |= {"repeats": [*across, round(LONGER * along)], "dissolves": True}
-    found = compare_tie_line(work, {"elements": elements, "check": check}, line)
+    factors = np.where([is_wide, is_wide, has_thick_melt], [WIDER, WIDER, LONGER], 1)
+    repeats = np.rint(factors * REPEATS[lattice]).astype(int).tolist()
+    check = {"lattice": cell, "repeats": repeats, "dissolves": has_thick_melt}
+    steps = 2 * STEPS if is_wide else STEPS
+    found = compare_tie_line(work, {"elements": elements, "check": check}, line, steps)
     row = {"job": job.name, "attempt": attempt, "crystal": crystal, "T_K": line.temperature_K}
     for source in ("ours", "coexistence"):
         for end, (value, error, *_) in zip(("crystal", "melt"), found[source], strict=True):
             row |= {f"{source}_{end}": value, f"{source}_{end}_error": error}
+    row["atoms"] = len(crystal_box(check))
     return {key: f"{x:.4g}" if isinstance(x, float) else x for key, x in row.items()}
 
 
@@ -79,11 +82,12 @@ def main() -> None:
     parser.add_argument("--attempt", type=int, default=1, help="of that job")
     parser.add_argument("--root", type=Path, default="/usr/lib", help="of openkim-models")
     parser.add_argument("--thick-melt", action="store_true", help="if the usual melt has frozen")
+    parser.add_argument("--wide", action="store_true", help="three times the cross-section")
     options = parser.parse_args()
     job = binary_survey.list_jobs(options.root)[options.number]
     if not job.potential:
         parser.error(f"job {options.number} has no EAM; give an even number")
-    if not (row := check_job(job, options.attempt, options.thick_melt)):
+    if not (row := check_job(job, options.attempt, options.thick_melt, options.wide)):
         parser.error(f"{job.name} has no long ok tie line between melt and an element's crystal")
     survey.append_row(STORED, row)
 

@@ -85,14 +85,15 @@ def format_binaries() -> list[str]:
 
 def format_tie_lines() -> list[str]:
     """Return the lines of a table with every check of a tie line."""
-    lines = ["| system | T / K | phase | our x | x by coexistence |", "|---" * 5 + "|"]
+    lines = ["| system | T / K | atoms | phase | our x | x by coexistence |", "|---" * 6 + "|"]
     for row in survey.read_rows(binary_checks.STORED):
         for end, name in (("crystal", row["crystal"]), ("melt", "melt")):
             keys = f"ours_{end}", f"coexistence_{end}"
             cells = [f"{float(row[x]):.3f} ± {float(row[f'{x}_error']):.3f}" for x in keys]
             if np.isnan(float(row[keys[1]])):
                 cells[1] = "one phase vanished"
-            place = [name_binary(row["job"]), row["T_K"]] if end == "crystal" else ["", ""]
+            place = [name_binary(row["job"]), row["T_K"], row["atoms"]]
+            place = place if end == "crystal" else [""] * len(place)
             lines.append(f"| {' | '.join([*place, name, *cells])} |")
     return lines
 

@@ -65,7 +65,8 @@ def write_box(work: Path, job: Mapping[str, Any], box: Atoms) -> None:
 def run_script(work: Path, name: str, **values: object) -> None:
     """Run a script of the folder binaries/ with these variables."""
     variables = [word for pair in values.items() for word in ("-var", *pair)]
-    call(work, BIN / "lmp", "-in", HERE / "binaries" / name, "-screen", "none", *variables)
+    options = "-screen", "none", "-suffix", "opt"
+    call(work, BIN / "lmp", "-in", HERE / "binaries" / name, *options, *variables)
 
 
 def run_partition(
