@@ -220,6 +220,7 @@ def test_records_of_a_replica_exchange_know_the_state_that_left(cold, tmp_path, 
         )
         == 1
     )
+    assert "warning: state 1 (2500 K): the run extrapolated" in remd(tmp_path, 1, "--status")
     cool, hot = read_records(next(tmp_path.glob("*/records.h5")), discard=0)
     assert not cool.departures and hot.reweight("potential").reason_kinds[0] == "outside_data"
     for run, is_outside in ((cool, False), (hot, True)):

@@ -306,6 +306,14 @@ def _departures_of(folder: Path, header: JournalHeader, state: int) -> tuple[Dep
         return ()
 
 
+def _list_first_departure(folder: Path, header: JournalHeader) -> list[str]:
+    """Return a warning on the first state that has left the data of its model, if any has."""
+    for state, kelvin in enumerate(header.temperatures_K):
+        if departures := _departures_of(folder, header, state):
+            return [f"warning: state {state} ({kelvin:g} K): {departures[0].sentence}"]
+    return []
+
+
 def state_run(path: PathLike, header: JournalHeader, rows: JournalRows, state: int) -> Run:
     """Samples of one state as a `Run`. Without a committee, the potential is its only member."""
     driving = np.array(rows["energy_eV"][:, state])

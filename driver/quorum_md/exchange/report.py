@@ -28,7 +28,15 @@ from ..runs.ipi import load_run
 from ..runs.ipi_files import read_properties
 from ..runs.read import Request, kind_of, read_runs
 from ..units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
-from .records import NAME, JournalHeader, JournalRows, read_rows, reduced_matrix, state_run
+from .records import (
+    NAME,
+    JournalHeader,
+    JournalRows,
+    _list_first_departure,
+    read_rows,
+    reduced_matrix,
+    state_run,
+)
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
@@ -102,6 +110,7 @@ def status(folder: Path, attempts: int) -> str:
         *_wrong_temperatures(header, rows, means),
         conclusion(folder, header, exchange, mixing),
         *_frozen_order(folder, header, rows),
+        *_list_first_departure(folder, header),
         _time_left(folder, len(rows), attempts),
     ]
     return "\n".join([*lines, ""])

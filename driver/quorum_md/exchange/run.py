@@ -453,11 +453,9 @@ class _Run:
 
     def _warn_of_departures(self, header: records.JournalHeader) -> None:
         """Pass on the first warning that a state has left the data; LAMMPS has no screen here."""
-        for state, kelvin in enumerate(header.temperatures_K):
-            if self._has_warned:
-                return
-            for departure in records._departures_of(self.folder, header, state)[:1]:
-                self.tell(f"warning: state {state} ({kelvin:g} K): {departure.sentence}")
+        if not self._has_warned:
+            for warning in records._list_first_departure(self.folder, header):
+                self.tell(warning)
                 self._has_warned = True
 
     def _report(self, last: bool) -> None:
