@@ -312,7 +312,7 @@ def _one_state(
             "one of these with --at-temperature"
         )
     pairs = [(run, own) for run, own in zip(runs, files, strict=True) if run.temperature_K in near]
-    if len({run.pressure_bar for run, _ in pairs}) > 1:
+    if not _share_pressure([run for run, _ in pairs]):
         raise QuorumError(f"{runs[0].table.path}: has runs at several pressures; give those of one")
     if len({run.n_beads for run, _ in pairs}) > 1:
         raise QuorumError(f"{runs[0].table.path}: got runs with other numbers of beads; give one")
@@ -477,6 +477,12 @@ def _barostat(frames: RunFrames, runs: Sequence[Run]) -> Barostat | None:
     return Barostat(at_frames(frames, parts), volumes_A3)
 
 
+def _share_pressure(runs: Sequence[Run]) -> bool:
+    """Return whether runs have one pressure or none, apart from the conversion of its unit."""
+    pressures_bar = np.array([run.pressure_bar for run in runs], dtype=float)
+    return np.allclose(pressures_bar, pressures_bar[0], equal_nan=True)
+
+
 def _of_larger_run(
     targets: dict[str, _Target],
     small: Run,
@@ -490,7 +496,7 @@ def _of_larger_run(
     if large[0].n_beads != small.n_beads:
         text = f"has {large[0].n_beads} bead(s), but {small.table.path} has {small.n_beads}"
         raise QuorumError(f"{where}: {text}; give runs with the same number")
-    if large[0].pressure_bar != small.pressure_bar or not large[0].n_atoms:
+    if not _share_pressure([small, large[0]]) or not large[0].n_atoms:
         raise QuorumError(
             f"{where}: is at another pressure than {small.table.path}, or does not say its number "
             "of atoms; give runs of one state"
