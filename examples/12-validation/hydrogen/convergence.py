@@ -1,5 +1,4 @@
-"""Compare the settings of dft.py with tighter ones, in the last cell and in the first hot one of
-labels.extxyz.xz that in.cells has made: a liquid of molecules, and one mostly of atoms."""
+"""Compare the settings of dft.py with tighter ones, in a molecular and in a mostly atomic cell."""
 
 from pathlib import Path
 
@@ -8,12 +7,11 @@ from ase.units import GPa
 from label import labelled
 
 TIGHTER = {
-    "70 and 420 Ry": {"ecutwfc": 70, "ecutrho": 420, "conv_thr": 1e-6},
-    "54 k-points": {"n": 3},
+    "27 k-points": {"n": 3},
+    "70 and 420 Ry": {"ecutwfc": 70, "ecutrho": 420},
 }
 
 frames = read(Path(__file__).with_name("labels.extxyz.xz"), ":")
-frames = [atoms for atoms in frames if atoms.info.get("config_type") == "staircase"]
 for name, changes in TIGHTER.items():
     for kind, light in (("molecules", frames[-1]), ("atoms", frames[0])):
         tight = labelled(light, **changes)

@@ -1,7 +1,9 @@
-"""PBE for dense hydrogen with Quantum ESPRESSO. `convergence.py` tests these light settings."""
+"""PBE for dense hydrogen with Quantum ESPRESSO. `convergence.py` tests these settings."""
 
 import os
 
+import numpy as np
+from ase import Atoms
 from ase.calculators.espresso import Espresso, EspressoProfile
 
 PSEUDOPOTENTIAL = "H.pbe-rrkjus_psl.1.0.0.UPF"  # of PSlibrary, in the folder ESPRESSO_PSEUDO
@@ -21,11 +23,19 @@ SETTINGS = {
 }
 
 
-def calculator(atoms, **changes):
-    """A calculator for one structure, with the k-points that `quorum learn` has given it."""
+def make_k_points(n: int) -> np.ndarray:
+    """Return n × n × n points with weights, each the Baldereschi point of its part of the zone.
+
+    With their inverses they form a bcc mesh. In a liquid, its leading error cancels on average.
+    """
+    return np.array([(*(np.add(point, 0.25) / n), 1.0) for point in np.ndindex(n, n, n)])
+
+
+def calculator(atoms: Atoms, **changes: float) -> Espresso:
+    """Return a calculator with the structure's k-points, or with those for a cube of 64 atoms."""
     return Espresso(
         profile=EspressoProfile(command="pw.x", pseudo_dir=os.environ["ESPRESSO_PSEUDO"]),
         pseudopotentials={"H": PSEUDOPOTENTIAL},
-        kpts=atoms.info["k_weighted"],
+        kpts=atoms.info.get("k_weighted", make_k_points(2)),
         input_data=SETTINGS | {"nbnd": len(atoms) // 2 + 5} | changes,
     )
