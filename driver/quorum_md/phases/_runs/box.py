@@ -167,11 +167,11 @@ class Box(FilledBox):
     def outside(self, since_step: int) -> dict[str, Any]:
         """The keys of a block that say how the steps after this one left the data of the model.
 
-        It ends the log. Only the first rank, which writes the block, reads that.
+        It ends the log, which only the first rank reads. All ranks get the same result.
         """
         self.do("log none")
         lines = self.log.read_text(errors="replace").splitlines() if self.comm.rank == 0 else []
-        found = Outside.at(of_looks(lines), np.arange(since_step, self.step + 1))
+        found = self.comm.bcast(Outside.at(of_looks(lines), np.arange(since_step, self.step + 1)))
         return {"outside": found.finding, "outside_share": found.share}
 
     def reach_A(self) -> float:
