@@ -70,3 +70,22 @@ def test_a_small_solution_swaps_its_atoms(tmp_path, monkeypatch):
     frames = _cells.sample_of(engine, cell, lambda _: None, 1).frames.structures
     assert {x.get_chemical_formula() for x in frames} == {"Ar22Kr10"}
     assert np.mean([x.symbols[0] == "Kr" for x in frames]) == pytest.approx(10 / 32, abs=0.25)
+
+
+def test_a_melt_that_explodes_while_it_is_made_gets_a_cooler_start(tmp_path, monkeypatch):
+    """The potential stands for a committee that holds at 175 K, but not at 250 K."""
+    monkeypatch.setattr(_cells, "_N_RUNS", 1)
+    atoms = _cells.with_volume(bulk("Ar", cubic=True) * 3, 48.0, True)
+
+    def sample(limit_K):
+        script = f"""{POTENTIAL}
+            variable kelvin equal temp
+            fix hole all halt 20 v_kelvin > {limit_K} error hard
+        """
+        engine = ForceField(PotentialTable(script="-", elements=("Ar",)), tmp_path, (), script, {})
+        cell = _cells.Cell("melt", tmp_path / f"to-{limit_K}", atoms, "volume", 100, 0.02, 250, -1)
+        return _cells.sample_of(engine, cell, lambda _: None, 1)
+
+    assert sample(240).n_atoms == 108
+    with pytest.raises(_cells.UselessCells):
+        sample(150)

@@ -18,7 +18,12 @@ from .._io.tables import PathLike
 from .._material.npt import PlainRun
 from .._material.order import judge_order
 from .._material.potential import ForceField
-from .._material.stability import average_enthalpies, change_in_trajectory, change_of_enthalpy
+from .._material.stability import (
+    Change,
+    average_enthalpies,
+    change_in_trajectory,
+    change_of_enthalpy,
+)
 from .._messages import limits
 from .._messages.checks import at_least
 from .._messages.reasons import Problem
@@ -139,7 +144,7 @@ def sample_of(potential: ForceField, cell: Cell, tell: Tell, most_runs: int) -> 
         if not _has_ended(stem):
             is_stored = False
             tell(f"{cell.name}, {n_atoms} atoms: run {seed}, {len(kept)} kept")
-            if failure := _run_of(potential, cell, stem, cell.seed_offset + seed).run(cell.name):
+            if failure := _run_cell(potential, cell, stem, cell.seed_offset + seed):
                 raise UselessCells(failure)
         run = stored[stem] if stem in stored else _load_run(stem)
         if _has_held(cell, run, stem.with_suffix(".dump")):
@@ -212,7 +217,7 @@ def _sample_supercell(potential: ForceField, cell: Cell, tell: Tell) -> Sample |
         stem = cell.stem.with_name(f"{cell.stem.name}-{seed:02d}")
         if cell.runs_supercell and not _is_complete(cell, stem):
             tell(f"{cell.name}: a supercell of {len(cell.atoms)} atoms, which needs no DFT")
-            _run_of(potential, cell, stem, cell.seed_offset + seed).run(cell.name)
+            _run_cell(potential, cell, stem, cell.seed_offset + seed)
         if _is_complete(cell, stem):
             run = _load_run(stem)
             if _has_held(cell, run, stem.with_suffix(".dump")):
@@ -283,6 +288,21 @@ def swaps_of(
     if n_copies > 1 and potential.is_model_alone:  # evaluates only the neighbours of a swap
         return f"fix swaps all quorum/swap {attempts} pairs {' '.join(types)} 1"
     return f"fix swaps all atom/swap {attempts} ke no types {' '.join(types)}"
+
+
+def _run_cell(potential: ForceField, cell: Cell, stem: Path, seed: int) -> Change:
+    """Run a cell, and return the reason if its dynamics fail.
+
+    A melt is made far above its temperature, where a potential need not hold. If it fails before
+    its first frame, it is made again with half of that excess.
+    """
+    dump = stem.with_suffix(".dump")
+    dump.unlink(missing_ok=True)  # of an interrupted run
+    failure = _run_of(potential, cell, stem, seed).run(cell.name)
+    if failure and cell.melt_K and not dump.exists():
+        cooler = cell._replace(melt_K=(cell.melt_K + cell.temperature_K) / 2)
+        return _run_of(potential, cooler, stem, seed).run(cell.name)
+    return failure
 
 
 def _run_of(potential: ForceField, cell: Cell, stem: Path, seed: int) -> PlainRun:
