@@ -56,6 +56,10 @@ def test_a_degenerate_eutectic_needs_only_the_pure_melt_and_has_its_line(tmp_pat
     (point,) = diagram.transitions
     assert abs(point.mean - 300) < 3 * point.sampling_error and point.verdict == "ok"
     assert not diagram.unknown_fields
-    lines = [x.get_xydata() for x in diagram.plot().lines]
+    axes = diagram.plot()
+    lines = [x.get_xydata() for x in axes.lines]
     eutectic = [[0, point.mean], [0.5, point.mean]]
     assert sum(len(x) == 2 and np.allclose(x, eutectic) for x in lines) == 1
+    (band,) = (x.get_path() for x in axes.patches if x.get_gid() == "sampling error")
+    places = [(0.3, point.mean + part * point.sampling_error) for part in (-0.9, 0.9, 1.1)]
+    assert band.contains_points(places).tolist() == [True, True, False]

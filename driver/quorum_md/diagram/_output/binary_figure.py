@@ -271,14 +271,15 @@ def _list_bands(diagram: Equilibria, regions: list[Region]) -> tuple[list[Array]
     hulls = diagram.binary.hulls
     pairs = [outline_bands(hulls, boundary) for boundary in list_boundaries(hulls, regions)]
     points = filter(diagram.binary.is_determined, diagram.transitions_in_range)
-    for point in (x for x in points if x.kind != "transition"):
-        across = np.repeat([point.fractions[0], point.fractions[-1]], 2)
-        if len(point.phases) < 3:
-            # it closes the gap between the bands on its two sides
-            across = across + _TIP * np.array([-1, -1, 1, 1])
+    for point in points:
+        spans = [line[:, 0] for line in _list_degenerate_lines(point, regions)]
+        if point.kind != "transition":
+            # a tip closes the gap between the bands on its two sides
+            margin = _TIP * (len(point.phases) < 3)
+            spans.append(np.array([point.fractions[0] - margin, point.fractions[-1] + margin]))
         errors_K = np.nan_to_num([point.model_error, point.sampling_error])
-        ups = (point.mean + error_K * np.array([1, -1, -1, 1]) for error_K in errors_K)
-        pairs.append([np.column_stack([across, up]) for up in ups])
+        ups = point.mean + np.outer(errors_K, [1, -1, -1, 1])
+        pairs += [[np.column_stack([span.repeat(2), up]) for up in ups] for span in spans]
     return [x for x, _ in pairs], [x for _, x in pairs]
 
 
