@@ -226,7 +226,10 @@ class KernelVariables:
             self._names = list(dict.fromkeys(name for text in listed for name in text.split()))
         self._kernel = find_kernel()
         if self._kernel is None:
-            raise QuorumError("plumed: got no PLUMED kernel, expected one; set PLUMED_KERNEL")
+            raise QuorumError(
+                "plumed: got no PLUMED kernel, expected one; set PLUMED_KERNEL to the path of "
+                "libplumedKernel.so, which conda-forge's package plumed provides"
+            )
         self._n_atoms = -1  # before the first structure
         _plumed.load(self._kernel)
         self._folder = Path(tempfile.mkdtemp(prefix="quorum-plumed-"))
