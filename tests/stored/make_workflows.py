@@ -111,6 +111,18 @@ epochs = 40
 [goal]
 error_K = 80
 """
+SEARCH = """[potential]
+script = "in.potential"
+elements = ["Ar"]
+[state]
+pressure_GPa = 0.1
+[search]
+formula = "Ar"
+[goal]
+error_K = 5
+[run]
+atoms = 108
+"""
 SMALL_FROM_DFT = """[dft]
 calculator = "dft.py:calculator"
 atoms = {n_atoms}
@@ -333,6 +345,21 @@ def phases_ordered():
     lines += 'Ta = { structure = "bcc", formula = "Ta" }\n[goal]\nmost_steps = 70_000'
     phases('model = "nbmotaw3"', "temperatures_K = [900, 1000]", lines, n_atoms=54)
     assert json.loads(Path("phases/choices.json").read_text())["fractions"]
+    quorum("phases phases.toml --analyse --json diagram.json")
+
+
+def phases_search():
+    """A search with a script, whose candidates get short estimates of their free energies."""
+    Path("in.potential").write_text(LENNARD_JONES)
+    Path("phases.toml").write_text(SEARCH)
+    quorum("phases phases.toml")
+
+
+def phases_binary():
+    """A T–x diagram that chooses its range and is sampled near its hull; and the saved diagram."""
+    lines = 'fcc = { structure = "fcc", formula = "CoNi", fractions = [0, 0.3] }\n'
+    lines += 'melt = { melt = "CoNi", fractions = [0, 0.3] }\n[goal]\nerror_K = 100'
+    phases('elements = ["Co", "Ni"]', "pressure_GPa = 0", lines, MORSE, 108)
     quorum("phases phases.toml --analyse --json diagram.json")
 
 

@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 from ase.build import bulk
 from ase.calculators.emt import EMT
-from test_stored_workflows import PHASES, analyse_as_0_4_0, results_in, results_of, unpacked
+from test_stored_workflows import PHASES, analyse_as_released, results_in, results_of, unpacked
 
 from made_up_slurm import MadeUpSlurm
 from quorum_md import Diagram, UnfinishedError, phase_diagram
@@ -36,7 +36,7 @@ def for_each_release(kind):
 @pytest.fixture
 def expected(archive, tmp_path, monkeypatch):
     """The expected numbers of an archive, whose folder becomes the working one."""
-    analyse_as_0_4_0(monkeypatch)
+    analyse_as_released(archive, monkeypatch)
     monkeypatch.chdir(unpacked(archive, tmp_path))
     return json.loads(Path("expected.json").read_text())
 

@@ -38,7 +38,7 @@ COMMANDS = {
     **{f"phases_{x}": PHASES for x in ("committee", "solution", "molecules", "vacancy")},
     **{f"phases_{x}": PHASES for x in ("path_integrals", "killed", "chosen", "alloy", "dft")},
     **{f"phases_{x}": PHASES for x in ("equilibrium", "melting_range", "box", "dft_binary")},
-    **{f"phases_{x}": PHASES for x in ("ordered", "dft_start")},
+    **{f"phases_{x}": PHASES for x in ("ordered", "dft_start", "search", "binary")},
     **dict.fromkeys(UNFINISHED, ("", PHASES[1])),
     "verify_phases": (PHASES[0], f"verify phases.toml {DFT}"),
     "verify_pinning": ("pin analyse pin.toml", f"verify pin.toml --atoms 100 {DFT}"),
@@ -206,15 +206,22 @@ def undo_corrections(monkeypatch):
     monkeypatch.setattr(Survey, "_compute_composition_term_eV", lambda *_: 0.0)
 
 
+def analyse_as_released(archive, monkeypatch):
+    """Undo the corrections that came after the release of an archive."""
+    release = archive.parents[1].name
+    if release in (*BEFORE_CORRECTIONS, "0.4.0"):
+        analyse_as_0_4_0(monkeypatch)
+    if release in BEFORE_CORRECTIONS:
+        undo_corrections(monkeypatch)
+
+
 @pytest.fixture(
     params=[pytest.param(x, marks=[pytest.mark.slow] * (kind_of(x) in LONG)) for x in ARCHIVES],
     ids=lambda path: f"{path.parents[1].name}-{kind_of(path)}",
 )
 def stored(request, tmp_path, monkeypatch):
     """The kind of a folder, which becomes the working one, and its expected results."""
-    analyse_as_0_4_0(monkeypatch)
-    if request.param.parents[1].name in BEFORE_CORRECTIONS:
-        undo_corrections(monkeypatch)
+    analyse_as_released(request.param, monkeypatch)
     monkeypatch.chdir(unpacked(request.param, tmp_path))
     kind = kind_of(request.param)
     return kind, json.loads(request.param.with_name(f"{kind}.json").read_text())
