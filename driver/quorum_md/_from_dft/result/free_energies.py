@@ -49,11 +49,15 @@ _STEPS_OF_DEFAULT = 100_000  # that a default goal may take after the first pass
 
 
 class NoDiagram(Exception):
-    """A committee has no transition to verify. `needs_data` is false if DFT should have none."""
+    """A committee has no transition to verify. `needs_data` is false if DFT should have none.
 
-    def __init__(self, sentence: str, needs_data: bool) -> None:
+    `expected_K` holds the temperature at which a transition is expected, if there is one.
+    """
+
+    def __init__(self, sentence: str, needs_data: bool, expected_K: Sequence[float] = ()) -> None:
         super().__init__(sentence)
         self.needs_data = needs_data
+        self.expected_K = expected_K
 
 
 def stable_transitions(diagram: Landscape) -> list[Transition]:
@@ -203,4 +207,8 @@ def _check_transitions(diagram: Landscape) -> None:
         raise NoDiagram(missing[0], needs_data=True)
     crossing = extrapolate_crossing(diagram.domain, diagram.competing)
     where = f": by their slopes, {crossing.words}" if crossing else ""
+    # Every crystal melts, so only a fault of the committee keeps a free search from finding that.
+    if diagram.system.finds_range and any(x.is_melt for x in diagram.system.phases):
+        expected_K = [crossing.place] if crossing and crossing.unit == "K" else []
+        raise NoDiagram(f"the committee's runs do not reach melting{where}", True, expected_K)
     raise NoDiagram(f"no transition lies in the range{where}; give another range in [state]", False)

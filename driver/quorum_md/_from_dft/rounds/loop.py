@@ -495,6 +495,7 @@ class DiagramLoop(Loop):
             verified, fault_of_fit = self._verify(runs, diagram, entry)
         except NoDiagram as error:
             entry.asked, entry.excess, entry.lines = state.asked, None, []
+            entry.found_K = entry.found_K or [*error.expected_K]
             advice = f"; {_AFTER_FAILURES}" * error.needs_data
             self._conclude(entry, str(error) * error.needs_data, f"{error}{advice}")
             return
