@@ -1,5 +1,6 @@
 """The crystals that a search adds to its common prototypes: the library, and random alloys."""
 
+from collections import Counter
 from pathlib import Path
 
 import numpy as np
@@ -10,21 +11,22 @@ from mpi4py import MPI
 from quorum_md._material.lattices import name_lattice
 from quorum_md._material.symmetry import symmetry_of
 from quorum_md.phases._inner import find_phases, read_finished_search, read_phases
-from quorum_md.phases._search import library, prototypes
+from quorum_md.phases._search import by_potential, library, prototypes
 from quorum_md.phases._search.selection import Relaxed, Search
 
 FOILES = "pair_style eam\npair_coeff 1 1 Cu_u3.eam\npair_coeff 2 2 Au_u3.eam\n"
 
 
-def read_input(folder, formula, more=""):
+def read_input(folder, formula, more="", surrogate=False):
     (folder / "in.eam").write_text(FOILES)
     potential = '[potential]\nscript = "in.eam"\nelements = ["Cu", "Au"]\n'
+    potential += "surrogate = true\n" * surrogate
     (folder / "phases.toml").write_text(f'{potential}[search]\nformula = "{formula}"\n{more}')
     return read_phases(str(folder / "phases.toml"))
 
 
-def run_search(folder, formula):
-    find_phases(read_input(folder, formula), MPI.COMM_SELF, lambda _: None)
+def run_search(folder, formula, **options):
+    find_phases(read_input(folder, formula, **options), MPI.COMM_SELF, lambda _: None)
     return read_finished_search(str(folder / "phases.toml"))
 
 
@@ -67,6 +69,25 @@ def test_the_library_finds_a_crystal_that_the_common_prototypes_lack(tmp_path, m
     assert lowest.is_from_library and lowest.name in search.phases
     assert min(x.height_meV for x in search.relaxed if x.name in ("A15", "D0_3")) > 5
     assert Path(search.phases[lowest.name].file).name == f"{lowest.name}.extxyz"
+
+
+@pytest.mark.slow
+def test_a_surrogate_spares_the_potential_steps_and_loses_no_crystal(tmp_path, monkeypatch):
+    evaluate = by_potential._evaluate
+    n_atoms = Counter()
+    heights_meV = {}
+    for surrogate in False, True:
+
+        def count(box, atoms, route=surrogate):
+            n_atoms[route] += len(atoms)
+            return evaluate(box, atoms)
+
+        monkeypatch.setattr(by_potential, "_evaluate", count)
+        (folder := tmp_path / str(surrogate)).mkdir()
+        near = (x for x in run_search(folder, "Cu-Au", surrogate=surrogate).relaxed if not x.remark)
+        heights_meV[surrogate] = {x.name: x.height_meV for x in near if x.height_meV < 50}
+    assert heights_meV[True] == pytest.approx(heights_meV[False], abs=0.01)
+    assert n_atoms[True] < 0.9 * n_atoms[False]
 
 
 @pytest.mark.parametrize(("height_meV", "expected"), [(30, ["first"]), (60, [])])

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -17,17 +18,19 @@ from ..._material.box import Frame, trial_log
 from ..._messages.reasons import problem_in
 from ..._processes.crashes import crash_as_error
 from ...errors import QuorumError, progress
-from .._input import PhasesFile
+from .._input import PhasesFile, has_surrogate
 from .._runs.box import Bench
 from .._runs.evaluator import Evaluator
 from .._runs.potential import read_potential, without_alarm
 from .._runs.store import Store
 from .._system import ANY_RANGE_K, FACTS, system_of
+from .by_surrogate import FEWEST_CRYSTALS, screen_with_surrogate
 from .relaxation import MOST_STEPS, KnownResults, Relaxation
 from .search import kept_search, run_search
 from .selection import FOLDER, Search, make_melt
 
 _OF_POTENTIAL = "potential-"  # begins the `settings` of such a search
+_Work = Callable[[Evaluator, Relaxation], None]
 
 
 def search_with_potential(file: PhasesFile, comm: Any, tell: Callable[[str], None]) -> Search:
@@ -51,7 +54,8 @@ def search_with_potential(file: PhasesFile, comm: Any, tell: Callable[[str], Non
     with writing(folder, CONTINUE):
         folder.mkdir(parents=True, exist_ok=True)
     with lock(folder / ".lock"), trial_log(file) as log, crash_as_error(crash):
-        return run_search(file, _Lammps(bench, log), settings, tell)
+        may_fit = has_surrogate(file) and bool(find_spec("torch"))
+        return run_search(file, _Lammps(bench, log, may_fit), settings, tell)
 
 
 def prepare_search(file: PhasesFile, comm: Any = None) -> Bench:
@@ -82,6 +86,8 @@ class _Lammps:
 
     bench: Bench
     log: Path
+    has_surrogate: bool = False
+    _results: list[Atoms] = field(default_factory=list)  # of the steps so far, for a surrogate
 
     @property
     def name(self) -> str:
@@ -96,29 +102,62 @@ class _Lammps:
         return box
 
     def relax(self, relaxations: Sequence[Relaxation]) -> None:
+        screened = [x for x in relaxations if x.is_screened]
+        if self.has_surrogate and len(screened) >= FEWEST_CRYSTALS:
+            seed = self.bench.system.file.settings.run.seed
+            screen_with_surrogate(screened, self._results[::2], self._try_to_calculate, seed)
+        self._visit([x for x in relaxations if x.is_running], self._descend)
+
+    def _try_to_calculate(self, relaxations: Sequence[Relaxation]) -> list[Atoms | None]:
+        """Return the results for the present cells, or None for those that fail."""
+        results: dict[Relaxation, Atoms] = {}
+
+        def calculate(box: Evaluator, relaxation: Relaxation) -> None:
+            results[relaxation] = _evaluate(box, relaxation.atoms)
+
+        self._visit(relaxations, calculate)
+        return [*map(results.get, relaxations)]
+
+    def _visit(self, relaxations: Sequence[Relaxation], work: _Work) -> None:
+        """Do some work on each crystal in a box that has its atoms; give it up if that fails."""
         waiting = sorted(relaxations, key=lambda x: len(x.atoms))
         with progress(len(relaxations), "search", "crystals") as bar:
             while waiting:
-                self._relax_in_one_box(waiting)
+                self._visit_in_one_box(waiting, work)
                 bar.update(len(relaxations) - len(waiting) - bar.n)
 
-    def _relax_in_one_box(self, waiting: list[Relaxation]) -> None:
-        """Relax and remove the first crystal, and all screened ones that can follow in its box."""
+    def _visit_in_one_box(self, waiting: list[Relaxation], work: _Work) -> None:
+        """Treat and remove the first crystal, and all screened ones that can follow in its box."""
         relaxation = waiting.pop(0)
         try:
             with (
                 contextlib.chdir(self.bench.potential.root),
                 self.open_box(relaxation.atoms) as box,
             ):
-                _descend(box, relaxation)
+                work(box, relaxation)
                 # only a new box gets the charges of its elements
                 is_atomic = self.bench.potential.table.atom_style == "atomic"
                 while is_atomic and relaxation.is_screened and _is_next(waiting, box.n_atoms):
                     relaxation = waiting.pop(0)
                     box.replace_atoms([*relaxation.atoms.symbols])
-                    _descend(box, relaxation)
+                    work(box, relaxation)
         except QuorumError as error:
             relaxation.give_up(problem_in(error).fact)
+
+    def _descend(self, box: Evaluator, relaxation: Relaxation) -> None:
+        """Relax a crystal in a box that has its atoms; raises `QuorumError`."""
+        atoms = relaxation.atoms
+        if not relaxation.is_screened:
+            if not box.relax_volume(relaxation.pressure_GPa, bool(relaxation.candidate.prototype)):
+                raise QuorumError("it has no volume of lowest enthalpy")
+            factor = np.cbrt(np.linalg.det(box.cell_A) / atoms.get_volume())
+            atoms.set_cell(factor * atoms.cell.array, scale_atoms=True)
+        results = []
+        while relaxation.is_running:
+            results.append(_evaluate(box, atoms))
+            relaxation.take(results[-1], len(results) == MOST_STEPS)
+        if self.has_surrogate and not relaxation.failure:
+            self._results.extend(results)
 
     def calculate(self, relaxations: Sequence[Relaxation]) -> list[Atoms]:
         results = []
@@ -133,19 +172,6 @@ class _Lammps:
 
 def _is_next(waiting: Sequence[Relaxation], n_atoms: int) -> bool:
     return bool(waiting) and len(waiting[0].atoms) == n_atoms
-
-
-def _descend(box: Evaluator, relaxation: Relaxation) -> None:
-    """Relax a crystal in a box that has its atoms; raises `QuorumError`."""
-    atoms = relaxation.atoms
-    if not relaxation.is_screened:
-        if not box.relax_volume(relaxation.pressure_GPa, bool(relaxation.candidate.prototype)):
-            raise QuorumError("it has no volume of lowest enthalpy")
-        factor = np.cbrt(np.linalg.det(box.cell_A) / atoms.get_volume())
-        atoms.set_cell(factor * atoms.cell.array, scale_atoms=True)
-    for step in range(1, MOST_STEPS + 1):
-        if relaxation.is_running:
-            relaxation.take(_evaluate(box, atoms), step == MOST_STEPS)
 
 
 def _make_upright_A(atoms: Atoms) -> np.ndarray:
