@@ -128,6 +128,25 @@ def test_a_gap_of_the_melt_that_the_crystal_nearly_hides(monkeypatch, tmp_path, 
         assert sum(survey.steps for survey in diagram._landscape.surveys) < 200_000
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("formed_K", "verdict"), [(785, "doubtful"), (600, "ok")])
+def test_a_compound_that_forms_just_below_a_eutectic(monkeypatch, tmp_path, formed_K, verdict):
+    """Without the compound, the elements would have their eutectic at 797 K."""
+    element = regular(0.0)
+    compound = replace(
+        element, excess=lambda T, P, x: element.excess(T, P, x) + 0.2 * K * (formed_K - T)
+    )
+    models = {"Cu": element, "Ag": element, "B2": compound, "melt": molten(0.0, 1250, 1350)}
+    use_in_memory(monkeypatch, models)
+    phases = [SOLUTIONS.split("\n")[1], 'B2 = { structure = "cesiumchloride", formula = "CuAg" }']
+    phases += [f'{x} = {{ structure = "fcc", formula = "{x}" }}' for x in ("Cu", "Ag")]
+    goal = "[goal]\nerror_K = 40"
+    diagram = diagram_of(tmp_path, "\n".join(phases), "temperatures_K = [550, 900]", goal)
+    (eutectoid,) = (x for x in diagram.transitions if x.phases == ("Cu", "B2", "Ag"))
+    assert abs(eutectoid.mean - formed_K) < 3 * eutectoid.sampling_error
+    assert {x.verdict for x in diagram.transitions if len(x.phases) == 3} == {verdict}
+
+
 @pytest.mark.parametrize("heat_eV", [0.0, 0.15])
 def test_a_melt_that_changes_far_below_its_liquidus(monkeypatch, tmp_path, heat_eV):
     """Near 700 K the melt of the second element takes another structure; it freezes at 1300 K."""

@@ -18,11 +18,12 @@ from .._domain import Domain
 from .._free_energy import FreeEnergy
 from .._results import MetastablePhase, TieLine, Transition
 from .._surface import FRACTION, TEMPERATURE, make_states
-from .compositions import SMALLER_ERROR, judge_solubility, make_end_response
+from .compositions import judge_solubility, make_end_response
 from .extrapolation import Extrapolation, Threat, measure_height
 from .hull import Field, Hulls, make_hulls
 from .ordering import find_tops
 from .reactions import Reaction, find_reactions
+from .thin_fields import judge_thin_fields
 from .transitions import make_transition
 
 _MOST_IMBALANCE = 0.01  # of the range: a change farther from its root is the end of a phase's range
@@ -141,7 +142,7 @@ class Binary:
             extra = [x for x in others if not self._is_among(x, points)]
             points = [x if self._is_among(x, others) else doubted(x, _REMOVED) for x in points]
             points = sorted([*points, *extra], key=lambda point: point.mean)
-        points = [*_judge_hidden_gaps(points), *find_tops(self.hulls, self.origin)]
+        points = [*judge_thin_fields(points), *find_tops(self.hulls, self.origin)]
         return sorted(points, key=lambda point: point.mean)
 
     def _is_among(self, point: Transition, others: Sequence[Transition]) -> bool:
@@ -246,25 +247,6 @@ class Binary:
             if name := next(names, ""):
                 cut[end] = name
         return cut
-
-
-def _judge_hidden_gaps(points: list[Transition]) -> list[Transition]:
-    """Doubt the points of a miscibility gap that hardly rises above a third phase."""
-    points = [*points]
-    for (i, top), (j, foot) in itertools.permutations(enumerate(points), 2):
-        if top.kind != "critical" or len(foot.phases) != 3:
-            continue
-        ends = [x for x, y in zip(foot.fractions, foot.phases, strict=True) if y in top.phases]
-        is_above = len(ends) > 1 and ends[0] < top.fractions[0] < ends[-1]
-        if is_above and abs(top.mean - foot.mean) < 2 * top.sampling_error:
-            fact = (
-                f"the miscibility gap of {top.phases[0]} rises by less than two standard errors "
-                "above a third phase, so that the diagram may lack this point"
-            )
-            reason = Reason(Kind.UNRESOLVED_CROSSING, fact, SMALLER_ERROR)
-            points[i] = doubted(top, reason)
-            points[j] = doubted(foot, reason)
-    return points
 
 
 def _find_nearest_ends(

@@ -123,12 +123,9 @@ def list_box_warnings(system: System) -> list[str]:
 def first_pass(surveys: Sequence[Survey]) -> str:
     """Return the title of the progress bar of the first pass."""
     columns = [column for survey in surveys for column in survey.columns.values()]
-    n_run = sum(len(column.held) + len(column.changes) for column in columns)
-    if surveys[0].is_near_hull:  # its number of states is not known beforehand
+    if surveys[0].is_near_hull or any(column.lacking for column in columns):
         return "first pass"
-    if not any(column.lacking for column in columns):
-        return "first pass, reference free energies"
-    return f"first pass, {n_run} of {sum(len(x.states) for x in columns)} states"
+    return "first pass, reference free energies"
 
 
 def standing(diagram: Landscape, aims: Sequence[Aim], steps: int) -> str:
