@@ -19,8 +19,11 @@ from test_phases_pseudo_binary import MELT as MOLTEN_SALT
 from test_phases_pseudo_binary import SALT, make_salts, use_salts
 
 from described_keys import undescribed
+from quorum_md._from_dft.result.free_energies import NoDiagram, _check_transitions
 from quorum_md._from_dft.sampling.runs import ShortRuns
 from quorum_md.cli import main
+from quorum_md.phases import run
+from quorum_md.phases._inner import read_landscape
 
 pytestmark = pytest.mark.filterwarnings("default::quorum_md.errors.QuorumWarning")
 METAL = {"fcc": 0.3, "melt": 0.8}  # states per eV and atom
@@ -42,6 +45,22 @@ def prepare(tmp_path, monkeypatch):
         )
 
     return write
+
+
+@pytest.mark.parametrize("finds_range", [False, True])
+def test_a_range_without_melting_is_the_fault_of_whoever_chose_it(
+    monkeypatch, tmp_path, finds_range
+):
+    """A hole in the committee's melt can turn a search back from the melting point at 1250 K."""
+    made_up_phases.use_in_memory(monkeypatch, MODELS)
+    path = made_up_phases.write(tmp_path, FCC + MELT, "temperatures_K = [800, 1000]")
+    run(path, made_up_phases.Alone())
+    landscape = read_landscape(path)
+    object.__setattr__(landscape.system, "finds_range", finds_range)
+    with pytest.raises(NoDiagram, match="would cross near") as caught:
+        _check_transitions(landscape)
+    assert caught.value.needs_data == finds_range
+    assert [*caught.value.expected_K] == pytest.approx([1250] * finds_range, abs=50)
 
 
 def find_melting_point_K(dft):

@@ -16,6 +16,7 @@ from quorum_md.phases import _workflow, analyse, run
 from quorum_md.phases._fit.columns import Column
 from quorum_md.phases._fit.survey import Survey
 from quorum_md.phases._grid import State
+from quorum_md.phases._plan import plan_anchors_at_melting
 from quorum_md.phases._widening import list_steps_to_threats
 
 GOAL = "[goal]\nerror_K = 30\n"
@@ -65,6 +66,17 @@ def test_the_ends_come_first_and_correct_a_guess_that_is_twice_off(monkeypatch, 
     assert np.divide(diagram.temperatures_K, scale) == pytest.approx([900, 1450], abs=100)
     for job in (x for x in first if x.kind == "anchor"):
         assert job.state in diagram._landscape.get_survey(job.phase).anchors
+
+
+def test_a_crystal_gets_an_anchor_near_its_melting_point_unless_it_has_one(monkeypatch, tmp_path):
+    use_in_memory(monkeypatch, {"fcc": regular(0.0), "melt": molten(0.0, 1300, 700)})
+    landscape = diagram_of(tmp_path, LINE, "temperatures_K = [700, 1800]", GOAL)._landscape
+    assert not plan_anchors_at_melting(landscape)
+    anchors = landscape.get_survey("fcc").anchors
+    for state in [x for x in anchors if x.temperature_K > 1000]:
+        del anchors[state]
+    (job,) = plan_anchors_at_melting(landscape)
+    assert (job.phase, job.kind) == ("fcc", "anchor") and 1050 < job.state.temperature_K < 1350
 
 
 def test_a_point_just_beyond_the_last_state_gets_another(monkeypatch, tmp_path):
