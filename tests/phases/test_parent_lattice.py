@@ -13,6 +13,7 @@ from mpi4py import MPI
 from scipy.special import xlogy
 
 from quorum_md import Diagram
+from quorum_md.diagram._boundaries.continuation import _mark_ends_in_solution
 from quorum_md.diagram._parent import compute_cluster_kT
 from quorum_md.errors import QuorumError
 from quorum_md.phases._fit import phonons
@@ -148,9 +149,15 @@ def test_the_swaps_of_a_model_find_no_excess_in_an_ideal_solution(tmp_path, monk
     assert (np.abs(values_kT) < 3 * errors_kT).all() and errors_kT.max() < 0.15
 
 
-def test_the_solvus_of_l12_is_right_and_ok(tmp_path):
+@pytest.fixture(scope="module")
+def gamma(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("gamma")
+    return compute_diagram(folder, GAMMA, (874, 1020), [FCC_K, -0.2 * FCC_K], changes=CHANGES)
+
+
+def test_the_solvus_of_l12_is_right_and_ok(gamma):
     """Members with couplings that are larger by a factor have the diagram at T over that factor."""
-    diagram = compute_diagram(tmp_path, GAMMA, (874, 1020), [FCC_K, -0.2 * FCC_K], changes=CHANGES)
+    diagram = gamma
     (line,) = diagram.tie_lines(2 * FCC_K)
     (colder,), (hotter,) = diagram.tie_lines(2 * FCC_K * 0.95), diagram.tie_lines(2 * FCC_K * 1.05)
     for k, (end, exact) in enumerate(zip(line.fractions, (0.1485, 0.197), strict=True)):
@@ -183,6 +190,21 @@ def test_b2_orders_where_the_ising_model_does(brass, x, exact):
     assert abs(point.mean - exact * BCC_K) < point.sampling_error < 0.035 * point.mean
     assert point.verdict == "ok" and point.reaction == "ordering" and point.is_stable
     assert point.members / point.mean - 1 == pytest.approx(CHANGES, abs=0.003)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("factor", [5, 20])
+def test_a_stronger_coupling_opens_no_gap_where_the_order_sets_in(brass, factor):
+    """A correction keeps the model's order. The last member has 1 % more coupling."""
+    hulls = brass._equilibria.binary.hulls
+    (table_eV,) = hulls.tabulate([x.shifts for x in hulls.phases])
+    assert {len(row) for row in hulls.shift([factor * table_eV[..., -1]]).rows} == {1}
+
+
+def test_a_superstructure_ends_within_a_solution_only_if_that_covers_its_end(gamma):
+    solution, ordered = gamma._equilibria.free_energies
+    assert _mark_ends_in_solution(ordered, [solution, ordered]).tolist() == [True, False]
+    assert not _mark_ends_in_solution(solution, [solution, ordered]).any()
 
 
 @pytest.mark.slow

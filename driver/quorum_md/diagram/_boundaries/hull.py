@@ -18,12 +18,14 @@ from ...arrays import Array, Integers
 from .._bases import Function
 from .._domain import Domain
 from .._free_energy import FreeEnergy
+from .._parent import Minimum
 from .._surface import FRACTION, TEMPERATURE, make_states
 
 _N_KELVINS = 81
 _STEP = 0.005  # largest step of the grid in x
 _DILUTE_STEP = 0.2  # and in ln[x/(1 − x)]
 _KINK_WIDTH = 0.001  # in x, which is less than one antisite in a box
+_ORDER_WIDTH = 0.06  # in x, of the false gap that a quarter more energy of ordering opens
 _MOST_DILUTE = 1e-7
 _LEAST_REACH = 2e-5  # in x, beyond the first node beside a stoichiometry
 _BESIDE = np.linspace(-1, 1, 45)
@@ -221,7 +223,7 @@ class Hulls:
         ends = [float(x[0])]
         is_tie = (np.diff(places[hull.blocks]) > 1) | (np.diff(lowest[hull.blocks]) != 0)
         ties = np.flatnonzero(is_tie).tolist()
-        ties = [k for k in ties if not self._is_kink(owners[k : k + 2], corners[k : k + 2])]
+        ties = [k for k in ties if not self._is_kink(kelvin, owners[k : k + 2], corners[k : k + 2])]
         for tie in ties:
             slope_eV = hull.x[hull.blocks[tie]]
             for k in (tie, tie + 1):
@@ -230,15 +232,21 @@ class Hulls:
         stable = [owners[k] for k in (*ties, -1)]
         return [Field(*field) for field in zip(stable, ends[::2], ends[1::2], strict=True)]
 
-    def _is_kink(self, owners: list[int], corners: list[int]) -> bool:
-        """Return whether a tie line only bridges the stoichiometry of one ordered phase.
+    def _is_kink(self, kelvin: float, owners: list[int], corners: list[int]) -> bool:
+        """Return whether a tie line only bridges a kink that an approximation leaves in one phase.
 
-        An extrapolation in T does not round the kink there as the antisites do, and leaves a bump.
+        An extrapolation in T does not round the stoichiometry as the antisites do. And a correction
+        keeps the model's table of the order, so that it has a kink where that order sets in, and
+        ripples beyond.
         """
-        middle = self.phases[owners[0]].stoichiometry
-        if middle is None or owners[0] != owners[1]:
+        phase = self.phases[owners[0]]
+        if phase.stoichiometry is None or owners[0] != owners[1]:
             return False
-        return bool(np.abs(self.fractions[corners] - middle).max() < _KINK_WIDTH)
+        ends = self.fractions[corners]
+        order = phase.analytic.antisites
+        if isinstance(order, Minimum) and np.ptp(ends) < _ORDER_WIDTH:
+            return bool(order.compute_order(make_states(kelvin, self.pressure_GPa, ends)).any())
+        return bool(np.abs(ends - phase.stoichiometry).max() < _KINK_WIDTH)
 
     def _find_tangent_point(self, energies_eV: Array, place: int, slope_eV: float) -> float:
         """Return the x near a grid point at which a phase has this slope; at a limit, that."""
