@@ -9,18 +9,20 @@ from __future__ import annotations
 import argparse
 import importlib.util
 import json
+import math
 import os
-import subprocess
 import sys
 import tomllib
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 from typing import Any
 
 import numpy as np
+import psutil
 from ase.build import bulk
-from measure import HERE, QUORUM, launcher
+from measure import HERE, QUORUM, launcher, read_version
 from quorum_md.files import write_atomically
 from tdb_check import Comparison
 from tie_line import run_coexistence, run_partition
@@ -84,13 +86,31 @@ def write_files(work: Path, job: Mapping[str, Any], goal: str) -> None:
         cell.write(work / "ni3al.cif")
 
 
-def run_phases(work: Path, ranks: int, *options: str) -> tuple[int, float]:
-    """Return the exit code of `quorum phases`, and the processor seconds of all its starts."""
+def wait_within(process: psutil.Popen, most_s: float) -> int:
+    """Return the exit code of a process, which is asked to stop after so many processor seconds."""
+    while True:
+        with suppress(psutil.TimeoutExpired):
+            return int(process.wait(1))
+        with suppress(psutil.NoSuchProcess):  # a child has just ended
+            family = process, *process.children(recursive=True)
+            if sum(sum(x.cpu_times()[:4]) for x in family) > most_s:
+                process.terminate()
+                return int(process.wait())
+
+
+def run_phases(
+    work: Path, ranks: int, *options: str, most_minutes: float = math.inf
+) -> tuple[int, float]:
+    """Return the exit code of `quorum phases`, and the processor seconds of all its starts.
+
+    It is stopped when these starts together have taken `most_minutes`.
+    """
     clock = work / "seconds"
-    before_s = (float(clock.read_text()) if clock.exists() else 0.0) - sum(os.times()[2:4])
+    spent_s = float(clock.read_text()) if clock.exists() else 0.0
+    before_s = spent_s - sum(os.times()[2:4])
     words = *launcher(ranks), *QUORUM, "phases", "phases.toml", *options
     try:
-        code = subprocess.run([*map(str, words)], cwd=work).returncode
+        code = wait_within(psutil.Popen([*map(str, words)], cwd=work), 60 * most_minutes - spent_s)
     finally:
         seconds = before_s + sum(os.times()[2:4])
         write_atomically(clock, f"{seconds:.0f}\n")
@@ -134,6 +154,7 @@ def try_binary(work: Path, job: Mapping[str, Any], ranks: int) -> dict[str, Any]
     if code == 3:
         sys.exit("stopped; resume with the same command")
     outcome: dict[str, Any] = {"code": code, "seconds": seconds, "points": []}
+    outcome["version"] = read_version()
     if code > 1 or not (work / "phases" / "free_energy.tdb").exists():
         return outcome
     diagram = Diagram.load(work / "numbers.json")

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import lzma
 from collections import defaultdict
 from itertools import chain, combinations
 from pathlib import Path
@@ -19,17 +20,16 @@ import numpy as np
 import survey
 from binaries import run_phases
 from kim_potentials import Potential
-from PIL import Image
 
 from quorum_md import Diagram
 from quorum_md.diagram import UnknownField
 from quorum_md.models import load_potential
 
 STORED = survey.HERE / "binary_survey.csv"
-PICTURES = survey.HERE / "binary_survey"  # of the last attempt of each job
+DIAGRAMS = survey.HERE / "binary_survey"  # the compressed JSON of the last attempt of each job
 MODEL = "hea25v2"
-MOST_MINUTES = 45  # of a job; one that needs more counts as a failure
-PANEL_PIXELS = 600
+MOST_MINUTES = 15  # of the processor for a job; one that needs more counts as a failure
+MEASURED = range(20, 32)  # the jobs of the validation; the earlier ones served development
 OUTPUTS = "--json", "numbers.json", "--plot", "diagram.png"
 N_KELVINS = 21  # at which the tie lines are judged
 
@@ -67,7 +67,6 @@ def write_input(job: Job, work: Path) -> None:
         lines[1:] = ['script = "in.potential"', f"elements = {json.dumps(elements)}"]
     lines += ["[run]", f"seed = {int.from_bytes(survey.hash_name(job.name)[:3])}"]
     lines += ["[search]", f'formula = "{"-".join(job.elements)}"']
-    lines += ["[output]", f'time_limit = "00:{MOST_MINUTES}:00"']
     (work / "phases.toml").write_text("\n".join([*lines, ""]))
 
 
@@ -107,30 +106,28 @@ def run_job(job: Job, attempt: int) -> dict[str, Any]:
     """Run a job, and return its row."""
     work = find_folder(job, attempt)
     write_input(job, work)
-    code, seconds = run_phases(work, 1, *OUTPUTS)
-    if code in (3, -2, -9, -15):
-        if seconds < 0.8 * 60 * MOST_MINUTES:
+    code, seconds = run_phases(work, 1, *OUTPUTS, most_minutes=MOST_MINUTES)
+    if code in survey.STOPPED:
+        if seconds < 60 * MOST_MINUTES:
             raise SystemExit(f"{job.name} was stopped; repeat the command to resume it")
         run_phases(work, 1, "--analyse", *OUTPUTS)
     return record_job(job, attempt, code, seconds)
 
 
 def record_job(job: Job, attempt: int, code: int, seconds: int) -> dict[str, Any]:
-    """Keep a small copy of the figure of a job, and return its row."""
-    work = find_folder(job, attempt)
-    if (work / "diagram.png").exists():
-        PICTURES.mkdir(exist_ok=True)
-        with Image.open(work / "diagram.png") as picture:
-            picture.thumbnail((PANEL_PIXELS, PANEL_PIXELS))
-            picture.convert("RGB").quantize(64).save(PICTURES / f"{job.name}.png")
+    """Keep the diagram of a job, and return its row."""
     row = {"job": job.name, "attempt": attempt, "code": code, "seconds": seconds}
-    path = work / "numbers.json"
-    return row | (judge_melting(Diagram.load(path)) if path.exists() else {"remark": "refused"})
+    path = find_folder(job, attempt) / "numbers.json"
+    if not path.exists():
+        return row | {"remark": survey.REMARKS.get(code, "no diagram")}
+    DIAGRAMS.mkdir(exist_ok=True)
+    (DIAGRAMS / f"{job.name}.json.xz").write_bytes(lzma.compress(path.read_bytes()))
+    return row | judge_melting(Diagram.load(path))
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("numbers", type=int, nargs="+", help="of the jobs, from 0")
+    parser.add_argument("numbers", type=int, nargs="*", default=MEASURED, help="of jobs, from 0")
     parser.add_argument("--attempt", type=int, default=1, help="2 or more repeats jobs after a fix")
     parser.add_argument("--root", type=Path, default="/usr/lib", help="of openkim-models")
     options = parser.parse_args()

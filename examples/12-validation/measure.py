@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import shutil
 import subprocess
 import sys
 from collections.abc import Callable
@@ -13,6 +14,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from zhou import write_table
 
+import quorum_md
 from quorum_md.averages import function_of_average
 from quorum_md.runs.lammps import load_run
 from quorum_md.units import BOLTZMANN_EV_K
@@ -55,6 +57,22 @@ def call(work: Path, *words: object) -> None:
     """Run a command in a folder. If it fails, it has said why, and the program ends."""
     if subprocess.run([str(word) for word in words], cwd=work).returncode:
         sys.exit(2)
+
+
+def read_version() -> str:
+    """Return the release and the last commit of the program, as in "0.5.0+c043ba16".
+
+    Changes that are not committed add ".dirty". Outside a clone, only the release is known.
+    """
+
+    def ask_git(*words: str) -> str:
+        command = "git", *words, "--", ".", ":/lammps_plugin"
+        folder = Path(quorum_md.__file__).parent
+        return subprocess.run(command, cwd=folder, capture_output=True, text=True).stdout.strip()
+
+    if not (shutil.which("git") and (commit := ask_git("log", "-1", "--format=%H")[:8])):
+        return quorum_md.__version__
+    return f"{quorum_md.__version__}+{commit}" + ".dirty" * bool(ask_git("status", "--porcelain"))
 
 
 def launcher(ranks: int) -> list[object]:

@@ -19,10 +19,12 @@ from ase.data import atomic_numbers, reference_states
 from ase.formula import Formula
 from binaries import run_phases
 from kim_potentials import Potential, list_potentials
-from measure import HERE
+from measure import HERE, read_version
 
 STORED = HERE / "survey.csv"
-MOST_MINUTES = 10  # of a job; one that needs more counts as a failure
+MOST_MINUTES = 10  # of the processor for a job; one that needs more counts as a failure
+MEASURED = range(112, 142)  # the jobs of the validation; the earlier ones served development
+STOPPED = 3, -2, -9, -15  # exit codes
 REMARKS = {2: "refused", 3: "stopped by the time limit"}  # by exit code
 COMPOUNDS = """SiC GaAs CdTe ZnTe ZnSe HgTe HgSe GaN AlN InN ZnO ZnS CdS CdSe TiC TiN NbC
 NiAl CoAl PdAl NiTi CoTi""".split()
@@ -45,10 +47,12 @@ def read_rows(path: Path) -> list[dict[str, str]]:
 
 
 def append_row(path: Path, row: dict[str, Any]) -> None:
-    """Add a row to a CSV file that has its header."""
+    """Add a row to a CSV file that has its header, with the version of the program."""
     columns = path.read_text(encoding="utf-8").partition("\n")[0].split(",")
     with path.open("a", encoding="utf-8") as file:
-        csv.DictWriter(file, columns, lineterminator="\n").writerow(row)
+        csv.DictWriter(file, columns, lineterminator="\n").writerow(
+            row | {"version": read_version()}
+        )
 
 
 def read_first_tries() -> dict[str, dict[str, str]]:
@@ -96,7 +100,6 @@ def write_input(job: Job, work: Path) -> None:
     lines = ["[potential]", 'script = "in.potential"', f"elements = {json.dumps(elements)}"]
     lines += ["[run]", f"seed = {int.from_bytes(hash_name(job.name)[:3])}"]
     lines += ["[search]", f'formula = "{job.formula}"']
-    lines += ["[output]", f'time_limit = "00:{MOST_MINUTES}:00"']
     (work / "phases.toml").write_text("\n".join([*lines, ""]))
 
 
@@ -104,8 +107,8 @@ def run_job(job: Job, attempt: int) -> dict[str, Any]:
     """Run a job, and return its row with the stable melting point."""
     work = HERE / "run" / f"survey-{attempt}" / job.name
     write_input(job, work)
-    code, seconds = run_phases(work, 1, "--json", "numbers.json")
-    if code in (3, -2, -9, -15) and seconds < 0.8 * 60 * MOST_MINUTES:
+    code, seconds = run_phases(work, 1, "--json", "numbers.json", most_minutes=MOST_MINUTES)
+    if code in STOPPED and seconds < 60 * MOST_MINUTES:
         raise SystemExit(f"{job.name} was stopped; repeat the command to resume it")
     row = {
         "job": job.name,
@@ -126,8 +129,8 @@ def run_job(job: Job, attempt: int) -> dict[str, Any]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("first", type=int, help="number of the first job, from 0")
-    parser.add_argument("end", type=int, help="number after the last job")
+    parser.add_argument("first", type=int, nargs="?", default=MEASURED.start, help="from 0")
+    parser.add_argument("end", type=int, nargs="?", default=MEASURED.stop, help="after the last")
     parser.add_argument("--attempt", type=int, default=1, help="2 or more repeats jobs after a fix")
     parser.add_argument("--root", type=Path, default="/usr/lib", help="of openkim-models")
     parser.add_argument("--reserved", action="store_true", help="for acceptance only")

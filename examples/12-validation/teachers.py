@@ -16,10 +16,10 @@ from typing import Any
 from ase.data import chemical_symbols, reference_states
 from binaries import run_phases
 from measure import HERE, QUORUM
-from survey import append_row, hash_name, read_rows
+from survey import STOPPED, append_row, hash_name, read_rows
 
 STORED = HERE / "teachers.csv"
-MOST_MINUTES = 30  # of a job; one that needs more counts as a failure
+MOST_MINUTES = 30  # of the processor for a job; one that needs more counts as a failure
 LATTICES = "fcc", "bcc", "hcp", "diamond"
 # carbon, the noble gases and the lanthanides
 LEFT_OUT = {6, 10, 18, 36, 54, *range(57, 72)}
@@ -33,13 +33,12 @@ JOBS = {"diep": FORMULAS, "sevennet": FORMULAS[:6]}
 
 
 def write_input(code: str, formula: str, work: Path, python: str) -> None:
-    """Write the template of a job, with its own seed and the time limit."""
+    """Write the template of a job, with its own seed."""
     words = *QUORUM, "new", "phases", work, "--formula", formula, "--code", code
     subprocess.run([*map(str, words)], check=True, stdout=subprocess.DEVNULL)
     text = (work / "phases.toml").read_text(encoding="utf-8").partition("[run]")[0]
     lines = [text.replace("[dft]\n", f"[dft]\npython = {json.dumps(python)}\n")]
-    lines += ["[run]", f"seed = {int.from_bytes(hash_name(formula)[:3])}"]
-    lines += ["[output]", f'time_limit = "00:{MOST_MINUTES}:00"', ""]
+    lines += ["[run]", f"seed = {int.from_bytes(hash_name(formula)[:3])}", ""]
     (work / "phases.toml").write_text("\n".join(lines), encoding="utf-8")
 
 
@@ -74,8 +73,8 @@ def main() -> None:
         work = HERE / "run" / f"teachers-{options.attempt}" / f"{options.code}-{formula}"
         if not (work / "phases.toml").exists():
             write_input(options.code, formula, work, options.python)
-        code, seconds = run_phases(work, 1, "--json", "numbers.json")
-        if code in (3, -2, -9, -15) and seconds < 0.5 * 60 * MOST_MINUTES:
+        code, seconds = run_phases(work, 1, "--json", "numbers.json", most_minutes=MOST_MINUTES)
+        if code in STOPPED and seconds < 60 * MOST_MINUTES:
             raise SystemExit(f"{formula} was stopped; repeat the command to resume it")
         append_row(STORED, row | {"exit_code": code, "seconds": seconds} | read_result(work))
 

@@ -26,7 +26,7 @@ import model_errors
 import numpy as np
 import verified
 import water
-from measure import HERE, QUORUM, Result, call
+from measure import HERE, QUORUM, Result, call, read_version
 from numpy.typing import ArrayLike
 from quorum_md.files import write_atomically
 
@@ -352,7 +352,9 @@ def run(name: str, ranks: int) -> dict[str, Any]:
         finally:
             seconds = round(before_s + sum(os.times()[:4]))
             write_atomically(clock, f"{seconds}\n")
-        write_atomically(done, json.dumps({"seconds": seconds, **results}))
+        write_atomically(
+            done, json.dumps({"seconds": seconds, "version": read_version(), **results})
+        )
     return dict(json.loads(done.read_text()))
 
 

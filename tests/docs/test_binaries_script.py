@@ -10,6 +10,7 @@ import numpy as np
 import pytest
 from ase.build import bulk
 
+import quorum_md
 from quorum_md.cli import main
 from quorum_md.phases._input import read_phases
 from quorum_md.phases._system import read_system
@@ -97,6 +98,15 @@ def test_a_run_gives_its_rows_and_is_not_repeated(binaries, tmp_path, monkeypatc
     assert "coexistence: 0.030 ± 0.002, 0.200 ± 0.010" in table
 
 
+def test_a_job_is_stopped_by_the_processor_time_of_all_its_starts(binaries, tmp_path, monkeypatch):
+    """The job waits without work, and then has a child do the work."""
+    script = "trap 'kill $!; wait $!; exit 3' TERM; sleep 1.2; yes > /dev/null & wait"
+    monkeypatch.setattr(binaries, "QUORUM", ["bash", "-c", script])
+    (tmp_path / "seconds").write_text("59.8\n")
+    code, seconds = binaries.run_phases(tmp_path, 1, most_minutes=1)
+    assert code == 3 and 60 <= seconds <= 62
+
+
 SILICON = "1\nSi Si 15.284848 0.60222456 4 0 2.0951 45.5322 2.51412 -0.33333333 3.77118 # eV, A\n"
 
 
@@ -133,12 +143,13 @@ def test_the_survey_gives_lammps_the_parameters_of_stillinger_and_weber(survey, 
 
 def test_the_survey_resumes_keeps_failures_and_spares_the_reserve(survey, tmp_path, monkeypatch):
     codes = iter([1, 3, *[2] * 7])
-    monkeypatch.setattr(survey, "run_phases", lambda *_: (next(codes), 5))
+    monkeypatch.setattr(survey, "run_phases", lambda *_, **__: (next(codes), 5))
     monkeypatch.setattr(sys, "argv", ["survey.py", "0", "8", "--root", str(tmp_path)])
     with pytest.raises(SystemExit, match="was stopped"):
         survey.main()
     survey.main()
     rows = [*csv.DictReader(survey.STORED.read_text().splitlines())]
     reserved = [job.name for job in survey.list_jobs(tmp_path, is_reserved=True)]
+    assert all(row["version"].startswith(quorum_md.__version__) for row in rows)
     assert reserved and [row["code"] for row in rows[:2]] == ["1", "2"]
     assert sorted([row["job"] for row in rows] + reserved) == [f"sw-{x}-Si" for x in "ABCDEFGH"]
