@@ -132,6 +132,8 @@ def standing(diagram: Landscape, aims: Sequence[Aim], steps: int) -> str:
     """A line on the aim that is farthest from its goal."""
     aim = max(aims, key=lambda aim: aim.error / aim.goal)
     spent = sum(survey.steps for survey in diagram.surveys)
+    if aim.error <= aim.goal:
+        return f"after {spent} steps: the goals are met; {steps} more to test doubtful runs"
     found = [x.mean for x in diagram.transitions if x._balance is aim.balance]
     value = f" {rounded(found[0], aim.error, np.nan, 0.0)[0]}" if found else ""
     errors = f"± {aim.error:.2g} {aim.unit}".rstrip() + f", goal {aim.goal:.2g}"
