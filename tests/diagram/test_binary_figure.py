@@ -4,6 +4,7 @@ import html
 import itertools
 import re
 import sys
+import warnings
 from pathlib import Path
 
 import numpy as np
@@ -125,6 +126,32 @@ def test_the_table_has_the_verdicts_of_the_results():
     diagram = Diagram.load(EXAMPLES / "23-ga-as" / "anchored.json")
     n_doubted = sum(x.verdict == "doubtful" for x in diagram.transitions)
     assert read_labels(diagram.plot("a.png")).count("doubtful") == n_doubted > 0
+
+
+def test_the_axis_reaches_measured_points_far_above_the_diagram():
+    overlay = EXAMPLES / "20-from-a-foundation-model" / "gaas-assessed.csv"
+    ax = Diagram.load(EXAMPLES / "23-ga-as" / "phases.json").plot("a.png", overlay=overlay)
+    assert 1500 < ax.get_ylim()[1] < 1600
+
+
+def test_title_and_legend_can_be_removed():
+    words = ["plot", str(EXAMPLES / "23-ga-as" / "phases.json"), "-o", "d.svg"]
+    for options, is_shown in (([], True), (["--title", "none", "--legend", "none"], False)):
+        assert main([*words, *options]) == 0
+        text = Path("d.svg").read_text()
+        assert ("at 0.1 GPa" in text) == (">model error<" in text) == is_shown
+
+
+def test_several_diagrams_give_the_transitions_of_their_own_figures(capsys):
+    """The numbers that release 0.5.0 wrote are not anchored, and have too small a model error."""
+    files = [str(EXAMPLES / "23-ga-as" / f"{name}.json") for name in ("phases", "anchored")]
+    assert main(["plot", *files, "-o", "two.png"]) == 2
+    assert "a figure shows one diagram" in capsys.readouterr().err
+    with warnings.catch_warnings(action="ignore", category=QuorumWarning):
+        assert main(["plot", *files, "-o", "two.png", "--at", "0", "1"]) == 0
+    computed, anchored = np.genfromtxt("two.png.dat", usecols=(1, 3), max_rows=2)
+    assert computed == pytest.approx([139.5, 29.0], abs=0.1)
+    assert anchored[0] == pytest.approx(302.9, abs=0.1)
 
 
 def test_the_curves_of_a_lens_show_a_common_tangent():

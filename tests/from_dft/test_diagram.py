@@ -353,7 +353,7 @@ def test_a_search_relaxes_prototypes_and_files_once(prepare, monkeypatch):
     assert "within 50 meV" in sentence.text and "the calculator EMT at 0 GPa" in sentence.text
     taken = {x.cells[0]: x.cells[-1] for x in tabulate_search(loop.search)[0].rows}
     assert taken == {
-        "mine": "a phase, as it is observed",
+        "mine": "a phase, as it occurs in nature",
         "fcc": "the same as mine",
         "bcc": "a candidate",
     }

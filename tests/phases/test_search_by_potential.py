@@ -57,7 +57,7 @@ def test_a_cell_that_relaxes_into_a_left_out_crystal_is_left_out():
 
 def test_a_check_and_a_faulty_script_write_nothing():
     change("in.lj", "20", "7.5")
-    assert "as it is observed" in "\n".join(describe_input("phases.toml", MPI.COMM_SELF))
+    assert "as it occurs in nature" in "\n".join(describe_input("phases.toml", MPI.COMM_SELF))
     change("in.lj", "lj/cut", "lj/cat")
     with pytest.raises(QuorumError, match=r"\[potential\].*lj/cat"):
         search()
@@ -71,7 +71,7 @@ def test_one_of_two_ranks_searches(options, code):
     programs = Path(sys.executable).parent
     words = [programs / "mpiexec", "-n", "2", programs / "quorum", "phases", "phases.toml"]
     done = subprocess.run([*words, *options], capture_output=True, text=True, timeout=300)
-    assert done.returncode == code and done.stdout.count("as it is observed") == 1, done.stderr
+    assert done.returncode == code and done.stdout.count("as it occurs in nature") == 1, done.stderr
 
 
 @pytest.mark.slow

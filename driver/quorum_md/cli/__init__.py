@@ -63,7 +63,7 @@ _GROUPS = {
         "verify": "correct an average or a melting point by thermodynamic perturbation to DFT",
         "combine": "propagate sampling and model errors through a formula of several results",
         "score": "compute the energies of a committee for the frames of a finished run",
-        "plot": "draw averages against temperature, or how well replicas exchange",
+        "plot": "draw a phase diagram, averages against temperature, or the exchange of replicas",
         "free-energy": "compute free energies and melting points of all members by reweighting",
         "transport": "compute thermal conductivity and viscosity by the Green–Kubo relations",
         "curie": "compute Curie temperatures by Monte Carlo, and magnons by spin-wave theory",

@@ -256,7 +256,13 @@ def add_plot(parser: Parser, add: Add) -> None:
     add("--label", nargs="+", default=[], type=TEXT, metavar="LABEL", help=files)
     values = "label of each panel's values [symbol and unit]"
     add("--ylabel", nargs="+", default=[], type=TEXT, metavar="LABEL", help=values)
-    add("--title", default="", type=TEXT, metavar="LABEL", help="title above the figure [none]")
+    add(
+        "--title",
+        default="",
+        type=TEXT,
+        metavar="LABEL",
+        help="title; none removes that of a diagram",
+    )
     places = "none, or a place in the first panel such as 'upper left' [above the panels]"
     add("--legend", default="", metavar="PLACE", help=places)
     add("--width", type=float, metavar="MM", help="width [83 for one panel, 170 for several]")

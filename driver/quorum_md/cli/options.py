@@ -552,7 +552,7 @@ def _add_phases(parser: Parser, add: Add) -> None:
         "--only", "--job", metavar="PHASE", help="run the first jobs of this phase (name or number)"
     )
     one("--submit", action="store_true", help="with [dft]: exit once a batch of jobs is queued")
-    add("--ranks", metavar="N", help="MPI ranks to start, or auto; by default those of [run]")
+    add("--ranks", metavar="N", help="MPI ranks to start, or auto [as in [run]]; not with [dft]")
     add("--dft", action="store_true", help="with --check: time one calculation, estimate the cost")
     add("--json", **_SHARED["--json"], nargs="?", const="-")
     add_figure(add, "draw the free energies or the diagram: .png, .pdf or .svg")

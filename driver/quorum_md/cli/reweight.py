@@ -15,7 +15,7 @@ from .._messages.limits import FIGURE_WIDTH_MM, at_most
 from .._parsing.commas import split_numbers
 from .._report.reweight import averages_page
 from ..analysis import Section, averages_of, load_runs, report_of
-from ..analysis._reports import is_diagram, is_report, read_report, report_of_every_state
+from ..analysis._reports import as_json, is_diagram, is_report, read_report, report_of_every_state
 from ..analysis._sections import misses, trajectory_of_each
 from ..averages.explain import explain
 from ..errors import QuorumError, warn
@@ -198,16 +198,39 @@ def _plot_diagram(args: argparse.Namespace) -> None:
     from ..diagram._output.figure import make_figure
     from ..diagram._output.view import View
 
-    for key in ("at", "part", "atoms", "per_atom", "per_molecule", "label", "ylabel", "legend"):
+    for key in ("at", "part", "atoms", "per_atom", "per_molecule", "label", "ylabel"):
         if getattr(args, key):
             raise QuorumError(f"--{key.replace('_', '-')}: is not for a diagram; leave it out")
     diagram = Diagram.load(args.files[0])
     diagram._check_has_phases(args.files[0])
     view = View.from_options(**collect_view_options(args))
-    figure = make_figure(diagram._shown._equilibria, args.width and args.width / 25.4, view)
-    figure.axes[0].set_title(args.title)
+    width_in = args.width and args.width / 25.4
+    figure = make_figure(diagram._shown._equilibria, width_in, view, args.legend)
+    if args.title:
+        figure.axes[0].set_title("", loc="left")
+    if args.title != "none":
+        figure.axes[0].set_title(args.title)
     save(figure, args.plot)
     print(args.plot)
+
+
+def _read_diagrams(args: argparse.Namespace) -> dict[str, dict[str, Any]]:
+    """Return the JSON of each diagram among the files, with the transitions of its own figure."""
+    from ..diagram import Diagram
+    from ..diagram._output.selection import collect_transitions
+
+    contents = {file: read_report(file) for file in args.files if is_report(file)}
+    contents = {file: content for file, content in contents.items() if is_diagram(content)}
+    if len(contents) > 1 and not args.at:
+        raise QuorumError(
+            f"{args.files[1]}: a figure shows one diagram; plot each by itself, or give --at with "
+            "a number for each file to compare their transition temperatures"
+        )
+    for file, content in contents.items():
+        if "diagram" in content:  # early releases wrote only the numbers
+            shown = Diagram.load(file)._shown
+            content["transitions"] = as_json(collect_transitions(shown._equilibria))
+    return contents
 
 
 def run_plot(args: argparse.Namespace) -> None:
@@ -237,6 +260,7 @@ def run_plot(args: argparse.Namespace) -> None:
         for file in args.files
         if not is_report(file)
     }
+    reports |= _read_diagrams(args)
     choices = args.observable or (), args.at or (), atoms, args.with_momenta, args.label
     averages = series.read_series(args.files, *choices, reports, args.part, args.per_molecule)
     words: dict[str, Any] = {"labels": args.ylabel, "title": args.title, "place": args.legend}

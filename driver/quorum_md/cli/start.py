@@ -50,7 +50,7 @@ def run_new(args: argparse.Namespace) -> None:
         settings = (
             "" if code in _FOUNDATION_MODELS else "Put your paths and settings into dft.py.\n"
         )
-        print(f"\n{settings}Check:   {inside}quorum phases {first.name} --check")
+        print(f"\n{settings}Check:   {inside}quorum phases {first.name} --check --dft")
         print(f"Run it:  {inside}quorum phases {first.name} --plot phases.png")
         return
     command = next(c for start, c in _COMMANDS.items() if KINDS[args.kind][1].startswith(start))

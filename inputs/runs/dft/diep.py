@@ -10,4 +10,6 @@ MODEL = make_calculator()  # outside the function, so that it is loaded once
 
 def calculator(atoms):
     """The same calculator for every structure."""
+    if unknown := sorted({*atoms.symbols} - {*MODEL.element_types}):
+        raise ValueError(f"DIEP was not trained on {', '.join(unknown)}; choose another model")
     return MODEL

@@ -109,7 +109,7 @@ def _check_input(file: DiagramFile, tell: Tell) -> int:
         tell(textwrap.fill(text, 98, subsequent_indent="  ", break_on_hyphens=False))
         tell("the cells and the budget follow from the crystals that it finds")
         if any(file.folder.glob("round-*")):
-            tell(f"if these are other crystals, the rounds in {file.folder} are set aside")
+            tell(f"if the crystals or the range change, the rounds in {file.folder} are set aside")
         return 0
     loop = opened(file.path)
     system, dft, state = loop.system, loop.settings.dft, loop.state

@@ -54,6 +54,7 @@ _TIP = 0.008  # in x; a congruent or a critical point is resolved to this
 _ORDERING_STEP = 0.01  # in x
 _SAME_K = 0.1  # between a transition and the end of a field that it closes
 _HEADROOM = 0.2  # of the height of the boundaries: the room above them
+_REACH = 2.0  # the largest factor by which the axis of T is extended to the points of an overlay
 _MELT_TINTS = "#e3eef8", "#dfe3f5"
 _CRYSTAL_TINTS = "#d5ead3", "#e6dcf0", "#f6dde0", "#cfeae8", "#ebe8cf"
 _MARKERS = "s^vDP*"  # of measured points; the circle is for "doubtful"
@@ -167,14 +168,18 @@ class BinaryFigure:
             x.mean + x.sampling_error for x in self._diagram.transitions if not x.is_extrapolated
         ]
         tops_K += [x.temperatures_K[1] for x in self._diagram.unknown_fields]
-        if measured_K := [x.temperature_K for x in self._diagram.measurements]:
+        measured_K = [x.temperature_K for x in self._diagram.measurements]
+        for path in (x for x in self._view.overlays if not _is_database(x)):
+            for points in read_points(path, self._diagram.domain).values():
+                is_within = np.abs(points[:, 0] - points[:, 0].clip(*self._binary.span)) < 1e-9
+                is_near = (low_K / _REACH < points[:, 1]) & (points[:, 1] < _REACH * high_K)
+                measured_K += [*points[is_within & is_near, 1]]
+        if measured_K:
             tops_K += measured_K
             low_K = min(low_K, 0.97 * min(measured_K))
             high_K = max(high_K, 1.03 * max(measured_K))
         if not tops_K or any(map(_is_database, self._view.overlays)):
             return low_K, high_K
-        for path in self._view.overlays:
-            tops_K += [x[:, 1].max() for x in read_points(path, self._diagram.domain).values()]
         return low_K, min(high_K, max(tops_K) + _HEADROOM * max(max(tops_K) - low_K, 100))
 
     def _set_axes(self) -> None:

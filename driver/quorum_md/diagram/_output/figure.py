@@ -33,9 +33,9 @@ def shows_boundaries(diagram: Equilibria) -> bool:
 
 
 def make_figure(
-    diagram: Equilibria, width_in: float | None = None, view: View = PLAIN_VIEW
+    diagram: Equilibria, width_in: float | None = None, view: View = PLAIN_VIEW, place: str = ""
 ) -> Figure:
-    """Draw a diagram with its errors, in a new figure without a window."""
+    """Draw a diagram with its errors in a new figure; `place` is that of its `legend`."""
     n_panels = 1 + len(list_further_panels(diagram))
     if shows_boundaries(diagram) and n_panels == 1:
         width_in = width_in or 0.7 * PAGE_IN
@@ -44,20 +44,22 @@ def make_figure(
         width_in = width_in or (COLUMN_IN if n_panels == 1 else PAGE_IN)
         height_in = height_of(n_panels, width_in)
     figure = new_figure(width_in, height_in)
-    fill_figure(figure, diagram, view)
+    fill_figure(figure, diagram, view, place)
     return figure
 
 
-def fill_figure(figure: Figure, diagram: Equilibria, view: View) -> None:
+def fill_figure(figure: Figure, diagram: Equilibria, view: View, place: str = "") -> None:
     """Draw all panels of a diagram and their legend into an empty figure."""
     further = list_further_panels(diagram)
     panels = panels_in(figure, 1 + len(further))
     for draw, panel in zip(further, panels[1:], strict=True):
         draw(panel)
-    draw_diagram(panels[0], diagram, view, figure)
+    draw_diagram(panels[0], diagram, view, figure, place)
 
 
-def draw_diagram(ax: Axes, diagram: Equilibria, view: View, figure: Figure | None = None) -> None:
+def draw_diagram(
+    ax: Axes, diagram: Equilibria, view: View, figure: Figure | None = None, place: str = ""
+) -> None:
     """Draw the main panel of a diagram; with its `figure`, also title, table and legend."""
     check_view(view, diagram.domain)
     binary = BinaryFigure(ax, diagram, view) if diagram.binary else None
@@ -73,7 +75,7 @@ def draw_diagram(ax: Axes, diagram: Equilibria, view: View, figure: Figure | Non
     if figure and binary:
         figure.set_figheight(figure.get_figheight() + binary.add_title_and_table())
     if figure:
-        legend(figure, figure.axes)
+        legend(figure, figure.axes, place)
     if binary:  # its labels come last, as all else takes room
         if layout := ax.figure.figure.get_layout_engine():
             layout.execute(ax.figure.figure)
@@ -137,7 +139,7 @@ def _write_transitions(ax: Axes, diagram: Equilibria) -> None:
     marks = [Mark(x.mean, 0.0, x.sampling_error, 0.0, x.verdict) for _, x in titled]
     draw_marks(ax, diagram, marks)
     if texts:
-        box = {"facecolor": "white", "edgecolor": "none", "alpha": 0.85, "pad": 1.5}
+        box = {"facecolor": "white", "edgecolor": "none", "pad": 1.5}
         ax.text(
             0.5, 0.98, "\n".join(texts), ha="center", va="top", transform=ax.transAxes, bbox=box
         )

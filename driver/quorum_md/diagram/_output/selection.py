@@ -102,6 +102,11 @@ def rank_phases(diagram: Equilibria) -> list[Ranking]:
     return rankings
 
 
+def collect_transitions(diagram: Equilibria) -> list[dict[str, Any]]:
+    """Return the transitions of a diagram for JSON."""
+    return [x.numbers() | {"title": diagram.name_transition(x)} for x in diagram.transitions]
+
+
 def collect_numbers(diagram: Equilibria) -> dict[str, Any]:
     """Return the results of a diagram for JSON."""
     domain = diagram.domain
@@ -117,9 +122,7 @@ def collect_numbers(diagram: Equilibria) -> dict[str, Any]:
             x.name: {"free_energy": diagram.free_energy(x.name, *x.held_states.T).numbers()}
             for x in diagram.free_energies
         },
-        "transitions": [
-            x.numbers() | {"title": diagram.name_transition(x)} for x in diagram.transitions
-        ],
+        "transitions": collect_transitions(diagram),
         "triple_points": [point.numbers() for point in diagram.triple_points],
         "melting_ranges": [melting.numbers() for melting in diagram.melting_ranges],
         "tie_lines": [line.numbers() for kelvin in kelvins for line in diagram.tie_lines(kelvin)],

@@ -370,7 +370,7 @@ class Search:
             return crystal.remark
         if self.is_candidate(crystal):
             return "a candidate"
-        return "a phase, as it is observed" if crystal.is_observed else "a phase"
+        return "a phase, as it occurs in nature" if crystal.is_observed else "a phase"
 
     def lines(self) -> list[str]:
         """A table of the crystals near the hull, and of those without a result."""
