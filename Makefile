@@ -153,9 +153,9 @@ test-gpu: env
 	$(BIN)/pytest -m gpu --durations 40 tests/gpu
 	$(BIN)/python tests/benchmarks/gpu.py
 
-# published numbers beside ours (docs/validation.md); it goes on where it was stopped
-validate: simulate
-	$(BIN)/python examples/12-validation/validate.py
+# all runs behind docs/validation.md; it resumes where it was stopped
+validate: env
+	$(BIN)/python examples/12-validation/repeat.py build/validation
 
 # the planner of binary diagrams on simulated materials, without and with a committee
 simulate: env

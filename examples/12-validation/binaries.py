@@ -32,7 +32,10 @@ from quorum_md.diagram import Diagram, TieLine
 
 JOBS = tomllib.loads((HERE / "binaries" / "jobs.toml").read_text(encoding="utf-8"))
 STORED = HERE / "binaries" / "measured.json"
-HEADER = "system", "result", "T / K", "x", "verdict", "independent", "pycalphad", "minutes"
+HEADER = (
+    *("system", "result", "T / K", "x", "verdict", "independent", "pycalphad"),
+    *("minutes", "version"),
+)
 N_DISTANCES = 1000
 MOST_STEPS = 350_000  # of a diagram, unless its first pass takes more
 STEPS = 30_000  # of a coexistence
@@ -181,7 +184,7 @@ def try_binary(work: Path, job: Mapping[str, Any], ranks: int) -> dict[str, Any]
 
 
 def list_rows(job: Mapping[str, Any], outcome: Mapping[str, Any]) -> Iterator[list[str]]:
-    """Yield the cells of `HEADER` for each result, without the first and the last."""
+    """Yield the cells of `HEADER` for each result, from "result" to "pycalphad"."""
     for point in outcome["points"]:
         kelvin, error_K = point["kelvins"]
         published_K = job.get("published", {}).get(point["reaction"])
@@ -216,10 +219,11 @@ def format_table(measured: Mapping[str, Any]) -> str:
     """Return the outcomes as a table in Markdown."""
     lines = [line_of(*HEADER), "|---" * len(HEADER) + "|"]
     for name in (x for x in JOBS if x in measured):
-        ends = JOBS[name]["system"], f"{measured[name]['seconds'] / 60:.0f}"
-        for cells in list_rows(JOBS[name], measured[name]):
-            lines.append(line_of(ends[0], *cells, ends[1]))
-            ends = "", ""
+        outcome = measured[name]
+        ends = JOBS[name]["system"], f"{outcome['seconds'] / 60:.0f}", outcome["version"]
+        for cells in list_rows(JOBS[name], outcome):
+            lines.append(line_of(ends[0], *cells, *ends[1:]))
+            ends = "", "", ""
     return "\n".join(lines) + "\n"
 
 

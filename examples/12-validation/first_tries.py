@@ -22,7 +22,7 @@ from ase.spacegroup import crystal
 from measure import BIN, HERE, QUORUM, call, launcher
 
 JOBS = tomllib.loads((HERE / "first_tries" / "jobs.toml").read_text(encoding="utf-8"))
-HEADER = "system", "quantity", "result", "verdict", "coexistence", "minutes"
+HEADER = "system", "quantity", "result", "verdict", "coexistence", "minutes", "version"
 OFFSET = 1.04  # start of a coexistence, over the melting point that it is to check
 
 

@@ -21,7 +21,10 @@ import first_tries
 from measure import HERE, QUORUM, call, launcher
 
 JOBS = tomllib.loads((HERE / "from_dft" / "jobs.toml").read_text(encoding="utf-8"))
-HEADER = "system", "truth / K", "verified / K", "verdict", "miss / %", "z", "calls", "minutes"
+HEADER = (
+    *("system", "truth / K", "verified / K", "verdict", "miss / %", "z"),
+    *("calls", "minutes", "version"),
+)
 DIAGRAMS = "line", "cuag", "gaas"  # the others are melting points
 EXPLORED = (
     "pd",

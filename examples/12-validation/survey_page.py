@@ -2,31 +2,71 @@
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
+from types import ModuleType
 
+import binaries
 import binary_checks
 import binary_survey
 import default_boxes
 import ml_potentials
 import numpy as np
 import survey
-from matplotlib.image import imread
 
 from quorum_md import figures
 
-PAGE = survey.HERE.parents[1] / "docs" / "validation.md"
+MANUAL = survey.HERE.parents[1] / "docs"
+PAGES = MANUAL / "validation.md", MANUAL / "validation-tables.md"
 KINDS = {"eam": "EAM", "meam": "MEAM", "tersoff": "Tersoff", "sw": "Stillinger–Weber"}
-N_LAST = 40
 ENDS = {"0": "finished", "1": "with a shortfall", "2": "refused", "3": "stopped"}  # by exit code
-# These jobs have ended with a plain reason, which was read and compared with their runs.
-RIGHTLY_REFUSED = (
-    "meam-DoShinLee_2009_GaInN-GaN",
-    "tersoff-Tersoff_1989_SiC-C",
-    "tersoff-AlbeNordlundAverback_2002_PtC-C",
-    "tersoff-ErhartAlbe_2005_SiC-SiC",
-)
+ALL_OK = "whole, and all melting is *ok*"
 PRECISE = 0.002  # the largest relative error of a precise melting point by coexistence
+
+
+def read_measured(script: ModuleType) -> list[dict[str, str]]:
+    """Return the first tries of a survey, without the jobs that served development."""
+    rows = [x for x in survey.read_rows(script.STORED) if x["attempt"] == "1"]
+    return rows[script.MEASURED.start :]
+
+
+def name_versions(rows: list[dict[str, str]]) -> str:
+    """Return the versions of the program that gave some rows."""
+    return ", ".join(dict.fromkeys(row["version"] for row in rows))
+
+
+def name_melting(job: str) -> str:
+    """Return the formula and the potential of a job of the survey of melting points."""
+    kind, _, rest = job.partition("-")
+    potential, _, formula = rest.rpartition("-")
+    source = re.sub(r"^([A-Z][a-z]+).*?(\d{4}).*", r"\1 (\2)", potential)
+    return f"{formula}, {KINDS[kind]} of {source}"
+
+
+def format_meltings() -> list[str]:
+    """Return the lines of a table with every melting point of the survey."""
+    lines = [
+        "| system | crystal | T / K | verdict | outcome | seconds | version |",
+        "|---" * 7 + "|",
+    ]
+    for row in sorted(read_measured(survey), key=lambda x: name_melting(x["job"])):
+        value = row["T_K"] and f"{row['T_K']} ± {row['error_K']}"
+        cells = [name_melting(row["job"]), row["transition"].partition(" ")[0], value]
+        cells += [row["verdict"], ENDS[row["code"]], row["seconds"], row["version"]]
+        lines.append(f"| {' | '.join(cells)} |")
+    return lines
+
+
+def count_meltings() -> list[str]:
+    """Return the lines of a table with the outcomes of each kind of potential."""
+    rows = read_measured(survey)
+    groups = {name: [x for x in rows if x["job"].startswith(kind)] for kind, name in KINDS.items()}
+    lines = ["| potentials | jobs | *ok* | median processor seconds |", "|---" * 4 + "|"]
+    for name, own in (groups | {"all": rows}).items():
+        seconds = np.median([float(x["seconds"]) for x in own])
+        lines.append(f"| {name} | {len(own)} | {sum(map(is_ok, own))} | {seconds:.0f} |")
+    return lines
 
 
 def is_ok(row: dict[str, str]) -> bool:
@@ -114,122 +154,93 @@ def is_whole(row: dict[str, str]) -> bool:
     return row["code"] == "0" and row["unknown_melting"] == "0"
 
 
-def count_binaries() -> str:
-    """Return a sentence on the first tries of the binaries."""
-    rows = [x for x in survey.read_rows(binary_survey.STORED) if x["attempt"] == "1"]
-    whole = [*filter(is_whole, rows)]
-    n_ok = sum(all(x[key] == x[f"ok_{key}"] for key in ("points", "tie_lines")) for x in whole)
-    return f"{len(whole)} of {len(rows)} jobs are whole, and in {n_ok} of these all melting is *ok*"
+def name_outcome(row: dict[str, str]) -> str:
+    """Return how a job of the survey of binaries has ended."""
+    if not is_whole(row):
+        return "a grey field at the melt" if row["code"] == "0" else ENDS[row["code"]]
+    is_sound = all(row[key] == row[f"ok_{key}"] for key in ("points", "tie_lines"))
+    return ALL_OK if is_sound else "whole, with doubts"
+
+
+def count_binaries() -> list[str]:
+    """Return the lines of a table with the number of binaries for each outcome."""
+    rows = read_measured(binary_survey)
+    outcomes = sorted({*map(name_outcome, rows)}, key=lambda x: (not x.startswith("whole"), x))
+    groups = {name: [x for x in rows if name_outcome(x) == name] for name in outcomes}
+    lines = ["| outcome | jobs | median processor minutes |", "|---" * 3 + "|"]
+    for name, own in (groups | {"all": rows}).items():
+        minutes = np.median([float(x["seconds"]) for x in own]) / 60
+        lines.append(f"| {name} | {len(own)} | {minutes:.0f} |")
+    return lines
 
 
 def format_binaries() -> list[str]:
-    """Return the lines of a table with every attempt at a binary."""
-    lines = ["| system | outcome | *ok* points | *ok* tie lines | grey fields | minutes |"]
-    lines.append("|---" * 6 + "|")
-    rows = survey.read_rows(binary_survey.STORED)
-    for x in sorted(rows, key=lambda x: (name_binary(x["job"]), x["attempt"])):
-        name = name_binary(x["job"]) + ("" if x["attempt"] == "1" else f", attempt {x['attempt']}")
+    """Return the lines of a table with every binary of the survey."""
+    heading = "system | outcome | *ok* points | *ok* tie lines | grey fields | minutes | version"
+    lines = [f"| {heading} |", "|---" * 7 + "|"]
+    for x in sorted(read_measured(binary_survey), key=lambda x: name_binary(x["job"])):
         counts = (
             f"{x[f'ok_{key}']} of {x[key]}" if x[key] else "" for key in ("points", "tie_lines")
         )
-        outcome = "whole" if is_whole(x) else ENDS[x["code"]]
-        cells = name, outcome, *counts, x["unknown_fields"], f"{int(x['seconds']) / 60:.0f}"
-        lines.append(f"| {' | '.join(cells)} |")
+        cells = [name_binary(x["job"]), name_outcome(x), *counts, x["unknown_fields"]]
+        lines.append(f"| {' | '.join(cells)} | {int(x['seconds']) / 60:.0f} | {x['version']} |")
     return lines
 
 
 def format_tie_lines() -> list[str]:
     """Return the lines of a table with every check of a tie line."""
-    lines = ["| system | T / K | atoms | phase | our x | x by coexistence |", "|---" * 6 + "|"]
+    heading = "system | version | T / K | atoms | phase | our x | x by coexistence"
+    lines = [f"| {heading} |", "|---" * 7 + "|"]
     for row in survey.read_rows(binary_checks.STORED):
         for end, name in (("crystal", row["crystal"]), ("melt", "melt")):
             keys = f"ours_{end}", f"coexistence_{end}"
             cells = [f"{float(row[x]):.3f} ± {float(row[f'{x}_error']):.3f}" for x in keys]
             if np.isnan(float(row[keys[1]])):
                 cells[1] = "one phase vanished"
-            place = [name_binary(row["job"]), row["T_K"], row["atoms"]]
+            place = [name_binary(row["job"]), row["version"], row["T_K"], row["atoms"]]
             place = place if end == "crystal" else [""] * len(place)
             lines.append(f"| {' | '.join([*place, name, *cells])} |")
     return lines
 
 
-def draw_binaries(path: Path) -> None:
-    """Draw the last figure of every binary on one sheet."""
-    jobs = {row["job"] for row in survey.read_rows(binary_survey.STORED)}
-    pictures = [binary_survey.PICTURES / f"{job}.png" for job in sorted(jobs, key=name_binary)]
-    n_columns = min(len(pictures), 3 if len(pictures) < 10 else 4)
-    n_rows = -(-len(pictures) // n_columns)
-    with figures.style():
-        figure = figures.new_figure(2.6 * n_columns, 2.4 * n_rows)
-        figure.set_layout_engine("constrained", h_pad=0.1)
-        for number, picture in enumerate(pictures, 1):
-            axes = figure.add_subplot(n_rows, n_columns, number, title=name_binary(picture.stem))
-            axes.imshow(imread(picture))
-            axes.set_axis_off()
-    figures.save(figure, path)
-
-
 def fill_page(page: str) -> str:
-    """Return the page with the present numbers between its marks."""
-    rows = [*survey.read_first_tries().values()]
-    groups = {name: [x for x in rows if x["job"].startswith(kind)] for kind, name in KINDS.items()}
-    lines = ["", "", "| potentials | jobs | *ok* | rightly refused | median processor seconds |"]
-    lines.append("|---" * 5 + "|")
-    for name, own in (groups | {"all": rows, f"the last {N_LAST}": rows[-N_LAST:]}).items():
-        seconds = np.median([float(x["seconds"]) for x in own])
-        n_refused = sum(x["job"] in RIGHTLY_REFUSED for x in own)
-        lines.append(
-            f"| {name} | {len(own)} | {sum(map(is_ok, own))} | {n_refused} | {seconds:.0f} |"
-        )
-    texts = {
-        "survey": "\n".join([*lines, "", ""]),
-        "binaries": "\n".join(["", "", *format_binaries(), "", ""]),
+    """Return a page with the present numbers between its marks."""
+    tables = {
+        "survey": count_meltings(),
+        "meltings": format_meltings(),
         "whole": count_binaries(),
-        "tie-lines": "\n".join(["", "", *format_tie_lines(), "", ""]),
-        "bias": "\n".join(["", "", *format_checks(), "", ""]),
-        "direct": "\n".join(["", "", *format_comparisons(), "", ""]),
-        "checks": describe_deviations(PRECISE),
-        "again": describe_deviations(1.0),
+        "binaries": format_binaries(),
+        "named-binaries": binaries.format_table(
+            json.loads(binaries.STORED.read_text())
+        ).splitlines(),
+        "tie-lines": format_tie_lines(),
+        "bias": format_checks(),
+        "direct": format_comparisons(),
     }
-    return re.sub(
-        r"(?s)(<!-- (survey|binaries|whole|tie-lines|checks|again|bias|direct) -->).*?(?=<!-- end)",
-        lambda x: x[1] + texts[x[2]],
-        page,
-    )
+    texts = {name: "\n".join(["", "", *lines, "", ""]) for name, lines in tables.items()}
+    texts["checks"] = describe_deviations(PRECISE)
+    texts["again"] = describe_deviations(1.0)
+    for script in default_boxes, ml_potentials:
+        texts[f"version-of-{script.__name__}"] = name_versions(survey.read_rows(script.STORED))
+    marks = "|".join(texts)
+    return re.sub(rf"(?s)(<!-- ({marks}) -->).*?(?=<!-- end)", lambda x: x[1] + texts[x[2]], page)
 
 
-def draw_survey(path: Path) -> None:
-    """Draw time and outcome of each first try, beside the deviations from coexistence."""
-    rows = [*survey.read_first_tries().values()]
-    seconds = np.array([float(x["seconds"]) for x in rows])
+def draw_deviations(path: Path) -> None:
+    """Draw the deviations of melting points from coexistence, with their errors."""
     names, deviations, errors = read_deviations()
+    order = deviations.argsort()
     with figures.style():
-        figure = figures.new_figure(2.3 * figures.COLUMN_IN, 4.3)
-        tries, checks = figure.subplots(1, 2, width_ratios=[2.2, 1])
-        for (kind, name), marker in zip(KINDS.items(), "os^D", strict=True):
-            own = [k for k, x in enumerate(rows) if x["job"].startswith(kind)]
-            tries.plot(own, seconds[own], marker, ms=3, label=name)
-        failed = [k for k, x in enumerate(rows) if not is_ok(x)]
-        tries.plot(
-            failed, seconds[failed], "o", ms=8, mfc="none", color=figures.DARK, label="not ok"
-        )
-        tries.set(xlabel="job", ylabel="processor time of the first try / s", ylim=(0, None))
-        order = deviations.argsort()
-        checks.errorbar(
-            deviations[order],
-            np.array(names)[order],
-            xerr=errors[order],
-            fmt="o",
-            ms=3,
-            color=figures.DARK,
-        )
-        checks.axvline(0, color=figures.DARK, lw=0.6)
-        checks.set(xlabel="ours − coexistence / %")
-        figures.legend(figure, [tries])
+        figure = figures.new_figure(1.2 * figures.COLUMN_IN, 4.3)
+        axes = figure.subplots()
+        look = {"fmt": "o", "ms": 3, "color": figures.DARK}
+        axes.errorbar(deviations[order], np.array(names)[order], xerr=errors[order], **look)
+        axes.axvline(0, color=figures.DARK, lw=0.6)
+        axes.set(xlabel="ours − coexistence / %")
     figures.save(figure, path)
 
 
 if __name__ == "__main__":
-    PAGE.write_text(fill_page(PAGE.read_text()))
-    draw_survey(PAGE.with_name("survey.png"))
-    draw_binaries(PAGE.with_name("binary-survey.png"))
+    for page in PAGES:
+        page.write_text(fill_page(page.read_text(encoding="utf-8")), encoding="utf-8")
+    draw_deviations(MANUAL / "survey.png")

@@ -33,8 +33,9 @@ from quorum_md.files import write_atomically
 from quorum_md import figures
 from quorum_md.figures.draw import draw_across
 
-PAGE = HERE.parents[1] / "docs" / "validation.md"
-HEADER = "quantity", "system", "published", "method and source", "ours", "z", "minutes"
+PAGE = HERE.parents[1] / "docs" / "validation-tables.md"
+SUMMARY = PAGE.with_name("validation.md")
+HEADER = "quantity", "system", "published", "method and source", "ours", "z", "minutes", "version"
 COVERAGE_HEADER = (
     *("quantity", "committees", "truth", "rms miss", "± sampling", "± model"),
     *("within ± model", "within 1 error", "within 2", "rms z"),
@@ -84,6 +85,7 @@ class Row:
     source: str
     ours: Result
     seconds: float
+    version: str
 
     @property
     def theirs(self) -> Result:
@@ -111,7 +113,7 @@ class Row:
         z = f"{self.z:+.1f}".replace("-", "−")
         cells = self.quantity, self.system, self.published, self.source, ours
         bold = "**" if abs(self.z) > 2 else ""
-        return line_of(*cells, f"{bold}{z}{bold}", max(1, round(self.seconds / 60)))
+        return line_of(*cells, f"{bold}{z}{bold}", max(1, round(self.seconds / 60)), self.version)
 
 
 def rows_of(measured: Measured) -> list[Row]:
@@ -121,7 +123,8 @@ def rows_of(measured: Measured) -> list[Row]:
         name, result = entry.pop("run"), entry.pop("result")
         if result in measured.get(name, ()):
             ours = Result(*measured[name][result])
-            rows.append(Row(**entry, ours=ours, seconds=measured[name]["seconds"]))
+            run = measured[name]
+            rows.append(Row(**entry, ours=ours, seconds=run["seconds"], version=run["version"]))
     return rows
 
 
@@ -216,16 +219,15 @@ class FirstTry:
         """The outcome as a line of a table in Markdown."""
         outcome, minutes = self.outcome, f"{self.outcome['own_seconds'] / 60:.1f}"
         if "result" not in outcome:
-            return line_of(
-                self.system, "", "refused" if outcome["code"] == 2 else "none", "", "", minutes
-            )
+            end = "refused" if outcome["code"] == 2 else "none"
+            return line_of(self.system, "", end, "", "", minutes, outcome["version"])
         digits = digits_of(outcome["result"][1])
         ours, other = (
             " ± ".join(f"{x:.{digits}f}" for x in outcome.get(key, ()) if x is not None)
             for key in ("result", "coexistence")
         )
         cells = outcome["quantity"], ours.replace("-", "−"), outcome["verdict"], other
-        return line_of(self.system, *cells, minutes)
+        return line_of(self.system, *cells, minutes, outcome["version"])
 
 
 def first_tries_of(measured: Measured) -> list[FirstTry]:
@@ -260,9 +262,9 @@ class FromDft:
         if self.ours and self.truth:
             percent = 100 * (self.ours[0] / self.truth[0] - 1)
             misses = [f"{round(x, 1) + 0.0:+.1f}" for x in (percent, self.z)]
-        costs = ["", ""]
-        if self.outcome:
-            costs = self.outcome.get("n_calculations", ""), round(self.outcome["own_seconds"] / 60)
+        costs = ["", "", ""]
+        if run := self.outcome:
+            costs = [run.get("n_calculations", ""), round(run["own_seconds"] / 60), run["version"]]
         verdict = self.ours[2] if self.ours else ""
         return line_of(self.title, truth, ours, verdict, *misses, *costs).replace("| -", "| −")
 
@@ -308,6 +310,9 @@ def with_tables(page: str, measured: Measured) -> str:
     """The text of the page, with a new table after each mark <!-- table NAME -->, and the time."""
     hours = round(minutes_of(measured, measured) / 30) / 2
     page = re.sub("(<!-- time -->).*?(<!-- end -->)", rf"\1about {hours:g} hours\2", page)
+    page = re.sub(
+        r"(<!-- version (\w+) -->).*?(?=<!-- end)", lambda x: x[1] + measured[x[2]]["version"], page
+    )
     rows = rows_of(measured)
     tables = {row.table: table(HEADER, [r for r in rows if r.table == row.table]) for row in rows}
     tables["committees"] = table(COVERAGE_HEADER, coverages_of(measured))
@@ -389,8 +394,9 @@ def main() -> None:
     if args.page:
         measured = shown | measured
         write_atomically(stored, json.dumps(measured, indent=1) + "\n")
-        write_atomically(PAGE, with_tables(PAGE.read_text(encoding="utf-8"), measured))
-        draw(rows_of(measured), PAGE.with_suffix(".png"))
+        for page in PAGE, SUMMARY:
+            write_atomically(page, with_tables(page.read_text(encoding="utf-8"), measured))
+        draw(rows_of(measured), PAGE.with_name("validation.png"))
 
 
 if __name__ == "__main__":

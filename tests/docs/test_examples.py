@@ -1,4 +1,4 @@
-"""An example has results that are ok, or says in its first line and in the index why not."""
+"""An example has results that are ok, or says in its last section and in the index why not."""
 
 import re
 from pathlib import Path
@@ -16,12 +16,14 @@ NOT_OK = r"  (doubtful|invalid)$|\| (doubtful|invalid) \||\*(doubtful|invalid)\*
 
 
 @pytest.mark.parametrize("page", ROWS)
-def test_a_limit_is_named_first(page):
+def test_an_example_ends_with_its_limit(page):
     minutes, programs, limit = map(str.strip, ROWS[page])
-    _, first, rest = (EXAMPLES / page).read_text(encoding="utf-8").split("\n\n", 2)
+    text = (EXAMPLES / page).read_text(encoding="utf-8")
     assert minutes and programs
-    assert first.startswith("**This example shows a limit:**") == bool(limit)
-    assert limit or not re.search(NOT_OK, f"{first}\n{rest}", flags=re.M)
+    if limit:
+        assert re.findall(r"(?m)^## (.+)", text)[-1] == "Limitations"
+    else:
+        assert not re.search(NOT_OK, text, flags=re.M)
 
 
 def test_commands_may_replace_the_pictures_that_they_draw():

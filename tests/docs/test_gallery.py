@@ -23,7 +23,6 @@ SECTIONS = {
 }
 # these show pictures of examples, whose runs are too long to repeat here
 OF_EXAMPLES = [SECTIONS.pop(title) for title in ("A T–x diagram", "A P–T diagram")]
-del SECTIONS["Binaries from their elements alone"]  # drawn by the validation
 # options that shorten commands without input files
 SHORT_COMMANDS = {
     "quorum curie": "quorum curie --spins 64 --measurements 100",

@@ -65,13 +65,15 @@ def test_the_readme_has_the_ratios_of_the_comparison_with_calphy():
 
 def test_the_page_has_the_numbers_of_the_survey(script, tmp_path):
     survey = runpy.run_path(str(FOLDER / "survey_page.py"))
-    page = script["PAGE"].read_text()
+    page, tables = (path.read_text() for path in survey["PAGES"])
     assert survey["fill_page"](page) == page and "<!-- checks -->" in page
-    (counts,) = re.findall(r"(?m)^\| all \| (\d+) \| (\d+) ", page)
+    assert survey["fill_page"](tables) == tables and "<!-- binaries -->" in tables
+    (counts,) = re.findall(r"(?m)^\| all \| (\d+) \| (\d+) \| \d+ \|$", page)
     assert "[{1} of {0} melting points]".format(*counts) in (ROOT / "README.md").read_text()
-    (binaries,) = re.findall(r"<!-- whole -->(\d+ of \d+)", page)
+    outcomes = [*map(survey["name_outcome"], survey["read_measured"](survey["binary_survey"]))]
+    binaries = f"{outcomes.count(survey['ALL_OK'])} of {len(outcomes)}"
     assert f"[{binaries} binary diagrams]" in (ROOT / "README.md").read_text()
-    survey["draw_survey"](tmp_path / "survey.png")
+    survey["draw_deviations"](tmp_path / "survey.png")
     assert (tmp_path / "survey.png").exists()
 
 
@@ -141,21 +143,39 @@ def test_a_coexistence_has_true_errors_whatever_its_start():
 
 
 def test_the_page_states_the_measured_time(script):
-    page = script["PAGE"].read_text()
+    page = script["SUMMARY"].read_text()
     (hours,) = re.findall(r"<!-- time -->about (\S+) hours", page)
     assert abs(3600 * float(hours) - sum(run["seconds"] for run in MEASURED.values())) <= 900
     slower = {name: run | {"seconds": 36_000 / len(MEASURED)} for name, run in MEASURED.items()}
     assert "about 10 hours" in script["with_tables"](page, slower)
 
 
+def test_the_copy_for_a_repetition_lacks_the_measured_rows(script, tmp_path):
+    repeat = runpy.run_path(str(FOLDER / "repeat.py"))
+    survey = repeat["survey"]
+    repeat["make_copy"](tmp_path / "copy")
+    copied = tmp_path / "copy" / repeat["SCRIPTS"]
+    jobs = {row["job"] for row in survey.read_rows(copied / "survey.csv")}
+    assert len(jobs) == survey.MEASURED.start < len(survey.read_first_tries())
+    assert survey.read_rows(copied / "default_boxes.csv") == []
+
+
+def test_a_repetition_resumes_with_the_commands_that_failed(script, tmp_path):
+    run_commands = runpy.run_path(str(FOLDER / "repeat.py"))["run_commands"]
+    commands = ["test -f flag", "touch flag && echo once >> count"]
+    assert run_commands(commands, tmp_path) == commands[:1]
+    assert run_commands(commands, tmp_path) == []
+    assert (tmp_path / "count").read_text() == "once\n"
+
+
 def test_z_has_all_three_errors(script):
     ours = script["Result"](126.0, 3.0, 4.0)
-    row = script["Row"]("melting", "", "T", "X", "100 ± 12", "Y", ours, 90.0)
-    assert row.line() == "| T | X | 100 ± 12 | Y | 126.0 ± 3.0 ± 4.0 | +2.0 | 2 |"
+    row = script["Row"]("melting", "", "T", "X", "100 ± 12", "Y", ours, 90.0, "1.0")
+    assert row.line() == "| T | X | 100 ± 12 | Y | 126.0 ± 3.0 ± 4.0 | +2.0 | 2 | 1.0 |"
 
 
 def test_a_published_value_without_an_error_has_that_of_its_rounding(script):
-    row = script["Row"]("order", "", "α", "X", "−0.50", "Y", script["Result"](-0.49, 0.0), 1.0)
+    row = script["Row"]("order", "", "α", "X", "−0.50", "Y", script["Result"](-0.49, 0.0), 1.0, "")
     assert row.z == pytest.approx(12**0.5)
 
 
