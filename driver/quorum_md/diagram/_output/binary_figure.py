@@ -258,7 +258,8 @@ class BinaryFigure:
                 style: dict[str, Any] = {"color": next(colors), "lw": _WIDTH_PT, "zorder": 3}
                 style["dashes"] = 4, 2  # our own boundary shows between them
                 for line in trace_database(path, self._diagram):
-                    self._ax.plot(*self._convert(line).T, **style)
+                    self._lines.append(self._convert(line))
+                    self._ax.plot(*self._lines[-1].T, **style)
                 self._ax.plot([], [], label=plain(Path(path).name).lstrip("_"), **style)
                 continue
             lows, highs = np.transpose([self._binary.span, self._range_K])
