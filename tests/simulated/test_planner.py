@@ -50,6 +50,13 @@ def test_a_difficult_system_has_no_wrong_result_that_is_ok(number, is_brass, tmp
 
 
 @pytest.mark.slow
+def test_a_lattice_that_lasts_only_beyond_its_first_fractions_is_found(tmp_path):
+    """Only copper has bcc as a candidate, up to x = 0.35, where it is still unstable."""
+    row = run_system(make_material(28, is_brass=True), tmp_path)
+    assert not report.count_wrong([row]) and not row["missed_crystals_kT"]
+
+
+@pytest.mark.slow
 def test_a_lattice_between_the_elements_that_accepts_no_swaps_casts_doubt(tmp_path):
     row = run_system(make_material(204, is_brass=True), tmp_path)
     assert row["missed_crystals_kT"] and row["shortfalls"] and not report.count_wrong([row])

@@ -27,7 +27,7 @@ from ._advice import Change, other_range
 from ._choices import Estimate
 from ._fit.columns import Column
 from ._fit.free_energy import fit_phase
-from ._fit.survey import USUAL_RANGE, Survey
+from ._fit.survey import MIDDLE, USUAL_RANGE, Survey
 from ._grid import State
 from ._landscape import Landscape
 from ._plan import Job, first_anchor_job, first_state_job
@@ -184,9 +184,34 @@ def judge_candidates(diagram: Landscape, surveys: Sequence[Survey]) -> Change:
         x.phase.name: Estimate(system.identify(x.phase), *_judge(diagram, x), is_proven=True)
         for x in surveys
     }
-    choices = replace(system.choices, estimates=system.choices.estimates | new)
+    # an estimate belongs to its fractions, so a lattice that is widened is tried again
+    failed = (x for x in surveys if not (x.anchors or new[x.phase.name].is_kept))
+    wider = {x.phase.name: ends for x in failed if (ends := _widen_across_middle(x))}
+    choices = replace(
+        system.choices,
+        estimates=system.choices.estimates | new,
+        fractions=system.choices.fractions | wider,
+    )
     kept = " and ".join(name for name, estimate in new.items() if estimate.is_kept)
     return choices, f"continuing with {kept}, which may be stable" if kept else ""
+
+
+def _widen_across_middle(survey: Survey) -> tuple[float, float] | None:
+    """Return the fractions with which a lattice is tried between the elements, if it lacks them.
+
+    It may be stable far from the element at which it fails, as bcc is in brass. If the other
+    element has the same lattice, each covers its own half.
+    """
+    phase = survey.phase
+    if phase.is_melt or phase.has_own_sites or not phase.table.widen:
+        return None
+    others = (x for x in (*survey.system.phases, *survey.system.candidates) if x.name != phase.name)
+    lattice = phase.table.structure
+    has_twin = any(lattice and x.table.structure == lattice for x in others)
+    reach = 0.0 if has_twin else MIDDLE
+    low, high = phase.fractions
+    ends = min(low, round(0.5 - reach, 2)), max(high, round(0.5 + reach, 2))
+    return ends if ends != (low, high) else None
 
 
 def reopen_candidates(diagram: Landscape) -> Change | None:

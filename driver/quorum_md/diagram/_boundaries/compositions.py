@@ -16,7 +16,8 @@ from .._results import Transition
 from .._surface import FRACTION, TEMPERATURE, make_states
 
 FRACTION_STEP = 1e-2  # relative step of derivatives along x
-SMALLER_ERROR = "give [goal] a smaller error_meV"
+SMALLER_ERROR = "give [goal] a smaller error_meV, or with [dft] a smaller error_K"
+_MORE_STATES = 'give [goal] a smaller error_meV, or with [dft] give states = "all" in [run]'
 _DILUTE = 0.1  # a solubility below this part of the length of its tie line
 _VAGUE = 0.5  # relative error
 
@@ -59,7 +60,7 @@ def judge_solubility(
         if of_ratio.sampling_error[0] < _VAGUE * solubility:
             return end
     fact = "a solubility with an error of half its size may be off by a large factor"
-    return doubted(end, Reason(Kind.NONLINEAR_FORMULA, fact, SMALLER_ERROR))
+    return doubted(end, Reason(Kind.NONLINEAR_FORMULA, fact, _MORE_STATES))
 
 
 def add_compositions(point: Transition) -> Transition:

@@ -44,7 +44,7 @@ _LONGEST_SEARCH = 3.0  # factor from a chosen range to the melting points that a
 _NEAR_ANCHOR = 0.4  # in ln T: an anchor serves states within this as well as one of their own
 # A small perfect crystal may melt by this factor below its melting point. It then gets more atoms.
 _EARLY_MELTING = RUNG**2
-_MIDDLE = 0.3  # distance from x = 0.5 within which a lattice is tried between the elements
+MIDDLE = 0.3  # distance from x = 0.5 within which a lattice is tried between the elements
 _NARROWEST = 1 / 8  # gap between two pressures, over their range, that is not halved for a goal
 _NARROWEST_X = 0.02  # gap between two fractions that is not halved
 
@@ -392,7 +392,7 @@ class Survey:
         """The columns of a disordered solid solution near x = 0.5, with rising distance from it."""
         if self.phase.is_melt or self.phase.has_own_sites:
             return []
-        columns = (x for x in self.columns.values() if abs(x.fraction - 0.5) < _MIDDLE + 1e-9)
+        columns = (x for x in self.columns.values() if abs(x.fraction - 0.5) < MIDDLE + 1e-9)
         return sorted(columns, key=lambda x: abs(x.fraction - 0.5))
 
     @property
