@@ -50,9 +50,10 @@ def test_a_difficult_system_has_no_wrong_result_that_is_ok(number, is_brass, tmp
 
 
 @pytest.mark.slow
-def test_a_lattice_that_lasts_only_beyond_its_first_fractions_is_found(tmp_path):
-    """Only copper has bcc as a candidate, up to x = 0.35, where it is still unstable."""
-    row = run_system(make_material(28, is_brass=True), tmp_path)
+@pytest.mark.parametrize("number", [28, 37], ids=["fails there", "is metastable there"])
+def test_a_lattice_that_is_stable_only_beyond_its_first_fractions_is_found(number, tmp_path):
+    """Only one element has bcc as a candidate, up to 0.35 from it."""
+    row = run_system(make_material(number, is_brass=True), tmp_path)
     assert not report.count_wrong([row]) and not row["missed_crystals_kT"]
 
 

@@ -185,8 +185,8 @@ def judge_candidates(diagram: Landscape, surveys: Sequence[Survey]) -> Change:
         for x in surveys
     }
     # an estimate belongs to its fractions, so a lattice that is widened is tried again
-    failed = (x for x in surveys if not (x.anchors or new[x.phase.name].is_kept))
-    wider = {x.phase.name: ends for x in failed if (ends := _widen_across_middle(x))}
+    dropped = (x for x in surveys if not new[x.phase.name].is_kept)
+    wider = {x.phase.name: ends for x in dropped if (ends := _widen_across_middle(x))}
     choices = replace(
         system.choices,
         estimates=system.choices.estimates | new,
@@ -199,16 +199,19 @@ def judge_candidates(diagram: Landscape, surveys: Sequence[Survey]) -> Change:
 def _widen_across_middle(survey: Survey) -> tuple[float, float] | None:
     """Return the fractions with which a lattice is tried between the elements, if it lacks them.
 
-    It may be stable far from the element at which it fails, as bcc is in brass. If the other
-    element has the same lattice, each covers its own half.
+    It may be stable only far from its element, as bcc is in brass. If the other element has the
+    same lattice as a candidate, each covers its own half. As a phase, that one widens by itself.
     """
     phase = survey.phase
     if phase.is_melt or phase.has_own_sites or not phase.table.widen:
         return None
-    others = (x for x in (*survey.system.phases, *survey.system.candidates) if x.name != phase.name)
+    system = survey.system
+    others = (x for x in (*system.phases, *system.candidates) if x.name != phase.name)
     lattice = phase.table.structure
-    has_twin = any(lattice and x.table.structure == lattice for x in others)
-    reach = 0.0 if has_twin else MIDDLE
+    twins = {x.name for x in others if lattice and x.table.structure == lattice}
+    if any(x.name in twins for x in system.phases):
+        return None
+    reach = 0.0 if twins else MIDDLE
     low, high = phase.fractions
     ends = min(low, round(0.5 - reach, 2)), max(high, round(0.5 + reach, 2))
     return ends if ends != (low, high) else None
