@@ -63,7 +63,7 @@ def list_commands(root: Path) -> list[str]:
     return [
         "python tests/simulated/survey.py simulated.jsonl $(seq 200 242)",
         "python tests/simulated/report.py simulated.jsonl",
-        "python tests/simulated/survey.py brass.jsonl $(seq 20 29) --brass",
+        "python tests/simulated/survey.py brass.jsonl $(seq 40 49) --brass",
         "python tests/simulated/report.py brass.jsonl",
         f"python {SCRIPTS}/validate.py --page",
         f"python {SCRIPTS}/survey.py",
