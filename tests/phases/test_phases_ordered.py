@@ -345,7 +345,8 @@ def test_the_formula_gives_the_axis_and_a_greek_name_an_ascii_folder(tmp_path):
 def test_a_bump_narrower_than_one_antisite_is_no_miscibility_gap(width, n_fields):
     hulls = object.__new__(Hulls)
     excess = np.linspace(-0.02, 0.02, 801)
-    vars(hulls).update(phases=[SimpleNamespace(stoichiometry=0.5)], fractions=0.5 + excess)
+    phase = SimpleNamespace(stoichiometry=0.5, analytic=SimpleNamespace(antisites=None))
+    vars(hulls).update(phases=[phase], fractions=0.5 + excess)
     vars(hulls)["_tabulate_known_eV"] = lambda _: (np.abs(excess[None]) - width) ** 2
     assert len(hulls._compute_fields(1000.0)) == n_fields
 
