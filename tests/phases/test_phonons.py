@@ -55,9 +55,10 @@ class Crystal:
             box.numbers = self.generator.permutation(len(box)) % 2 + 1
         (hessian,) = make_matrices(box, reach_A, law, np.zeros((1, 3)))
         values, vectors = np.linalg.eigh(hessian.real)
-        self.modes_A = (vectors[:, 3:] / np.sqrt(values[3:])).T
+        # the symmetric root, as the vectors of equal modes differ between processors
+        self.modes_A = (vectors[:, 3:] / np.sqrt(values[3:])) @ vectors[:, 3:].T
         # the atoms of an alloy rest as far from their sites as they vibrate
-        self.static_A = is_random * self.generator.normal(size=len(values) - 3) @ self.modes_A
+        self.static_A = is_random * self.generator.normal(size=len(values)) @ self.modes_A
         self.spring = len(values) / (np.sum(self.modes_A**2) + np.sum(self.static_A**2))
         cell, n_waves = (box, (2, 4)) if is_random else (unit, (6, 10))
         exact_kT = integrate_modes_kT(partial(make_matrices, cell, reach_A, law), n_waves)
