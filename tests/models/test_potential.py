@@ -381,12 +381,12 @@ def test_code_of_strangers_runs_where_it_is_asked_for(lj_file, argon, tmp_path):
     check = "check", "model.pt", "argon.xyz", "--seconds", "0.1"
     code, output = run(*check)
     assert code == 2 and "model.pt: needs native code (sphericart_torch)" in output
-    assert "--extensions extensions" in output
+    assert "--extensions extensions" in output and output.count("model.pt is a program") == 1
     code, output = run(*check, "--extensions", "extensions")
     assert code == 0, output
     assert output.count(f"loads native code of {tmp_path / 'extensions'}, and the Python") == 1
     # said once for every file, and not of those that one has made
-    assert output.count("model.pt is a program") == 1 and is_known(tmp_path / "model.pt")
+    assert "is a program" not in output and is_known(tmp_path / "model.pt")
     # a committee gets a copy of the code, beside what is in its folder
     folder = tmp_path / "joined-extensions"
     folder.mkdir()

@@ -78,10 +78,10 @@ def test_dense_matter_is_no_collapse(formula, pressure_GPa, volume_A3):
     assert volume_A3 / 30 < guard.least_volume_A3 / len(symbols) < volume_A3
 
 
-def check_dimer(formula, distance_A, pull_eV_A):
+def check_dimer(formula, distance_A, pull_eV_A, atoms_per_molecule=1):
     atoms = Atoms(formula, [[0, 0, 0], [distance_A, 0, 0]], cell=[9, 9, 9])
     forces = np.array([[pull_eV_A, 0, 0], [-pull_eV_A, 0, 0]])
-    CollapseGuard([*atoms.symbols], atoms.get_volume(), 0).check(atoms, forces)
+    CollapseGuard([*atoms.symbols], atoms.get_volume(), 0).check(atoms, forces, atoms_per_molecule)
 
 
 def test_only_overlapping_atoms_that_attract_are_in_a_hole():
@@ -89,6 +89,7 @@ def test_only_overlapping_atoms_that_attract_are_in_a_hole():
         check_dimer(formula, distance_A, 10)
     check_dimer("Ta2", 1.2, -100)
     check_dimer("Ta2", 0.0, 0)
+    check_dimer("Ta2", 1.2, 10, atoms_per_molecule=2)
     with pytest.raises(CollapseError, match="Ta and Ta attract each other at 1.2 Å"):
         check_dimer("Ta2", 1.2, 10)
 

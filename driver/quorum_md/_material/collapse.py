@@ -107,13 +107,17 @@ class CollapseGuard:
             least_A3 = self.least_volume_A3 / self._n_atoms
             raise CollapseError(f"the volume falls below {least_A3:.2g} Å³ per atom")
 
-    def check(self, atoms: Atoms, forces_eV_A: Array) -> None:
-        """Raise `CollapseError` as `check_volume` does, or if overlapping atoms attract."""
+    def check(self, atoms: Atoms, forces_eV_A: Array, atoms_per_molecule: int = 1) -> None:
+        """Raise `CollapseError` as `check_volume` does, or if overlapping atoms attract.
+
+        Consecutive atoms that form a molecule may do so, as a model may have very short bonds.
+        """
         self.check_volume(atoms.get_volume())
         pairs, vectors_A, distances_A = _find_overlaps(atoms)
         first, second = pairs.T
         relative_eV_A = (forces_eV_A[first] - forces_eV_A[second]) / 2
         has_fallen = (relative_eV_A * vectors_A).sum(axis=1) / distances_A > _PULL_EV_A
+        has_fallen &= first // atoms_per_molecule != second // atoms_per_molecule
         if has_fallen.any():
             place = has_fallen.argmax()
             names = " and ".join(chemical_symbols[z] for z in atoms.numbers[pairs[place]])

@@ -141,7 +141,9 @@ class Box(FilledBox):
         self.energy_eV()  # raises if it is not finite
         frame, forces = self.look()
         symbols = self.bench.symbols_of(frame.types)
-        self._guard.check(Atoms(symbols, frame.scaled @ frame.cell_A, cell=frame.cell_A), forces)
+        atoms = Atoms(symbols, frame.scaled @ frame.cell_A, cell=frame.cell_A)
+        molecule = self.bench.store.phase.molecule
+        self._guard.check(atoms, forces, molecule.size if molecule else 1)
 
     def set_timestep(self, stiffness_eV_A2: float, angle: float) -> None:
         """Take the `timestep_fs` of these atoms, times the factor of the run file."""
