@@ -51,6 +51,11 @@ def anchor_ends():
     return make_diagram("soft").anchor(ENDS)
 
 
+def test_the_legend_tells_anchored_lines_from_computed_ones(tmp_path):
+    _, labels = anchor_ends().plot(tmp_path / "a.png").get_legend_handles_labels()
+    assert {"anchored", "computed, not anchored"} < {*labels}
+
+
 def test_measured_ends_and_the_computed_excess_give_the_exact_diagram():
     eutectic, silver, copper = anchor_ends().transitions
     for point, entry in zip((copper, silver), ENDS.values(), strict=True):

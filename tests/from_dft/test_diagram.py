@@ -587,7 +587,7 @@ def test_frames_of_the_first_committee_judge_only_the_second():
     assert [judges(x, n) for x, n in product(frames, (2, 3))] == [True, False, True, True]
 
 
-def test_a_changed_input_keeps_what_still_belongs_to_it(prepare):
+def test_a_changed_input_keeps_what_still_belongs_to_it(prepare, capsys):
     folder = prepare(DFT + COPPER)
     (folder / "phases" / "round-01").mkdir(parents=True)
     state = loop_of().state
@@ -600,7 +600,10 @@ def test_a_changed_input_keeps_what_still_belongs_to_it(prepare):
     change("phases.toml", "ranks = 2", "seed = 2")
     assert "[run]: has changed" in loop_of().state.take_over([])
     assert (folder / "phases" / "former-01" / "round-01").is_dir() and not loop_of().state.rounds
+    (folder / "phases" / "round-01").mkdir()
     change("phases.toml", "seed = 2", "seed = 1")
+    main(["phases", "phases.toml", "--status"])
+    assert "brings back those of" in " ".join(capsys.readouterr().out.split())
     assert "are back" in loop_of().state.take_over([]) and loop_of().state.rounds
     assert (folder / "phases" / "round-01").is_dir()
     change("phases.toml", "[goal]", "k_length_A = 30\n[goal]")

@@ -167,7 +167,7 @@ class DiagramRounds:
         if sentence:
             former = set_aside(folder, [*folder.glob("round-*"), *outputs], self.path)
             sentence += f", which are now in {former}"
-        if self._changed and (own := self._former()):
+        if self._changed and (own := self.find_former()):
             write_atomically(self.path, (own / FILE).read_bytes())
             for path in (x for x in own.iterdir() if x.name != FILE):
                 path.rename(folder / path.name)
@@ -192,8 +192,8 @@ class DiagramRounds:
             path.rename(path.with_suffix(".discarded"))
         return former
 
-    def _former(self) -> Path | None:
-        """The newest folder whose rounds were set aside and have the present input."""
+    def find_former(self) -> Path | None:
+        """Return the newest folder whose rounds were set aside and have the present input."""
         for path in sorted(self.file.folder.glob(f"former-*/{FILE}"), reverse=True):
             is_same = FORMAT.read(path, _ADVICE).get("inputs") == self._inputs
             if is_same and any(path.parent.glob("round-*")):

@@ -138,7 +138,10 @@ def _outdated(loop: DiagramLoop) -> list[str]:
     """Sentences on the changes of the input that the next start will act on."""
     sentences: list[str] = [*loop.search.doubts, *loop.labels.default_moments.doubts]
     if loop.state.changes:
-        sentences.append(f"{loop.state.changes}; the next start sets them aside")
+        sentence = f"{loop.state.changes}; the next start sets them aside"
+        if former := loop.state.find_former():
+            sentence += f", and brings back those of {former}"
+        sentences.append(sentence)
     if loop.labels.frames and (changes := loop.labels._labeller.changes()):
         fact = f"{few(changes)}: has changed since the DFT results"
         sentences.append(

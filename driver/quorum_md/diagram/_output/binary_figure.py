@@ -134,6 +134,7 @@ class BinaryFigure:
             lines = [x.points for x in list_boundaries(hulls, trace_regions(hulls))]
             name = plain(computed.reference.method) if computed.reference else "computed"
             points = filter(computed.binary.is_determined, computed.transitions_in_range)
+            self._ax.plot([], [], color=DARK, lw=_WIDTH_PT, label="anchored")
             for line in (*lines, *map(list_points, points)):
                 label = f"{name}, not anchored"
                 self._lines.append(self._convert(line))
