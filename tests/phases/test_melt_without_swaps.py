@@ -14,7 +14,7 @@ from quorum_md.phases._runs import anchor_run
 from quorum_md.phases._runs.anchor_run import anchor_start, energy_at, scaled_box
 from quorum_md.phases._runs.checks import checked_facts
 from quorum_md.phases._runs.start import ideal_frame
-from quorum_md.phases._runs.state_run import run_state
+from quorum_md.phases._runs.state_run import has_fluctuated, run_state
 from quorum_md.phases._runs.store import unpack_frames
 
 KOB_ANDERSEN = """pair_style lj/cut 5.5
@@ -106,6 +106,11 @@ def test_one_state_with_swaps_spares_a_column_its_reference_state(monkeypatch, t
     melt = 'melt = { melt = "CuAg", fractions = [0, 1] }'
     diagram = made_up_phases.diagram_of(tmp_path, melt, "temperatures_K = [1100, 1280]")
     assert {x.fraction for x in diagram._landscape.get_survey("melt").anchors} == {0, 0.5, 1}
+
+
+def test_a_composition_that_only_drifts_has_not_fluctuated():
+    assert not has_fluctuated(np.array([49, 48, 49, 50, 51, 53, 54, 55]) / 200)
+    assert has_fluctuated(np.array([49, 48, 49, 50, 49, 50, 49]) / 200)
 
 
 def test_a_glass_is_given_up_before_its_patience_ends(tmp_path):

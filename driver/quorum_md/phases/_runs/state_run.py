@@ -45,6 +45,7 @@ _PACKED_FRAMES = 20  # of the first block of a state, for a pair potential
 _PATIENCE = 6  # a block of a slow melt goes on until it has flowed, up to this many lengths
 _LOOSER = 1.11  # factor on the lengths of a melt whose first start has failed or extrapolated
 _LEAST_CHANGES = 5  # of the composition, in a block
+_LEAST_EACH_WAY = 3  # rises and falls of x in the first block of a melt
 _N_CHANGED, _N_CHANGING = 12, 2  # atoms whose element is changed on trial; blocks that end so
 COMPOSITION = "composition"  # the kind of the blocks of `run_at_composition`
 SOLUTE = "solute-"  # begins those of `run_with_solute`, before the element
@@ -127,6 +128,15 @@ def has_swapped(fractions: Array, factor: int = 1) -> bool:
     """Return whether fractions (rows, all elements but one) have changed in every direction."""
     steps = np.sign(np.diff(fractions, axis=0))
     return bool(np.linalg.eigvalsh(steps.T @ steps)[0] >= factor * _LEAST_CHANGES)
+
+
+def has_fluctuated(fractions: Array) -> bool:
+    """Return whether x (rows,) has both risen and fallen.
+
+    Under a far too large or small μ, rare swaps all go one way, and their mean gives no slope.
+    """
+    steps = np.diff(fractions)
+    return bool(min((steps > 0).sum(), (steps < 0).sum()) >= _LEAST_EACH_WAY)
 
 
 def _get_swapped(rows: Mapping[str, Any]) -> Array:
@@ -484,6 +494,8 @@ class _Run:
         is_line = self.occupancies and not self.phase.is_solution  # the guess of μ serves its test
         if self.swaps and self.needs_swaps and not is_line and not has_swapped(_get_swapped(block)):
             change = change or NO_SWAPS
+        if self.swaps and self.needs_swaps and self.phase.is_melt and self.phase.is_solution:
+            change = change or ("" if has_fluctuated(block["fractions"][:, 1]) else NO_SWAPS)
         if self.exchanges and not self.exchanges.has_forgotten(last.types):
             change = change or NO_SWAPS
         if change:
