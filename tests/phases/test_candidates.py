@@ -69,6 +69,18 @@ def test_a_candidate_replaces_a_crystal_that_transforms(tmp_path, monkeypatch):
     assert not diagram.shortfalls
 
 
+@pytest.mark.parametrize(("coldest_K", "verdict"), [(1250, "ok"), (1150, "doubtful")])
+def test_a_candidate_that_holds_at_one_state_only_is_left_out(
+    tmp_path, monkeypatch, coldest_K, verdict
+):
+    """Its atoms leave their sites. If it holds at two states, it may be a real phase."""
+    keys = {"change": lambda T, P, x: "" if coldest_K < T < 1300 else GAINS_PEAKS}
+    use_in_memory(monkeypatch, make_models(20, strays=lambda *_: True, **keys))
+    first = diagram_of(tmp_path, CANDIDATE, "temperatures_K = [1280, 1500]")
+    assert [x.verdict for x in list_stable(first)] == ["doubtful"]
+    assert [x.verdict for x in list_stable(diagram_of(tmp_path, CANDIDATE, RANGE))] == [verdict]
+
+
 @pytest.mark.parametrize(("mixing_eV", "is_kept"), [(0.0, False), (-0.2, True)])
 def test_a_solution_may_be_stable_only_between_its_ends(tmp_path, monkeypatch, mixing_eV, is_kept):
     other = Model(lambda T, P, x: -2.98 + mixing_eV * x * (1 - x))

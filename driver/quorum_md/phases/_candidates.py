@@ -232,6 +232,26 @@ def reopen_candidates(diagram: Landscape) -> Change | None:
     return (replace(system.choices, estimates=estimates), why) if names else None
 
 
+def drop_transformed_candidates(diagram: Landscape) -> Change | None:
+    """Return the choices without a former candidate whose one state lies between transformed ones.
+
+    Its estimate may have seen only one of these, if that state was the coldest of the range.
+    """
+    system = diagram.system
+    for survey in diagram.surveys:
+        name = survey.phase.name
+        if name not in system.choices.estimates or survey.anchors or len(survey.states) != 1:
+            continue
+        (state,) = survey.states
+        is_lasting = any(_is_lasting(survey, column) for column in survey.columns.values())
+        if not (is_lasting or survey.lasts_without_swaps or _find_twin(survey, state)):
+            reason = f"it transforms both above and below {state.temperature_K:g} K"
+            estimate = Estimate(system.identify(survey.phase), False, reason, is_proven=True)
+            choices = replace(system.choices, estimates=system.choices.estimates | {name: estimate})
+            return choices, f"continuing without {name}, as {reason}"
+    return None
+
+
 def _judge(diagram: Landscape, survey: Survey) -> tuple[bool, str]:
     """Return whether a candidate becomes a phase, and else the evidence that excludes it."""
     if not _list_crystals(diagram):

@@ -30,6 +30,7 @@ from ._advice import (
     widen_early,
 )
 from ._candidates import (
+    drop_transformed_candidates,
     is_time_for_candidates,
     judge_candidates,
     plan_candidate,
@@ -200,7 +201,7 @@ class _Workflow(Groups):
             return []
         if self.system.untried and (has_spent(diagram) or is_time_for_candidates(diagram)):
             return plan_first_links(diagram) or self._plan_candidates(diagram)
-        if change := reopen_candidates(diagram):
+        if change := reopen_candidates(diagram) or drop_transformed_candidates(diagram):
             return self._end_for(*change)
         if not has_spent(diagram) and (change := next_change(diagram)):
             return self._end_for(*change)
