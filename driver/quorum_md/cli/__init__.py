@@ -36,7 +36,7 @@ from .values import BadValue, _check_units, take_clear_values
 _WAYS_IN = {
     "a run of LAMMPS, i-PI or ASE": "quorum reweight log.lammps",
     "a potential": "quorum new phases && quorum phases phases.toml",
-    "DFT or a foundation model": "quorum new phases --formula MgO --code sevennet",
+    "DFT or a foundation model": "quorum new phases --formula MgO --code diep",
 }
 _GROUPS = {
     "first steps": {"new": "write input files to start from", "doctor": "test this installation"},

@@ -160,7 +160,7 @@ _FOUNDATION_MODELS = ("diep", "sevennet", "mace", "chgnet")  # these too
 def add_new(parser: Parser, add: Add) -> None:
     """The kind water and those that begin with i-pi are for i-PI, the others for LAMMPS. All run
     as they are, on NbMoTaW, argon or water; put in your own model and structure. Example:
-      quorum new phases --formula MgO --code sevennet
+      quorum new phases --formula MgO --code diep
     """
     width = max(map(len, KINDS))
     parser.usage = "%(prog)s KIND [folder] [options]"

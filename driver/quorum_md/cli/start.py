@@ -89,7 +89,7 @@ def write_inputs(
         raise QuorumError(f"--code: is for the kinds learn and phases, not {kind}; leave it out")
     if (formula or structure or start) and not (kind == "phases" and code):
         option = "--formula" if formula else "--structure" if structure else "--start"
-        raise QuorumError(f"{option}: is for the kind phases with --code, as in --code sevennet")
+        raise QuorumError(f"{option}: is for the kind phases with --code, as in --code diep")
     if kind == "phases" and code and not formula:
         raise QuorumError("--formula: is missing; give one such as MgO, or two elements as Ni-Al")
     if start and start == code:
