@@ -208,10 +208,22 @@ def test_a_compound_at_an_end_of_the_diagram_melts(tmp_path, monkeypatch, fracti
     assert abs(found.mean - 1400) < 3 * found.sampling_error < 30
 
 
-def test_small_solubility_with_a_large_error_is_doubtful(with_compound):
-    end = replace(with_compound.tie_lines(1200)[0].fractions[0], mean=0.999, verdict="ok")
-    for error, length, verdict in ((1e-3, 0.5, "doubtful"), (2e-4, 0.5, "ok"), (1e-3, 0.002, "ok")):
-        assert judge_solubility(replace(end, sampling_error=error), length).verdict == verdict
+def test_a_vague_solubility_is_doubtful_if_it_may_be_large(with_compound):
+    end = replace(with_compound.tie_lines(1200)[0].fractions[0], mean=0.99, verdict="ok")
+    for error, length, verdict in ((1e-2, 0.5, "doubtful"), (2e-3, 0.5, "ok"), (1e-2, 0.02, "ok")):
+        found = judge_solubility(replace(end, sampling_error=error), length)
+        assert (found.verdict, found.sampling_error) == (verdict, error)
+
+
+@pytest.mark.parametrize("error_of_ln", [0.7, 1.0, 2.0])
+def test_the_error_of_a_tiny_solubility_covers_a_log_normal_scatter(with_compound, error_of_ln):
+    end = replace(with_compound.tie_lines(1200)[0].fractions[0], verdict="ok")
+    means = 1e-9 * np.exp(np.random.default_rng(0).normal(0, error_of_ln, 2000))
+    ends = [replace(end, mean=x, sampling_error=error_of_ln * x) for x in means]
+    found = [judge_solubility(x, 0.5) for x in ends]
+    scores = np.abs([(x.mean - 1e-9) / x.sampling_error for x in found])
+    assert {x.verdict for x in found} == {"ok"}
+    assert (scores > 2).mean() < 0.046 and (scores > 3).mean() < 0.004 and scores.max() > 2
 
 
 def test_members_beyond_the_sampled_states_are_not_put_at_their_edge(monkeypatch, tmp_path):

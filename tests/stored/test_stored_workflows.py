@@ -17,6 +17,7 @@ from quorum_md._from_dft._inner import diagram_report
 from quorum_md._io.model_notes import notes_in, targets_in
 from quorum_md.analysis._reports import as_json
 from quorum_md.cli import main
+from quorum_md.diagram._boundaries import compositions
 from quorum_md.diagram._output.selection import collect_numbers
 from quorum_md.lammps.plugin import build
 from quorum_md.models import load_potential
@@ -199,8 +200,10 @@ def analyse_as_0_5_0(monkeypatch):
 
     The reference fluid had its published free energy, and its shells were also removed from a melt
     that was switched to the gas. Crystals lacked the term of their phonons, and melts an error.
-    The fits of a T–x diagram had other priors along x, and no dip in a melt.
+    The fits of a T–x diagram had other priors along x, and no dip in a melt. A vague solubility was
+    doubted, however small.
     """
+    monkeypatch.setattr(compositions, "_widen_relative_error", lambda _: np.inf)
     monkeypatch.setattr(free_energy, "_count_rates_along_x", lambda _: None)
     monkeypatch.setattr(free_energy, "_level_curvature", lambda *_: 1.0)
     monkeypatch.setattr(free_energy, "_DIP_KT", (0.0,))

@@ -17,9 +17,12 @@ from .._surface import FRACTION, TEMPERATURE, make_states
 
 FRACTION_STEP = 1e-2  # relative step of derivatives along x
 SMALLER_ERROR = "give [goal] a smaller error_meV, or with [dft] a smaller error_K"
-_MORE_STATES = 'give [goal] a smaller error_meV, or with [dft] give states = "all" in [run]'
+_MORE_STATES = (
+    'give [goal] a smaller error_meV, or with [dft] more single_points and states = "all" in [run]'
+)
 _DILUTE = 0.1  # a solubility below this part of the length of its tie line
 _VAGUE = 0.5  # relative error
+_COVERED = 3.0  # standard deviations of ln x that as many widened errors cover
 
 
 def make_end_response(phases: Sequence[FreeEnergy], states: Array, side: int) -> LinearCombination:
@@ -45,8 +48,9 @@ def make_end_response(phases: Sequence[FreeEnergy], states: Array, side: int) ->
 def judge_solubility(
     end: PlainResult, length: float, responses: Sequence[LinearCombination] = ()
 ) -> PlainResult:
-    """Doubt the end of a tie line of this length if it is dilute and vague.
+    """Widen the error of a dilute and vague end of a tie line of this length.
 
+    The end is doubted instead if its error allows that it is not dilute.
     The error of a small solubility is normal in ln x. That does not hold for the part that moves
     the other end in proportion, as the error of a melting point does. The `responses` of this end
     and of the other one tell that part.
@@ -59,8 +63,16 @@ def judge_solubility(
         of_ratio = own.plus(other.times(-solubility / (solubility + length)))
         if of_ratio.sampling_error[0] < _VAGUE * solubility:
             return end
+    error = _widen_relative_error(end.sampling_error / solubility) * solubility
+    if solubility + _COVERED * error < _DILUTE * length:
+        return replace(end, sampling_error=error)
     fact = "a solubility with an error of half its size may be off by a large factor"
     return doubted(end, Reason(Kind.NONLINEAR_FORMULA, fact, _MORE_STATES))
+
+
+def _widen_relative_error(error_of_ln: float) -> float:
+    """Return a relative error that covers the upper tail of a log-normal distribution."""
+    return float(np.expm1(min(_COVERED * error_of_ln, 700.0)) / _COVERED)
 
 
 def add_compositions(point: Transition) -> Transition:
