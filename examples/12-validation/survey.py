@@ -23,7 +23,7 @@ from measure import HERE, read_version
 
 STORED = HERE / "survey.csv"
 MOST_MINUTES = 10  # of the processor for a job; one that needs more counts as a failure
-MEASURED = range(112)  # the jobs of the validation; earlier ones would count as development
+MEASURED = range(112, 142)  # the jobs of the validation; earlier ones served development
 STOPPED = 3, -2, -9, -15  # exit codes
 REMARKS = {2: "refused", 3: "stopped by the time limit"}  # by exit code
 COMPOUNDS = """SiC GaAs CdTe ZnTe ZnSe HgTe HgSe GaN AlN InN ZnO ZnS CdS CdSe TiC TiN NbC
