@@ -17,6 +17,7 @@ from quorum_md.units import KJ_MOL_EV
 PAGE = STORED.parents[2] / "docs" / "how-to" / "foundation-models.md"
 METHODS = {"diep": "DIEP", "sevennet": "SevenNet-l3i5"}
 ENDS = {"1": "a shortfall", "2": "refused", "3": "out of time"}  # by exit code
+LEADER = 0.2  # from a point to its label, in ln T
 
 
 def read_measured(formula: str) -> Measurement:
@@ -84,16 +85,27 @@ def fill_page(page: str) -> str:
     return re.sub(r"(?s)(<!-- teachers -->).*?(?=<!-- end)", lambda x: x[1] + table, page)
 
 
+def place_labels(places_K: np.ndarray) -> list[np.ndarray]:
+    """Return a place for the label of each point, as far as possible from all others."""
+    angles = np.radians(np.arange(-45, 315, 15))
+    offsets = LEADER * np.column_stack([np.cos(angles), np.sin(angles)])
+    taken = [*np.log(places_K)]
+    for point in np.log(places_K):
+        distances = np.linalg.norm(point + offsets[:, None] - taken, axis=2)
+        taken.append(point + offsets[(distances**-6).sum(axis=1).round().argmin()])
+    return [*np.exp(taken[len(places_K) :])]
+
+
 def draw(path: Path) -> None:
     """Draw the computed melting points against the measured ones, and name the jobs without any."""
     with figures.style():
         figure = figures.new_figure(1.35 * figures.COLUMN_IN, 1.35 * figures.COLUMN_IN)
         ax = figure.subplots()
-        ends_K = np.array([200, 3800])
+        ends_K = np.array([200, 4500])
         ax.fill_between(ends_K, 0.9 * ends_K, 1.1 * ends_K, color="0.92", lw=0, label="± 10 %")
         ax.plot(ends_K, ends_K, color="0.6", lw=0.5)
         lacking = []
-        named = {}
+        points = []
         for (code, method), marker, color in zip(METHODS.items(), "os", ("C0", "C3"), strict=True):
             for formula, row in read_results(code).items():
                 if not row["T_K"]:
@@ -104,13 +116,12 @@ def draw(path: Path) -> None:
                 ax.plot(*place, marker, color=color, ms=4, mfc=color if is_ok(row) else "white")
                 if not is_ok(row):
                     ax.plot([], [], "o", color=figures.DARK, ms=4, mfc="white", label="not ok")
-                named.setdefault(formula, place)
-        for formula, place in named.items():
-            side = 1 if place[1] < place[0] else -1  # away from the diagonal
-            near = (x for x in named.values() if np.abs(np.log(np.divide(x, place))).max() < 0.06)
-            offset_pt = 4 * side, -8 if max(near) != place else -1
-            look = {"textcoords": "offset points", "ha": "left" if side > 0 else "right"}
-            ax.annotate(formula, place, offset_pt, **look)
+                points.append((formula, color, place))
+        label_places = place_labels(np.array([place for *_, place in points]))
+        for (formula, color, place), label_place in zip(points, label_places, strict=True):
+            leader = {"arrowstyle": "-", "color": color, "lw": 0.4, "shrinkA": 0, "shrinkB": 2}
+            look = {"ha": "center", "va": "center", "color": color, "bbox": {"pad": 1, "alpha": 0}}
+            ax.annotate(formula, place, label_place, arrowprops=leader, **look)
         if lacking:
             text = "\n".join(["no result:", *lacking])
             ax.text(0.97, 0.03, text, ha="right", size="small", transform=ax.transAxes)

@@ -15,7 +15,7 @@ class Misses(NamedTuple):
 
 
 # by the name of the method; a test compares them with examples/12-validation/teachers.csv
-SURVEYED = {"DIEP": Misses(11, 9, -45, 9)}
+SURVEYED = {"DIEP": Misses(11, 9, -45, 9), "SevenNet-l3i5": Misses(3, 12, -19, -3)}
 
 
 def describe_typical_miss(method: str) -> list[str]:
