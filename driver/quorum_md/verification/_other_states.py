@@ -33,7 +33,10 @@ class Ladder(NamedTuple):
 
 
 def _locate_outcome(run: Run) -> Path:
-    return Path(f"{run.table.files[0]}.verified-{run.temperature_K:g}K.json")
+    # The table of a record is named after its run, as in "records.h5 (run 1)".
+    names = *run.table.files[:1], *run.committee_paths
+    file = next((name for name in names if Path(name).is_file()), names[0])
+    return Path(f"{file}.verified-{run.temperature_K:g}K.json")
 
 
 def _read_outcomes(ladders: Sequence[Ladder]) -> Iterator[tuple[Run, bool]]:
