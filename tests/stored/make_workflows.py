@@ -5,6 +5,7 @@ It takes 40 minutes, and adds an archive and its expected numbers for each kind 
 `test_stored_workflows.py` opens them from then on. An archive that exists is never replaced.
 """
 
+import base64
 import json
 import os
 import shutil
@@ -13,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import zlib
 from pathlib import Path
 
 import ase.io
@@ -22,7 +24,7 @@ from ase.build import bulk
 from ase.calculators import emt
 from make import ARGON, HERE, PHASES, copy_of, forget_places, pack
 from test_stored import SMALL, change
-from test_stored_workflows import COMMANDS, continued, opened, results_of, unpacked
+from test_stored_workflows import COMMANDS, VERIFY_STATE, continued, opened, results_of, unpacked
 
 import argon_tools
 from quorum_md.structures.trajectory import Trajectory
@@ -190,6 +192,7 @@ create_atoms 1 box
 mass 1 39.948
 velocity all create ${temperature} ${seed} mom yes
 """
+BATH = "fix move all nve\nfix bath all langevin ${temperature} ${temperature} 0.5 ${seed}\n"
 REMD = """[states]
 temperatures_K = [50, 56]
 [lammps]
@@ -402,6 +405,26 @@ def phases_members():
     phases("", state, lines, MEMBERS, 108, exist(3, "phases/*/anchor-*/*.npz"))
 
 
+def phases_surrogate():
+    """Separate potentials of LAMMPS with a surrogate and its links; and the saved diagram."""
+    lines = 'fcc = { structure = "fcc", formula = "Ar" }\nmelt = { melt = "Ar" }\n'
+    lines += "[goal]\nerror_K = 5"
+    state = "temperatures_K = [88, 104]\npressure_GPa = 0.0915"
+    phases("surrogate = true", state, lines, MEMBERS, 108)
+    quorum("phases phases.toml --analyse --json diagram.json")
+
+
+def phases_parent():
+    """One free energy for a solution and its superstructure; and the saved diagram."""
+    lines = 'B2 = { structure = "cesiumchloride", formula = "MoTa", fractions = [0.46, 0.54] }\n'
+    lines += 'bcc = { structure = "bcc", formula = "MoTa", fractions = [0, 0.4] }\n'
+    lines += "[goal]\nmost_steps = 1000"
+    phases('model = "nbmotaw3"', "temperatures_K = [900, 1000]", lines, n_atoms=54)
+    quorum("phases phases.toml --analyse --json diagram.json")
+    packed = json.loads(Path("diagram.json").read_text())["diagram"]["data"]
+    assert b"parent basis" in zlib.decompress(base64.b64decode(packed))
+
+
 def pin_members(engine="lammps"):
     """Separate potentials of LAMMPS. The run file then asks for further steps."""
     path = Path(shutil.copy(HERE / "ba2aae3" / "pin" / "pin.toml", "."))
@@ -419,8 +442,7 @@ def pin_ipi():
 def remd_members():
     """Separate potentials of LAMMPS. The run file then asks for further attempts."""
     Path("in.structure").write_text(ARGON_BOX)
-    bath = "fix move all nve\nfix bath all langevin ${temperature} ${temperature} 0.5 ${seed}\n"
-    Path("in.remd").write_text(MEMBERS + bath)
+    Path("in.remd").write_text(MEMBERS + BATH)
     Path("run.toml").write_text(REMD)
     quorum("remd run.toml")
     change(Path("run.toml"), "attempts = 200", "attempts = 240")
@@ -567,6 +589,20 @@ def verify_average():
     argon_tools.write_python(Path("model.py"))
     argon_tools.write_python(Path("dft.py"), 1.003, 1.02)
     quorum(COMMANDS["verify_average"][1], exist(4, "verify/**/output.extxyz"))
+
+
+def verify_states():
+    """The correction has failed at the hotter of two states, so the other one is doubtful."""
+    Path("in.structure").write_text(ARGON_BOX)
+    Path("in.remd").write_text(argon_tools.POTENTIAL + BATH)
+    Path("run.toml").write_text(f"{REMD}[output]\ntrajectory = 1\n")
+    quorum("remd run.toml")
+    argon_tools.write_python(Path("model.py"))
+    argon_tools.write_python(Path("dft.py"), 1.002)
+    argon_tools.write_python(Path("far.py"), energy=2.0)
+    quorum(f"{VERIFY_STATE} 56 --dft far.py:calculator -n 8 --folder verify-far")
+    quorum(COMMANDS["verify_states"][0])
+    assert exist(2, "remd/records.h5.verified-*.json")()
 
 
 def tensors():

@@ -33,6 +33,7 @@ ARCHIVES = sorted(Path(__file__).parent.glob("*/workflows/*.tar.xz"))
 LEARN = "learn learn.toml --status", "learn learn.toml"
 PHASES = "phases phases.toml --analyse", "phases phases.toml"
 DFT = "--dft dft.py:calculator -n 8"
+VERIFY_STATE = "verify remd/records.h5 --model model.py --observable potential --at-temperature"
 UNFINISHED = [f"phases_dft_{x}" for x in ("search", "searched", "verification", "charges")]
 # for each kind, the command that only reads its folder and the one that resumes its work
 COMMANDS = {
@@ -41,7 +42,7 @@ COMMANDS = {
     **{f"phases_{x}": PHASES for x in ("path_integrals", "killed", "chosen", "alloy", "dft")},
     **{f"phases_{x}": PHASES for x in ("equilibrium", "melting_range", "box", "dft_binary")},
     **{f"phases_{x}": PHASES for x in ("ordered", "dft_start", "search", "binary")},
-    **{f"phases_{x}": PHASES for x in ("first_pass", "members")},
+    **{f"phases_{x}": PHASES for x in ("first_pass", "members", "surrogate", "parent")},
     **{f"pin_{x}": ("pin analyse pin.toml", "pin run pin.toml") for x in ("members", "ipi")},
     "remd_members": ("reweight remd/records.h5 --observable potential", "remd run.toml --resume"),
     **dict.fromkeys(UNFINISHED, ("", PHASES[1])),
@@ -51,6 +52,7 @@ COMMANDS = {
         "",
         f"verify log.argon --trajectory argon.dump --model model.py --observable vol {DFT}",
     ),
+    "verify_states": (f"{VERIFY_STATE} 50 --dft dft.py:calculator", ""),
     "tensors": ("", ""),
     "tuned": ("", ""),
     "tune_killed": (
