@@ -77,6 +77,22 @@ def test_range_reaches_down_for_a_second_crystal_but_not_for_ever(tmp_path, monk
     assert 400 < low_K < 900 and all(f"begin below {low_K:g} K" in x for x in lacking)
 
 
+@pytest.mark.parametrize(("highest_K", "kinds"), [(1250, []), (1600, ["missing_phase"])])
+def test_a_crystal_without_a_free_energy_casts_no_doubt_where_it_transforms(
+    tmp_path, monkeypatch, highest_K, kinds
+):
+    models = melting_at(1500, supercooling=0.5)
+    other = Model(
+        lambda T, P, x: models["fcc"].excess(T, P, x) + 0.02,
+        change=lambda T, P, x: SHEARS if T > highest_K else "",
+        strays=lambda *_: True,
+    )
+    use(monkeypatch, models | {"bcc": other})
+    diagram = diagram_of(tmp_path, THREE, "temperatures_K = [1100, 1700]", "[goal]\nerror_K = 30")
+    (found,) = diagram.transitions
+    assert "bcc" not in diagram.phases and found.reason_kinds == kinds
+
+
 def test_search_begins_anew_at_another_pressure(tmp_path, monkeypatch):
     models = melting_at(1300, 9, 0)
     melt = replace(

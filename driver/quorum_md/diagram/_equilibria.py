@@ -50,7 +50,7 @@ class DiagramData:
     measurements: tuple[Measurement, ...] = ()
     # least and largest x of the phases that may be stable, but have no free energy
     missing_phases: Mapping[str, tuple[float, float]] = field(default_factory=dict)
-    # the temperatures above which some of these cannot be stable, as they were seen to melt
+    # the temperatures above which some of these cannot be stable, as they melt or transform
     missing_limits_K: Mapping[str, float] = field(default_factory=dict)
 
 

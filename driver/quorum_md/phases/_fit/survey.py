@@ -464,10 +464,13 @@ class Survey:
         return next((x["change"] for x in periods if x["change"]), LEAVES_SITES)
 
     def bound_stability_K(self) -> float:
-        """Return a temperature above which a crystal has melted and is not stable, or infinity."""
-        held = (x for x in self.columns.values() if x.held)
-        onsets_K = [column.find_onset_K(Kind.MELTS) for column in held]
-        return max(onsets_K, default=np.inf) / RUNG
+        """Return a temperature above which a crystal melts or transforms, or infinity."""
+        onsets_K = (
+            min(column.find_onset_K(Kind.MELTS) / RUNG, column.find_onset_K(Kind.TRANSFORMS))
+            for column in self.columns.values()
+            if column.held
+        )
+        return max(onsets_K, default=np.inf)
 
     @property
     def sampled_range(self) -> SampledRange:
