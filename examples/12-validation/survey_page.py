@@ -63,7 +63,7 @@ def count_meltings() -> list[str]:
     rows = read_measured(survey)
     groups = {name: [x for x in rows if x["job"].startswith(kind)] for kind, name in KINDS.items()}
     lines = ["| potentials | jobs | *ok* | median processor seconds |", "|---" * 4 + "|"]
-    for name, own in (groups | {"all": rows}).items():
+    for name, own in filter(lambda x: x[1], (groups | {"all": rows}).items()):
         seconds = np.median([float(x["seconds"]) for x in own])
         lines.append(f"| {name} | {len(own)} | {sum(map(is_ok, own))} | {seconds:.0f} |")
     return lines

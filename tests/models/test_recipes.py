@@ -108,8 +108,8 @@ def test_the_recipe_for_mace(plugin):
         "--E0s average --hidden_irreps 4x0e --max_ell 1 --correlation 2 --r_max 3.5 "
         "--max_num_epochs 1 --batch_size 2 --device cpu --plot False"
     )
-    for k in SEEDS:
-        run_python(*f"-m mace.cli.run_train --name mace_{k} --seed {k} {options}".split())
+    for k, own in zip(SEEDS, ("", "--model ScaleShiftMACE --pair_repulsion"), strict=True):
+        run_python(*f"-m mace.cli.run_train --name mace_{k} --seed {k} {options} {own}".split())
     follow_recipe("MACE")
     code = "from mace.calculators import MACECalculator\n"
     code += "members = [MACECalculator(f'mace_{k}.model', device='cpu') for k in (1, 2)]"

@@ -41,8 +41,13 @@ def _wrap(calculator: Any) -> Any:
     from metatrain.utils.data import DatasetInfo
     from metatrain.utils.data.target_info import get_energy_target_info
 
+    original = copy.deepcopy(calculator.models[0])
+    if block := getattr(original, "scale_shift", None):  # MACE may store only one as a vector
+        block.scale, block.shift = map(
+            torch.clone, torch.broadcast_tensors(block.scale, block.shift)
+        )
     hypers = get_default_hypers("experimental.mace")["model"]
-    hypers |= {"mace_model": copy.deepcopy(calculator.models[0]), "mace_head_target": "energy"}
+    hypers |= {"mace_model": original, "mace_head_target": "energy"}
     if len(calculator.available_heads) > 1:
         hypers["mace_head_name"] = calculator.head
     target = get_energy_target_info("energy", {"quantity": "energy", "unit": "eV"})
