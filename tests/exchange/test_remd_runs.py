@@ -247,6 +247,9 @@ def test_damage_is_a_sentence(tmp_path):
     change_script(folder, "langevin 9 9 0.1", "langevin ${temperature} ${temperature} 0.2")
     assert "in.run changed since the checkpoint" in remd(folder, 2, "--resume", code=2)
     change_script(folder, "0.2", "0.1")
+    change(folder, "[lammps]", "[lammps]\nvariables = { trials = 16 }")
+    assert "in.run or variables changed" in remd(folder, 1, "--resume", code=2)
+    change(folder, "\nvariables = { trials = 16 }", "")
     change_script(folder, "thermo 10", "thermo 20")
     journal = folder / "remd" / "journal.bin"
     rest = journal.read_bytes()

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from importlib.util import find_spec
 from pathlib import Path
+from types import SimpleNamespace
 
 import h5py  # noqa: F401 - before LAMMPS, whose HDF5 it would take for its own
 import numpy as np
@@ -20,7 +21,12 @@ from quorum_md._material.box import Frame
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.lammps.plugin import build, is_built
+from quorum_md.models.calculators import AsePotential
+from quorum_md.phases import _cost
+from quorum_md.phases._choices import Choices
 from quorum_md.phases._inner import read_phases
+from quorum_md.phases._preparation import checked
+from quorum_md.phases._runner import LammpsRunner
 from quorum_md.phases._runs.evaluator import Evaluator
 from quorum_md.phases._search.by_potential import prepare_search
 
@@ -196,3 +202,38 @@ def test_a_file_of_another_code_is_answered_with_its_recipe(name, advice, capsys
     Path("p.toml").write_text(f'[potential]\nmodel = "{name}"\n[search]\nformula = "Cu"')
     for words in (["import", name, "-o", "out.pt"], ["phases", "p.toml", "--check"]):
         assert main(words) == 2 and advice in capsys.readouterr().err
+
+
+def test_a_calculator_that_lists_its_elements_names_the_one_that_it_lacks():
+    class OfCopper(EMT):
+        z_table = SimpleNamespace(zs=[29, 47])
+
+    with pytest.raises(QuorumError, match="lacks Pb, and knows Cu, Ag"):
+        AsePotential(OfCopper()).evaluate([bulk("Pb")])
+
+
+COUNTED = """
+from ase.calculators.emt import EMT
+
+class Counted(EMT):
+    def calculate(self, *arguments):
+        super().calculate(*arguments)
+        with open("calls", "a") as file:
+            file.write(".")
+
+members = [Counted()]
+"""
+
+
+@pytest.mark.slow
+def test_the_timed_steps_are_calculated_although_ase_keeps_its_results(plugin, monkeypatch):
+    Path("members.py").write_text(COUNTED)
+    fcc = 'fcc = { structure = "fcc", formula = "Cu", lattice_A = 3.6 }'
+    text = f'[potential]\nmodel = "members.py"\n[phases]\n{fcc}\n[state]\ntemperatures_K = 300\n'
+    Path("phases.toml").write_text(f"{text}[run]\natoms = 32\n")
+    # the clock counts calculations
+    clock = SimpleNamespace(perf_counter=lambda: len(Path("calls").read_text()))
+    monkeypatch.setattr(_cost, "time", clock)
+    file = read_phases("phases.toml")
+    *_, facts = checked(LammpsRunner(), file, Choices(), MPI.COMM_SELF)
+    assert facts["fcc"][_cost.STEP_S] == 1

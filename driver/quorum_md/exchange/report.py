@@ -353,9 +353,9 @@ def report(ladder: Ladder, n: int | None, acceptance: float) -> str:
         "per_trip: attempts per round trip of any of them",
         f"#{'acceptance':>11} {'replicas':>9} {'attempts':>9} {'per_trip':>9}",
     ]
-    for target in (0.2, 0.3, 0.4, 0.5, 0.6):
-        choice = ladder(acceptance=target)
-        n_choice, trip = choice.n, choice.round_trip_attempts
+    choices = (ladder(acceptance=target) for target in (0.2, 0.3, 0.4, 0.5, 0.6))
+    for n_choice, choice in {choice.n: choice for choice in choices}.items():
+        trip = choice.round_trip_attempts
         lines.append(
             f"{choice.acceptance[0]:12.2f} {n_choice:9d} {trip:9.0f} {trip / n_choice:9.1f}"
         )

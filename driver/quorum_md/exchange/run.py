@@ -414,8 +414,11 @@ class _Run:
         changed = [name for name, digest in known.items() if self.identity.get(name) != digest]
         if changed:
             names = ", ".join(changed)
-            if self.settings.potential._is_given and self.settings.lammps.script in changed:
-                names += " or [potential]"  # one digest has the commands of both
+            if self.settings.lammps.script in changed:  # its digest also covers these
+                if self.settings.lammps.variables:
+                    names += " or variables"
+                if self.settings.potential._is_given:
+                    names += " or [potential]"
             advice = "change it back, or start anew"
             raise self.file.error("lammps", f"{names} changed since the checkpoint; {advice}")
         self.attempt = int(content["attempt"])

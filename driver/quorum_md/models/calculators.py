@@ -24,7 +24,7 @@ from ase.stress import voigt_6_to_full_3x3_stress
 
 from .._physics.copies import describe_copies, find_originals
 from ..arrays import Array
-from ..errors import QuorumError, QuorumWarning
+from ..errors import QuorumError, QuorumWarning, few
 from . import member_files
 from ._alarm import alarm_of
 from ._data_range import common as common_range
@@ -93,11 +93,20 @@ class AsePotential(Potential):
         except QuorumError as error:  # from another Python
             raise QuorumError(f"{self.name}: {error}") from error
         except Exception as error:
+            self._refuse_unknown_elements(structures[done])
             structure = f"a structure of {structures[done].get_chemical_formula()}"
             if hasattr(self.calculator_, "calculate_many") and len(structures) > 1:
                 structure = f"one of {len(structures)} structures"
             reason = f"{type(error).__name__}: {error}"
             raise QuorumError(f"{self.name} failed on {structure}: {reason}") from error
+
+    def _refuse_unknown_elements(self, atoms: Atoms) -> None:
+        """Raise `QuorumError` if the calculator lists its elements, as MACE does, and lacks one."""
+        numbers = getattr(getattr(self.calculator_, "z_table", None), "zs", ())
+        known = [chemical_symbols[number] for number in numbers]
+        if known and (lacking := sorted(atoms.symbols.species() - {*known})):
+            fact = f"{self.name} lacks {' and '.join(lacking)}, and knows {few(known)}"
+            raise QuorumError(f"{fact}; correct the elements, or take another model")
 
     def _rows(self, results: dict[str, Any], name: str, shape: tuple[int, ...]) -> Array:
         """(K, …) results of the members, by the name of the result."""

@@ -19,6 +19,7 @@ from ._system import System
 
 STEP_S = "step_s"  # the fact of a phase that has the time of a step; folders do not keep it
 _TIMED_STEPS = 5
+_TIMED_MOVE_A = 0.001  # at most, in a step
 # Steps of a state, with its share of the switches and of the further runs for a default goal:
 _OF_STATE = 2400
 _OF_CANDIDATE = 2000
@@ -43,12 +44,17 @@ class Cost(NamedTuple):
 def time_step_s(bench: Bench, facts: Mapping[str, Any]) -> float:
     """Return the time of one step of a phase's box, at its volume at rest."""
     phase = bench.store.phase
-    frame = ideal_frame(bench, choose_trial_state(bench), np.random.default_rng(0))
+    generator = np.random.default_rng(0)
+    state = choose_trial_state(bench)
+    frame = ideal_frame(bench, state, generator)
     factor = np.cbrt(phase.n_atoms * facts["volume_at_rest_A3"] / np.linalg.det(frame.cell_A))
     frame = frame._replace(cell_A=factor * frame.cell_A)
     # a model may work in another process, or on a device
     clock = time.perf_counter if bench.potential.has_model else time.process_time
     with trial_log(bench.system.file) as log, Box(bench, phase.name, log, frame) as box:
+        # a calculator of ASE returns its last result at once, unless the atoms have moved
+        box.draw_velocities(state.temperature_K, generator)
+        box.do(f"fix quorum_move all nve/limit {_TIMED_MOVE_A}")
         box.set_up()
         began_s = clock()
         box.advance(_TIMED_STEPS)
