@@ -81,6 +81,25 @@ def test_a_candidate_that_holds_at_one_state_only_is_left_out(
     assert [x.verdict for x in list_stable(diagram_of(tmp_path, CANDIDATE, RANGE))] == [verdict]
 
 
+@pytest.mark.parametrize(
+    ("structure", "highest_on_sites_K", "is_left_out"),
+    [("diamond", 0, True), ("diamond", 1150, False), ("bcc", 0, False)],
+)
+def test_a_distorted_candidate_that_is_never_on_its_sites_is_left_out(
+    tmp_path, monkeypatch, structure, highest_on_sites_K, is_left_out
+):
+    """It is the stable crystal if it exists, and transforms only above the melting point of fcc."""
+    keys = {
+        "change": lambda T, P, x: GAINS_PEAKS if T > 1350 else "",
+        "strays": lambda T, P, x: T > highest_on_sites_K,
+    }
+    use_in_memory(monkeypatch, make_models(-1, **keys))
+    diagram = diagram_of(tmp_path, CANDIDATE.replace("bcc", structure), RANGE)
+    assert any(x.startswith("other is left out") for x in diagram.notes) == is_left_out
+    assert ("other" in diagram.phases) == bool(highest_on_sites_K)
+    assert bool(diagram.shortfalls) == (structure == "bcc")
+
+
 @pytest.mark.parametrize(("mixing_eV", "is_kept"), [(0.0, False), (-0.2, True)])
 def test_a_solution_may_be_stable_only_between_its_ends(tmp_path, monkeypatch, mixing_eV, is_kept):
     other = Model(lambda T, P, x: -2.98 + mixing_eV * x * (1 - x))

@@ -36,6 +36,7 @@ from ._search.relaxation import interpolate_hull_eV
 
 _N_POINTS = 15  # temperatures of a comparison, and fractions of a solution in the hull
 _TIE_KT = 0.02  # a candidate that may lie farther below the hull is no tie
+_SIMPLE = 194, 225, 229  # the space groups of hcp, fcc and bcc
 _MOST_STATES = 4  # of one composition
 _HEAT_CAPACITY_ERROR = 0.1  # relative difference between two crystals
 
@@ -233,19 +234,21 @@ def reopen_candidates(diagram: Landscape) -> Change | None:
 
 
 def drop_transformed_candidates(diagram: Landscape) -> Change | None:
-    """Return the choices without a former candidate whose one state lies between transformed ones.
+    """Return the choices without a former candidate whose further states show that it transforms.
 
-    Its estimate may have seen only one of these, if that state was the coldest of the range.
+    Its estimate may have seen only states at which its atoms leave their sites.
     """
     system = diagram.system
     for survey in diagram.surveys:
         name = survey.phase.name
-        if name not in system.choices.estimates or survey.anchors or len(survey.states) != 1:
+        if name not in system.choices.estimates or survey.anchors:
             continue
-        (state,) = survey.states
+        if len(survey.states) != 1 and not _is_never_on_sites(survey):
+            continue
         is_lasting = any(_is_lasting(survey, column) for column in survey.columns.values())
-        if not (is_lasting or survey.lasts_without_swaps or _find_twin(survey, state)):
-            reason = f"it transforms both above and below {state.temperature_K:g} K"
+        has_twin = any(_find_twin(survey, state) for state in survey.states)
+        if not (is_lasting or has_twin or survey.lasts_without_swaps):
+            reason = "it transforms, or its atoms leave their sites, at every state"
             estimate = Estimate(system.identify(survey.phase), False, reason, is_proven=True)
             choices = replace(system.choices, estimates=system.choices.estimates | {name: estimate})
             return choices, f"continuing without {name}, as {reason}"
@@ -288,15 +291,30 @@ def _is_lasting(survey: Survey, column: Column) -> bool:
     """Return whether a crystal has remained itself at some state of a column.
 
     A transformation goes unseen where atoms leave their sites. Such a state does not count between
-    two that have transformed, nor if the distortion of the crystal has vanished at another.
+    two that have transformed, nor if the distortion of the crystal has vanished at another, nor
+    if `_is_never_on_sites`.
     """
     transformed = [x for x, change in column.changes.items() if change.kind == Kind.TRANSFORMS]
     is_unstable = any(_has_lost_distortion(survey, state) for state in survey.states)
+    is_unstable = is_unstable or _is_never_on_sites(survey)
     for state in (x for x in column.held if not _find_twin(survey, x)):
         is_suspect = is_unstable or len({x > state for x in transformed}) == 2
         if not (is_suspect and survey.states[state].has_strays):
             return True
     return False
+
+
+def _is_never_on_sites(survey: Survey) -> bool:
+    """Return whether a distorted lattice of one element transforms, and has stray atoms elsewhere.
+
+    Among the crystals of an element, only the simple lattices are stable with mobile atoms.
+    """
+    if not survey.states or not all(x.has_strays for x in survey.states.values()):
+        return False
+    lattice = survey.phase.lattice
+    kinds = {x.kind for column in survey.columns.values() for x in column.changes.values()}
+    is_distorted = len({*lattice.numbers}) == 1 and symmetry_of(lattice).number not in _SIMPLE
+    return is_distorted and Kind.TRANSFORMS in kinds
 
 
 def _has_lost_distortion(survey: Survey, state: State) -> bool:
