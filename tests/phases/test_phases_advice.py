@@ -93,6 +93,18 @@ def test_a_crystal_without_a_free_energy_casts_no_doubt_where_it_transforms(
     assert "bcc" not in diagram.phases and found.reason_kinds == kinds
 
 
+def test_no_crystal_is_drawn_as_stable_above_a_melt_that_boils(tmp_path, monkeypatch):
+    models = melting_at(1300, 9, 0)
+    melt = replace(models["melt"], change=lambda T, P, x: BOILS if T > 1450 else "")
+    other = Model(lambda T, P, x: models["fcc"].excess(T, P, x) + 0.02)
+    use(monkeypatch, models | {"melt": melt, "bcc": other})
+    diagram = diagram_of(tmp_path, THREE, "temperatures_K = [1100, 1900]", "[goal]\nerror_K = 30")
+    lines = make_figure(diagram._landscape).axes[0].lines
+    kelvins, heights_meV = next(x for x in lines if x.get_label() == "fcc").get_data()
+    assert 1390 < kelvins[np.isfinite(heights_meV)].max() < 1600
+    assert not (heights_meV[kelvins > 1350] < 1).any()
+
+
 def test_search_begins_anew_at_another_pressure(tmp_path, monkeypatch):
     models = melting_at(1300, 9, 0)
     melt = replace(

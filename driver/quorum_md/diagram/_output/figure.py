@@ -92,6 +92,10 @@ def _draw_path(ax: Axes, diagram: Equilibria) -> None:
     states[:, 1 - axis] = states[0, 1 - axis]
     energies_eV = evaluate_where_known(phases, states)
     lowest = energies_eV.argmin(axis=0)
+    if axis == TEMPERATURE:  # crystals that outlast a boiling melt would seem to be stable again
+        is_melt = np.array([phase.is_melt for phase in phases])
+        has_melted = np.logical_or.accumulate(is_melt[lowest] & np.isfinite(energies_eV.min(0)))
+        energies_eV[:, has_melted & np.isinf(energies_eV[is_melt]).all(axis=0)] = np.inf
     # a phase that alone has held need not be the lowest
     is_alone = (np.isfinite(energies_eV).sum(axis=0) < 2) & has_several
     for number, phase in enumerate(phases):
@@ -107,7 +111,7 @@ def _draw_path(ax: Axes, diagram: Equilibria) -> None:
         for error, look in error_bands(result, color):
             ax.fill_between(across, y - error, y + error, **look)
         ax.plot(across, y, color=color, label=plain(phase.name))
-        is_only = is_alone & (lowest == number)
+        is_only = is_alone & np.isfinite(energies_eV[number])
         if is_only.any() and len(states) > 1:
             ax.plot(across, np.where(is_only, 0.0, np.nan), ":", color=color)
     if is_alone.any() and len(states) > 1:
