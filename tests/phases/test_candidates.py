@@ -1,12 +1,20 @@
 """Candidates and ties between crystals, for free energies in closed form."""
 
+from types import SimpleNamespace
+
 import numpy as np
 import pytest
-from made_up_phases import K, Model, diagram_of, rms, use, use_in_memory
+from ase.build import bulk
+from made_up_phases import K, Model, diagram_of, rms, use, use_in_memory, write
 
 from quorum_md import Diagram
 from quorum_md._material.stability import GAINS_PEAKS
+from quorum_md._material.symmetry import symmetry_of
 from quorum_md.phases import _runner
+from quorum_md.phases._candidates import _find_twin
+from quorum_md.phases._fit import measurements
+from quorum_md.phases._grid import State
+from quorum_md.phases._system import read_system
 
 RANGE = "temperatures_K = [1100, 1500]"
 FCC = Model(lambda T, P, x: -3.0 + 0 * T)
@@ -98,6 +106,34 @@ def test_a_distorted_candidate_that_is_never_on_its_sites_is_left_out(
     assert any(x.startswith("other is left out") for x in diagram.notes) == is_left_out
     assert ("other" in diagram.phases) == bool(highest_on_sites_K)
     assert bool(diagram.shortfalls) == (structure == "bcc")
+
+
+def turn_other_into_bcc(monkeypatch):
+    """Give the mean sites of the phase `other` the symmetry of bcc."""
+    symmetry = symmetry_of(bulk("W"))
+    monkeypatch.setattr(
+        measurements, "find_new_symmetry", lambda x, _: symmetry if x.name == "other" else None
+    )
+
+
+def test_a_crystal_that_never_has_its_symmetry_is_doubted_where_its_atoms_stray(
+    tmp_path, monkeypatch
+):
+    turn_other_into_bcc(monkeypatch)
+    use_in_memory(monkeypatch, make_models(-5, strays=lambda T, P, x: T > 1120))
+    (point,) = list_stable(diagram_of(tmp_path, NAMED.replace("bcc", "sc"), RANGE))
+    assert point.title == "other → melt" and point.reason_kinds == ["wrong_symmetry"]
+
+
+def test_a_candidate_is_known_as_bcc_after_b2_has_taken_that_over(tmp_path):
+    lines = """bcc = { structure = "bcc", formula = "CuAg", fractions = [0, 1] }
+    B2 = { structure = "cesiumchloride", formula = "CuAg", fractions = [0.4, 0.6] }
+    other = { structure = "sc", formula = "CuAg", fractions = [0, 0.2], candidate = true }"""
+    system = read_system(write(tmp_path, lines, RANGE))
+    assert [x.name for x in system.phases] == ["B2"]
+    state = State(1100.0, 0.0, 0.0)
+    means = SimpleNamespace(new_symmetry=symmetry_of(bulk("W")))
+    assert _find_twin(SimpleNamespace(system=system, states={state: means}), state) == "bcc"
 
 
 @pytest.mark.parametrize(("mixing_eV", "is_kept"), [(0.0, False), (-0.2, True)])

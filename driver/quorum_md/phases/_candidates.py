@@ -36,7 +36,8 @@ from ._search.relaxation import interpolate_hull_eV
 
 _N_POINTS = 15  # temperatures of a comparison, and fractions of a solution in the hull
 _TIE_KT = 0.02  # a candidate that may lie farther below the hull is no tie
-_SIMPLE = 194, 225, 229  # the space groups of hcp, fcc and bcc
+_BCC = 229  # its space group
+_SIMPLE = 194, 225, _BCC  # the space groups of hcp, fcc and bcc
 _MOST_STATES = 4  # of one composition
 _HEAT_CAPACITY_ERROR = 0.1  # relative difference between two crystals
 
@@ -124,6 +125,8 @@ def _find_twin(survey: Survey, state: State) -> str:
         if symmetry and not other.is_melt and low <= state.fraction <= high:
             if symmetry_of(other.lattice).number == symmetry.number:
                 return other.name
+            if other.aliases and symmetry.number == _BCC:  # B2 has taken over a bcc solution
+                return other.aliases[0][0]
     return ""
 
 

@@ -230,6 +230,26 @@ def _fit_melt(
     return rows, fit._replace(surface=plain)
 
 
+def _judge_symmetry(survey: Survey) -> list[JudgedState]:
+    """Return doubts at the states where a crystal has become one of another space group.
+
+    They reach all temperatures and fractions if no state has shown its own group.
+    """
+    phase = survey.phase
+    known = [x for x in survey.states.values() if not x.has_strays]  # these hide the symmetry
+    judged = []
+    for means in (x for x in known if x.new_symmetry):
+        fact = (
+            f"the mean sites of {phase.name} have the space group {means.new_symmetry} at "
+            f"{means.planned.words(phase, survey.system)}, not {symmetry_of(phase.lattice)}"
+        )
+        changed = Reason(Kind.WRONG_SYMMETRY, fact, "give that crystal as a phase in its place")
+        judged.append(JudgedState(means.state, (changed,)))
+    if len(judged) < len(known):
+        return judged
+    return [x._replace(reach=(np.inf, np.inf)) for x in judged]
+
+
 def make_free_energy(survey: Survey, analytic: AnalyticPart, fit: Surface) -> FreeEnergy:
     """Return a fit with all that a diagram needs to know of its phase and its runs."""
     phase = survey.phase
@@ -247,13 +267,7 @@ def make_free_energy(survey: Survey, analytic: AnalyticPart, fit: Surface) -> Fr
     fact = f"{phase.name} orders by itself near this state, and was restrained from that"
     restraint = Reason(Kind.ORDERS, fact, "make sure that it orders into a phase of the run file")
     local_reasons += [JudgedState(state, (restraint,)) for state in survey.restrained_states]
-    for means in (x for x in states if x.new_symmetry):
-        fact = (
-            f"the mean sites of {phase.name} have the space group {means.new_symmetry} at "
-            f"{means.planned.words(phase, survey.system)}, not {symmetry_of(phase.lattice)}"
-        )
-        changed = Reason(Kind.WRONG_SYMMETRY, fact, "give that crystal as a phase in its place")
-        local_reasons.append(JudgedState(means.state, (changed,)))
+    local_reasons += _judge_symmetry(survey)
     return FreeEnergy(
         phase.name,
         survey.system.domain,
