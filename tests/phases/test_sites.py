@@ -1,5 +1,7 @@
 """A crystal stays itself if its sites move, its layers slide, or a few atoms change places."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 from ase.build import bulk
@@ -63,6 +65,19 @@ def test_the_given_sites_do_not_decide(tmp_path, z):
     cubic = {"offsets": offsets, "mean_cell_A": cell_A * [1, 1, 3.76 * 6**0.5 / 10.548]}
     assert find_new_symmetry(phase, [cubic]).symbol == "Pm-3m"
     assert not find_new_symmetry(phase, [{"offsets": offsets / 5, "mean_cell_A": 1.02 * cell_A}])
+
+
+@pytest.mark.parametrize("is_candidate", [True, False])
+def test_a_small_distortion_of_a_candidate_may_vanish(tmp_path, is_candidate):
+    cell = NIOBIUM.copy()
+    cell.set_cell([3.158, 3.158, 3.379], scale_atoms=True)
+    phase = make_phase(tmp_path, cell)
+    phase = replace(phase, table=replace(phase.table, candidate=is_candidate))
+    kept = {"offsets": np.zeros((len(phase.unit), 3)), "mean_cell_A": phase.atoms.cell.array}
+    cubic = kept | {"mean_cell_A": kept["mean_cell_A"] * [1, 1, 3.158 / 3.379]}
+    assert not find_new_symmetry(phase, [kept])
+    found = find_new_symmetry(phase, [cubic])
+    assert (found and found.symbol) == ("Im-3m" if is_candidate else None)
 
 
 def test_atoms_that_change_places_are_sorted_but_a_lasting_defect_counts(tmp_path):

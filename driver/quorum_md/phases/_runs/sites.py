@@ -145,7 +145,11 @@ def find_new_symmetry(phase: Phase, blocks: Sequence[Block]) -> Symmetry | None:
     mean.positions += offsets[: len(given)] @ box_A
     mean.set_cell(given.cell.array @ stretch / np.cbrt(np.linalg.det(stretch)), scale_atoms=True)
     tolerance_A = _SHIFT * (given.get_volume() / len(given)) ** (1 / 3)
-    numbers = {symmetry_of(given, part * tolerance_A).number for part in (0.5, 1)}
+    numbers = fine, coarse = [symmetry_of(given, part * tolerance_A).number for part in (0.5, 1)]
+    # The small distortion of a candidate is no flaw of its file, so it counts if it vanishes.
+    if phase.table.candidate and fine != coarse:
+        if (found := symmetry_of(mean, tolerance_A / 4)).number == coarse:
+            return found
     for part in (0.5, 1):
         if (found := symmetry_of(mean, part * tolerance_A)).number in numbers:
             return None
