@@ -69,7 +69,7 @@ def test_the_given_sites_do_not_decide(tmp_path, z):
 
 @pytest.mark.parametrize("is_candidate", [True, False])
 def test_a_small_distortion_of_a_candidate_may_vanish(tmp_path, is_candidate):
-    cell = NIOBIUM.copy()
+    cell = bulk("Po", "sc", a=3.158)
     cell.set_cell([3.158, 3.158, 3.379], scale_atoms=True)
     phase = make_phase(tmp_path, cell)
     phase = replace(phase, table=replace(phase.table, candidate=is_candidate))
@@ -77,7 +77,7 @@ def test_a_small_distortion_of_a_candidate_may_vanish(tmp_path, is_candidate):
     cubic = kept | {"mean_cell_A": kept["mean_cell_A"] * [1, 1, 3.158 / 3.379]}
     assert not find_new_symmetry(phase, [kept])
     found = find_new_symmetry(phase, [cubic])
-    assert (found and found.symbol) == ("Im-3m" if is_candidate else None)
+    assert (found and found.symbol) == ("Pm-3m" if is_candidate else None)
 
 
 def test_atoms_that_change_places_are_sorted_but_a_lasting_defect_counts(tmp_path):
