@@ -294,8 +294,8 @@ def _is_lasting(survey: Survey, column: Column) -> bool:
     """Return whether a crystal has remained itself at some state of a column.
 
     A transformation goes unseen where atoms leave their sites. Such a state does not count between
-    two that have transformed, nor if the distortion of the crystal has vanished at another, nor
-    if `_is_never_on_sites`.
+    two that have transformed, nor if the distortion of the crystal has vanished at another. Nor
+    does it count for a distorted lattice of one element that never stays on its sites.
     """
     transformed = [x for x, change in column.changes.items() if change.kind == Kind.TRANSFORMS]
     is_unstable = any(_has_lost_distortion(survey, state) for state in survey.states)
