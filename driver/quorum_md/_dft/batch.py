@@ -6,6 +6,7 @@ from collections.abc import Callable, Generator, Sequence
 from contextlib import closing
 from time import sleep
 
+from .._io.files import OutOfTime as OutOfTime
 from ..errors import QuorumError, progress
 from .jobs import Deferred, InQueue, Job, Refused, side_by_side
 from .reference import Reference
@@ -15,10 +16,6 @@ _RETRY_S = 60.0  # after a portion of which Slurm has accepted nothing
 
 class NeedsPerson(QuorumError):
     """The loop cannot go on by itself."""
-
-
-class OutOfTime(Exception):
-    """The time limit or the number of calculations is reached."""
 
 
 class Submitted(OutOfTime):

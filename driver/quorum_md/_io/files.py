@@ -281,6 +281,10 @@ class GrowingFile:
             self._file = None
 
 
+class OutOfTime(Exception):
+    """A signal, the time limit or a budget has ended some work, which a later start continues."""
+
+
 class Stop:
     """Tells a run to write a checkpoint and end: by SIGTERM, SIGUSR1, Ctrl-C or its time limit.
 
@@ -306,6 +310,13 @@ class Stop:
 
     def due(self, comm: Any, needed_s: float) -> bool:
         """True on all ranks if any of them got a signal or has less than `needed_s` left."""
+        return bool(comm.allreduce(int(self._is_due_here(needed_s))))
+
+    def check(self) -> None:
+        """Raise `OutOfTime` if this rank has got a signal, or has no time left."""
+        if self._is_due_here(0.0):
+            raise OutOfTime
+
+    def _is_due_here(self, needed_s: float) -> bool:
         signalled = bool(self._signal or early_signal.noted)
-        due_here = signalled or time.monotonic() + needed_s > self._end
-        return bool(comm.allreduce(int(due_here)))
+        return signalled or time.monotonic() + needed_s > self._end
