@@ -96,6 +96,7 @@ class Kind(StrEnum):
     QUANTUM_ORDERS = auto()
     NOT_RUN = auto()
     MISSING_PHASE = auto()
+    UNFINISHED_RUN = auto()
     ANCHORED = auto()
     POOR_SURROGATE = auto()
     # verification by DFT

@@ -15,7 +15,7 @@ from .._messages.reasons import Kind, Reason, doubted
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import Result
-from ..errors import QuorumError
+from ..errors import QuorumError, few
 from ._anchoring import ANCHORING, MEASURED, Anchoring, anchor_phases
 from ._boundaries.binary import Binary
 from ._boundaries.compositions import add_compositions
@@ -54,6 +54,8 @@ class DiagramData(Restorable):
     # the temperatures above which some of these cannot be stable, as they melt or transform
     missing_limits_K: Mapping[str, float] = field(default_factory=dict)
     is_calibrated: bool | None = None  # the spread of the members; None if no file tells
+    # least and largest x of the candidates that a stopped run has not tried yet
+    untried_phases: Mapping[str, tuple[float, float]] = field(default_factory=dict)
 
 
 class Equilibria:
@@ -213,12 +215,18 @@ class Equilibria:
         self, result: AnyResult, kelvin: float, fractions: Sequence[float] = ()
     ) -> AnyResult:
         """Doubt an equilibrium among these x that a phase without a free energy may replace."""
-        for name, ends in self._data.missing_phases.items():
-            is_pure = {*fractions} in ({0}, {1})
-            may_be_stable = kelvin < self._data.missing_limits_K.get(name, np.inf)
-            if may_be_stable and (not is_pure or fractions[0] in ends):
+        is_pure = {*fractions} in ({0}, {1})
+
+        def list_rivals(phases: Mapping[str, tuple[float, float]]) -> list[str]:
+            return [name for name, ends in phases.items() if not is_pure or fractions[0] in ends]
+
+        for name in list_rivals(self._data.missing_phases):
+            if kelvin < self._data.missing_limits_K.get(name, np.inf):
                 fact = f"{name} has no free energy, and may replace this equilibrium"
                 result = doubted(result, Reason(Kind.MISSING_PHASE, fact, "see the advice on it"))
+        if names := list_rivals(self._data.untried_phases):
+            fact = f"the run has not yet tried {few(names)}, which may replace this equilibrium"
+            result = doubted(result, Reason(Kind.UNFINISHED_RUN, fact, "resume it"))
         return result
 
     def _judge_tie_line(self, line: TieLine) -> TieLine:
@@ -257,7 +265,15 @@ class Equilibria:
     def triple_points(self) -> list[TriplePoint]:
         """The stable triple points in the ranges of temperature and pressure."""
         points = find_triple_points(self.domain, self.competing, self.origin)
-        return [*map(self._corrected.judge_triple_point, points)] if self.reference else points
+        if self.reference:
+            points = [*map(self._corrected.judge_triple_point, points)]
+        return [*map(self._doubt_triple_point, points)]
+
+    def _doubt_triple_point(self, point: TriplePoint) -> TriplePoint:
+        kelvin = float(point.temperature.mean)
+        temperature = self.doubt_by_missing(point.temperature, kelvin)
+        pressure = self.doubt_by_missing(point.pressure, kelvin)
+        return replace(point, temperature=temperature, pressure=pressure)
 
     @property
     def melting_ranges(self) -> list[MeltingRange]:

@@ -74,6 +74,7 @@ class FittedDiagram(Equilibria):
             missing_phases={runs.phase.name: runs.phase.fractions for runs in missing} | untried,
             missing_limits_K={runs.phase.name: runs.bound_stability_K() for runs in missing},
             is_calibrated=_find_calibration(potential, origin) if has_members else None,
+            untried_phases={phase.name: phase.fractions for phase in system.untried},
         )
         super().__init__(data, is_rough)
 
