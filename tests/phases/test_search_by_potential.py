@@ -1,7 +1,9 @@
 """The search for crystals with a LAMMPS script, against the lattice sums of Lennard-Jones."""
 
-import subprocess
+import shutil
+import signal
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -9,10 +11,13 @@ from ase.build import bulk
 from dft_tools import change
 from mpi4py import MPI
 
+import forked
 from quorum_md import phase_diagram
 from quorum_md.errors import QuorumError
-from quorum_md.phases import analyse
+from quorum_md.phases import analyse, run
 from quorum_md.phases._inner import describe_input, find_phases, read_finished_search, read_phases
+from quorum_md.phases._search import by_potential
+from quorum_md.phases._search.unfinished import UnfinishedSearch
 
 SCRIPT = "pair_style lj/cut 20\npair_coeff 1 1 0.01 3.4\npair_modify shift yes\n"
 SUMS = {"fcc": (14.45392, 12.13188), "bcc": (12.25367, 9.11418), "sc": (8.40192, 6.20215)}
@@ -64,14 +69,59 @@ def test_a_check_and_a_faulty_script_write_nothing():
     assert not Path("phases").exists()
 
 
-@pytest.mark.parametrize(("options", "code"), [(["--check"], 0), ([], 3)])
-def test_one_of_two_ranks_searches(options, code):
+def run_on_two_ranks(*words):
+    programs = Path(sys.executable).parent
+    return forked.run([programs / "mpiexec", "-n", "2", *words], capture_output=True, text=True)
+
+
+@pytest.mark.parametrize(("options", "code", "n_tables"), [(["--check"], 0, 1), ([], 3, 0)])
+def test_the_time_limit_ends_a_search_but_no_check(options, code, n_tables):
     change("in.lj", "20", "7.5")
     change("phases.toml", "[search]", '[output]\ntime_limit = "00:00:01"\n[search]')
-    programs = Path(sys.executable).parent
-    words = [programs / "mpiexec", "-n", "2", programs / "quorum", "phases", "phases.toml"]
-    done = subprocess.run([*words, *options], capture_output=True, text=True, timeout=300)
-    assert done.returncode == code and done.stdout.count("as it occurs in nature") == 1, done.stderr
+    late = "from quorum_md import cli; from quorum_md.cli import _phases; "
+    late += "_phases.find_first_start = lambda: -9.0; raise SystemExit(cli.main())"
+    done = run_on_two_ranks(sys.executable, "-c", late, "phases", "phases.toml", *options)
+    assert done.returncode == code, done.stderr
+    assert done.stdout.count("as it occurs in nature") == n_tables
+
+
+def test_two_ranks_find_the_crystals_of_one():
+    change("in.lj", "20", "7.5")
+    alone = search()
+    shutil.rmtree("phases")
+    module = "quorum_md._from_potential._alone"
+    done = run_on_two_ranks(sys.executable, "-m", module, "phases.toml", "search")
+    assert done.returncode == 0 and done.stdout.count("as it occurs in nature") == 1, done.stderr
+    assert {x.name: x for x in read_finished_search("phases.toml").relaxed} == alone
+
+
+def test_a_stopped_search_keeps_its_crystals(monkeypatch):
+    change("in.lj", "20", "7.5")
+    whole = search()
+    shutil.rmtree("phases")
+    names, descend = [], by_potential._descend
+
+    def descend_and_signal(box, relaxation):
+        names.append(relaxation.candidate.name)
+        if len(names) == 3:
+            signal.raise_signal(signal.SIGUSR1)
+        return descend(box, relaxation)
+
+    monkeypatch.setattr(by_potential, "_descend", descend_and_signal)
+    assert run("phases.toml", MPI.COMM_SELF) == 3
+    with open("phases/search/unfinished/0.jsonl", "a") as stream:
+        stream.write('\n{"format": "quorum-md unfini')  # as after a kill
+    assert search() == whole and not Path("phases/search/unfinished").exists()
+    assert Counter(names) == Counter([*{*names}, names[2]]) and len(names) == 6
+
+
+def test_a_stopped_search_of_another_potential_is_void(monkeypatch):
+    change("in.lj", "20", "7.5")
+    with monkeypatch.context() as own:
+        own.setattr(UnfinishedSearch, "remove", lambda _: None)
+        before = search()["fcc"]
+    change("in.lj", "0.01", "0.02")
+    assert search()["fcc"].enthalpy_eV == pytest.approx(2 * before.enthalpy_eV, rel=0.003)
 
 
 @pytest.mark.slow

@@ -7,6 +7,7 @@ import sys
 import warnings
 from typing import Any
 
+from .._io.files import STOPPED, OutOfTime
 from .._processes.crashes import find_first_start
 from .._processes.mpi import run_on_all
 from ..errors import QuorumError
@@ -22,7 +23,10 @@ def _tell(text: str) -> None:
 def _work(world: Any) -> int:
     if not sys.argv[2:]:
         return run_with_potential(sys.argv[1], world, report=_tell, began=find_first_start())
-    find_phases(read_phases(sys.argv[1]), world, _tell)
+    try:
+        find_phases(read_phases(sys.argv[1]), world, _tell, find_first_start())
+    except OutOfTime:
+        return STOPPED
     return 0
 
 

@@ -8,6 +8,7 @@ from functools import partial
 from importlib.util import find_spec
 from typing import Any
 
+from .._io.files import STOPPED, OutOfTime
 from ..errors import QuorumError
 from ..phases._inner import (
     FittedDiagram,
@@ -41,4 +42,8 @@ def run_with_potential(
     if not find_spec("torch"):
         raise file.error("potential", "surrogate: its fit needs PyTorch; run `pip install torch`")
     tell = report if world.rank == 0 else lambda _: None
-    return SurrogateLoop(find_phases(file, world, report), world, run, tell, began).run()
+    try:
+        file = find_phases(file, world, report, began)
+    except OutOfTime:
+        return STOPPED
+    return SurrogateLoop(file, world, run, tell, began).run()

@@ -9,7 +9,7 @@ from typing import Any
 
 from .._from_potential._inner import run_with_potential
 from .._io import early_signal
-from .._io.files import STOPPED
+from .._io.files import STOPPED, OutOfTime
 from .._parsing.toml_input import _has_teacher
 from .._processes.crashes import find_first_start
 from .._processes.launcher import launch_command
@@ -72,9 +72,10 @@ def run_phases(args: argparse.Namespace) -> int:
         return 0
 
     def work(world: Any) -> int:
-        if view_options:
-            find_phases(read_phases(path), world, news)
-            check_view(View.from_options(**view_options), read_fitted_diagram(path).domain)
+        with suppress(OutOfTime):  # the run then stops too
+            if view_options:
+                find_phases(read_phases(path), world, news, began)
+                check_view(View.from_options(**view_options), read_fitted_diagram(path).domain)
         code = run_with_potential(
             path,
             world,

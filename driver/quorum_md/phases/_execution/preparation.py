@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import contextlib
+import operator
 import tempfile
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from ..._io.files import Stop
 from ..._material.potential import ForceField
+from ..._messages.checks import duration_s
 from ..._parsing.toml_input import _check_all_keys
 from ..._processes.groups import split_alone
+from ..._processes.team import Team
 from .._blocks.store import Store
 from .._output.links import describe_refit
 from .._output.report import describe, list_box_warnings
@@ -58,13 +62,19 @@ def describe_input(path: str, world: Any) -> list[str]:
     ]
 
 
-def find_phases(file: PhasesFile, world: Any, tell: Tell) -> PhasesFile:
-    """Return a run file with the phases of its search, which the first rank makes if needed."""
+def find_phases(file: PhasesFile, world: Any, tell: Tell, began: float | None = None) -> PhasesFile:
+    """Return a run file with the phases of its search, which all ranks share if it is needed.
+
+    If the start of the batch job is given, by time.monotonic, the search raises `OutOfTime` after
+    a signal or at the time limit.
+    """
     if not file.settings.search.formula:
         return file
-    alone = split_alone(world)
-    found = add_found_phases(search_with_potential(file, alone, tell)) if world.rank == 0 else file
-    return replace(file, settings=world.bcast(found.settings))
+    limit_s = duration_s("time_limit", file.settings.output.time_limit)
+    stop = None if began is None else Stop(limit_s, began)
+    search = search_with_potential(file, world, tell, stop)
+    found = Team(world, None).lead(lambda: add_found_phases(search).settings)
+    return replace(file, settings=found)
 
 
 def checked(
@@ -96,16 +106,24 @@ def check(
 ) -> dict[str, dict[str, Any]]:
     """Try every phase in the folder of the run file; returns their facts by name.
 
-    The first rank does this alone. Raises `QuorumError` there. `known` keeps the facts of one
+    The ranks share the phases, and all of them raise `QuorumError`. `known` keeps the facts of one
     potential between calls.
     """
-    known = {} if known is None else known
+    kept = {} if known is None else known
     alone = split_alone(world)
-    facts = {}
-    for phase in system.phases if world.rank == 0 else ():
-        store = Store(system, phase)
-        store.facts(system.fixed(potential, phase))
-        if (key := (store.path, system.temperatures_K[0])) not in known:
-            known[key] = runner.check_phase(JobContext(system, potential, store, alone))
-        facts[phase.name] = known[key]
-    return dict(world.bcast(facts))
+    stores = {phase.name: Store(system, phase) for phase in system.phases}
+    keys = {name: (store.path, system.temperatures_K[0]) for name, store in stores.items()}
+
+    def check_phase(name: str) -> dict[str, Any]:
+        return runner.check_phase(JobContext(system, potential, stores[name], alone))
+
+    def lead() -> dict[str, dict[str, Any]]:
+        for store in stores.values():
+            store.facts(system.fixed(potential, store.phase))
+        new = [name for name, key in keys.items() if key not in kept]
+        for name, facts in zip(new, team.share(operator.call, new), strict=True):
+            kept[keys[name]] = facts
+        return {name: kept[key] for name, key in keys.items()}
+
+    team = Team(world, check_phase)
+    return team.lead(lead)

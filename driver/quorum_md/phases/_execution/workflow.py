@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from ..._io.files import STOPPED, sha256_of
+from ..._io.files import STOPPED, OutOfTime, sha256_of
 from ..._material.potential import ForceField
 from ..._messages.checks import nearest
 from ..._processes.groups import Groups, dealt
@@ -292,7 +292,10 @@ def run_with(
     """Run phases.toml as `run` does, with the blocks of a runner; `after_pass` gets the results."""
     file = read_phases(str(path))
     began = time.monotonic() if began is None else began
-    file = find_phases(file, world, report)
+    try:
+        file = find_phases(file, world, report, began)
+    except OutOfTime:
+        return STOPPED
     names = [name for name, table in file.settings.phases.items() if not table.candidate]
     if only is not None and only not in names:
         if not only.isdecimal() or int(only) >= len(names):

@@ -33,8 +33,8 @@ _FAR_EV = 2 * SCREENED_EV
 
 def screen_with_surrogate(
     relaxations: Sequence[Relaxation], known: Sequence[Atoms], calculate: Calculate, seed: int
-) -> None:
-    """End the relaxations that stay far above the hull; the others make their first step.
+) -> dict[Relaxation, Atoms]:
+    """End the relaxations that stay far above the hull, and return the others' first results.
 
     `known` are earlier results of the potential, and `calculate` gives those of present cells.
     """
@@ -54,14 +54,18 @@ def screen_with_surrogate(
         for relaxation, _ in pairs
     ]
     _relax_together(trials, _fit_surrogate([*known, *labels], seed))
+    firsts = {}
     for (relaxation, start), trial, end in zip(pairs, trials, calculate(trials), strict=True):
         is_far = False
         if end is not None and not trial.failure:
             ends_eV = _measure_height_eV(trial, end), trial.enthalpy_eV - trial.hull_eV
             lowest_eV = min(min(ends_eV) - np.ptp(ends_eV), _measure_height_eV(relaxation, start))
             is_far = lowest_eV > _FAR_EV
-        # The surrogate's own end may lie in another valley, so no relaxation continues from it.
-        relaxation.take(start, is_last=is_far)
+        if is_far:
+            relaxation.take(start, is_last=True)
+        else:  # the surrogate's own end may lie in another valley, so nothing continues from it
+            firsts[relaxation] = start
+    return firsts
 
 
 def _measure_height_eV(relaxation: Relaxation, result: Atoms) -> float:

@@ -132,6 +132,13 @@ class Relaxation:
         if self.is_running:
             self._optimizer.step()
 
+    def end_at(self, atoms: Atoms, enthalpy_eV: float, failure: str) -> None:
+        """Take the end of the same relaxation, which has been made elsewhere."""
+        self.atoms = atoms
+        self.enthalpy_eV = enthalpy_eV
+        self.failure = failure
+        self.is_running = False
+
     def give_up(self, failure: str) -> None:
         """End the relaxation of a crystal that has no minimum of its enthalpy."""
         self.failure = failure
