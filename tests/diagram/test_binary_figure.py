@@ -61,7 +61,8 @@ def test_elements_fields_and_invariant_points_are_named(plain_axes):
     assert {"Cu", "Ag", *fields} <= {*labels}
     point = next(x for x in make_diagram("peritectic").transitions if len(x.phases) == 3)
     assert f"{point.mean:.0f} ± {point.sampling_error:.0f}" in labels
-    (row,) = [x for x in str(make_diagram("peritectic")).splitlines() if x.startswith("peritectic")]
+    tables = str(make_diagram("peritectic")).partition("Summary of")[0]
+    (row,) = [x for x in tables.splitlines() if x.startswith("peritectic")]
     bcc, fcc, liquid = point.fractions
     assert "liquid + bcc → fcc" in row and f"{liquid:.3f}, {bcc:.3f}, {fcc:.3f}" in row
     assert {"liquid + bcc → fcc", f"{liquid:.3f}, {bcc:.3f}, {fcc:.3f}"} <= {*labels}

@@ -12,9 +12,10 @@ from test_phases_extrapolation import COMPOUND, MELT, PURE, shift_ends
 from quorum_md._material.stability import MELTS, SHEARS
 from quorum_md.diagram._bases import Constant
 from quorum_md.diagram._boundaries.continuation import advise_on_end, continue_phase
+from quorum_md.diagram._boundaries.fields import trace_regions
 from quorum_md.diagram._boundaries.hull import Field, Hulls
 from quorum_md.diagram._correction import Term
-from quorum_md.diagram._output.regions import keep_known, mark_vague, trace_regions
+from quorum_md.diagram._output.regions import keep_known, mark_vague
 from quorum_md.diagram._surface import Surface, make_states
 from quorum_md.phases import analyse, run
 from quorum_md.phases._execution import preparation as _preparation

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 from made_up_dft import MadeUpDft
-from made_up_ordered import B2, Ordered, use_ordered
+from made_up_ordered import B2, Ordered, antisites_eV, use_ordered
 from made_up_phases import Alone, K, Model, diagram_of, rms, use_in_memory, write
 from scipy.optimize import brentq, fsolve
 from test_phases_binary import molten, potentials, regular
@@ -29,7 +29,7 @@ from quorum_md._material.stability import (
 )
 from quorum_md.diagram._boundaries.continuation import continue_phase
 from quorum_md.diagram._combination import LinearCombination
-from quorum_md.diagram._domain import SampledRange
+from quorum_md.diagram._domain import HELD, NEAR, OUTSIDE, SampledRange
 from quorum_md.diagram._surface import make_states
 from quorum_md.phases import analyse
 from quorum_md.phases._fit.phase_runs import PhaseRuns
@@ -120,7 +120,13 @@ def test_an_unknown_field_is_empty_and_a_vague_point_invalid(run, tmp_path):
         drawn[(drawn[:, 0] > 0.01) & (drawn[:, 0] < 0.99), 1].min() > 1100
     )  # the melt ends at 1190 K
     assert f"{point.mean:.0f} K" not in [text.get_text() for text in ax.texts]
-    assert " ".join(str(diagram).split()).count("; add the phase that melt turns into") <= 2
+    text = " ".join(str(diagram).split())
+    assert text.count("; add the phase that melt turns into") <= 2
+    assert "eutectic: " not in text and ", eutectic" not in text
+    assert "cannot be placed: eutectic melt → Cu + Ag" in diagram.unknown_fields[0].sentence
+    summary = text.partition("Summary of")[2]
+    assert "1 point in grey fields" in summary and summary.count("to do:") == 1
+    assert "where it does not flow" in summary and "no run can sample a glass" in summary
 
 
 @pytest.mark.slow
@@ -236,6 +242,53 @@ def test_solutions_on_one_lattice_are_not_widened_into_each_other(run):
     assert diagram.unknown_fields and not diagram.tie_lines(950)
 
 
+def test_two_parts_of_one_solution_do_not_compete_by_extrapolation(run):
+    """It is one ideal solution, so that a eutectic or peritectic of its parts would be false."""
+    line = '{} = {{ structure = "fcc", formula = "CuAg", fractions = {} }}\n'
+    phases = line.format("left", [0, 0.1]) + line.format("right", [0.9, 1]) + MELT
+    models = dict.fromkeys(("left", "right"), regular(0.0)) | {"melt": molten(0.0, 1400, 1000)}
+    diagram = run(models, phases, [900, 1500])
+    assert [x.phases for x in diagram.transitions] == [("right", "melt"), ("left", "melt")]
+    assert [x.verdict for x in diagram.transitions] == ["ok", "ok"] and diagram.unknown_fields
+    left, right, _ = diagram._fitted.binary.extrapolation.phases
+    assert (left.fractions, right.fractions) == ((0, 0.5), (0.5, 1))
+
+
+@pytest.mark.parametrize(("above_eV", "verdict"), [(0.015, "ok"), (0.0008, "doubtful")])
+def test_a_phase_that_is_stable_elsewhere_is_a_rival_where_it_ties(run, above_eV, verdict):
+    """bcc is stable on the side of copper, and lies just above fcc again in pure silver."""
+    models = {
+        "bcc": shift_ends(regular(0.1), -0.04, above_eV),
+        "fcc": regular(0.0),
+        "melt": molten(0.0, 1300, 1200),
+    }
+    line = '{0} = {{ structure = "{0}", formula = "CuAg", fractions = [0, 1] }}\n'
+    phases = line.format("bcc") + line.format("fcc") + MELT
+    diagram = run(models, phases, [1150, 1400], more='states = "all"')
+    (silver,) = (x for x in diagram.transitions if x.fractions == (1, 1))
+    assert silver.phases == ("fcc", "melt") and silver.verdict == verdict
+    assert silver.reason_kinds == ["unresolved_crossing"] * (verdict != "ok")
+    # the third phase ties beside any invariant point, whose error says so already
+    point = find_point(diagram, "peritectic")
+    lines = [x for step_K in (-1, 1) for x in diagram.tie_lines(point.mean + step_K)]
+    assert point.verdict == "ok" and {x.fractions[0].verdict for x in lines} == {"ok"}
+
+
+@pytest.mark.usefixtures("without_parents")
+def test_a_column_that_was_only_tried_too_hot_leaves_no_hole_in_a_compound(run, monkeypatch):
+    models = {"B2": Ordered(regular(0.0).excess, highest_K=700)}
+    use_ordered(monkeypatch, models)
+    runs = run(models, B2, [560, 749])._fitted.get_runs("B2")
+    column = [*runs.columns.values()][1]
+    states = make_states([600, 720, 760], 0, column.fraction)
+    whole = runs.sampled_range.classify(states).tolist()
+    assert whole == [HELD, NEAR, OUTSIDE]
+    column.held = []
+    assert runs.sampled_range.classify(states).tolist() == whole
+    column.changes[column.states[0]] = SHEARS
+    assert (runs.sampled_range.classify(states) == OUTSIDE).all()
+
+
 @pytest.mark.parametrize(
     ("restrained", "disorder_K", "expected"),
     [([], np.inf, 0.5), (["a state"], np.inf, 0.35), (["a state"], 700, 0.5)],
@@ -343,6 +396,26 @@ def test_an_ordered_phase_is_not_extrapolated_to_where_it_has_disordered(run, mo
     solution = 'bcc = { structure = "bcc", formula = "CuAg", fractions = [0, 1] }\n'
     diagram = run(models, solution + B2, [560, 900])
     assert all(field.temperatures_K[1] < 770 for field in diagram.unknown_fields)
+
+
+@pytest.mark.usefixtures("without_parents")
+@pytest.mark.parametrize("exact_K", [720, 765], ids=["before it disorders", "just beyond"])
+def test_a_compound_that_disorders_into_a_solution_ends_at_its_transition(
+    run, monkeypatch, exact_K
+):
+    """Its runs lose their order at 749 K."""
+    solution = regular(-0.1)
+    level_eV = solution.excess(exact_K, 0, 0.5) - regular(0.0).excess(exact_K, 0, 0.5)
+    level_eV -= K * exact_K * np.log(2) + antisites_eV(exact_K, 0.5)
+    ordered = Ordered(lambda T, P, x: regular(0.0).excess(T, P, x) + level_eV, highest_K=700)
+    models = {"bcc": solution, "B2": ordered}
+    use_ordered(monkeypatch, models)
+    phases = 'bcc = { structure = "bcc", formula = "CuAg", fractions = [0, 1] }\n' + B2
+    diagram = run(models, phases, [560, 900])
+    point = find_point(diagram, "congruent")
+    assert abs(score(point, exact_K)) < 2.5 and point.sampling_error < 25
+    for field in diagram.unknown_fields:
+        assert 745 < field.temperatures_K[0] <= field.temperatures_K[1] < point.mean + 5
 
 
 def test_a_solution_is_not_extrapolated_to_where_it_has_melted(run, monkeypatch):

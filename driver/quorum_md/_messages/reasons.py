@@ -187,6 +187,8 @@ class Reason(Problem):
     kind: Kind
     level: str
     shortfall: float  # of a run that is too short: larger the more steps it needs
+    phase: str = ""  # of a diagram: the name of the phase that it is about, if there is one
+    state: tuple[float, ...] = ()  # T, P and x of that phase, if it is about one state
 
     def __new__(
         cls, kind: Kind, fact: str, advice: str = "", level: str = "doubtful", shortfall: float = 1
@@ -205,7 +207,17 @@ class Reason(Problem):
     def but(self, **parts: str) -> Reason:
         """A reason of the same kind with another `fact`, `advice` or `level`."""
         own = {"fact": self.fact, "advice": self.advice, "level": self.level}
-        return Reason(self.kind, **own | parts, shortfall=self.shortfall)
+        other = Reason(self.kind, **own | parts, shortfall=self.shortfall)
+        other.phase = self.phase
+        other.state = self.state
+        return other
+
+    def locate(self, phase: str, state: Iterable[float] = ()) -> Reason:
+        """Return the same sentence, with the phase and the state that it is about as data."""
+        other = self.but()
+        other.phase = phase
+        other.state = tuple(map(float, state))
+        return other
 
 
 Sentences = tuple[str, ...]  # of subclasses of str, such as `Reason` and `Detail`

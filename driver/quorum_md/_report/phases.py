@@ -125,7 +125,7 @@ def _tables(diagram: FittedDiagram) -> list[Table]:
 
 
 def _transitions(diagram: FittedDiagram) -> Iterator[Titled]:
-    for point in diagram.transitions:
+    for point in diagram.placed_transitions:
         yield name_reaction(point) if diagram.binary else diagram.name_transition(point), point
         yield from name_compositions(point, point.compositions)
 

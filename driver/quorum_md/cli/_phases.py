@@ -113,7 +113,7 @@ def _launch(args: argparse.Namespace, n_ranks: int) -> int:
 def _keep_so_far(args: argparse.Namespace, runs: FittedDiagram) -> None:
     """Write table and figure of an unfinished run. Their faults are reported at its end."""
     with suppress(QuorumError), warnings.catch_warnings(action="ignore"):
-        write_results(runs, is_running=True)
+        write_results(runs, is_running=True, figure=args.plot)
         if args.plot is not None:
             Diagram(runs)._shown.plot(args.plot, **collect_view_options(args))
 
@@ -124,7 +124,7 @@ def _show(args: argparse.Namespace) -> int:
     check_view(View.from_options(**collect_view_options(args)), runs.domain)
     write_tables(runs, runs.system.file.folder)
     write_anchored_tables(runs, runs.system.file.folder)
-    text = write_results(runs)
+    text = write_results(runs, figure=args.plot)
     if not (args.json and write_report(args.json, numbers(runs) | diagram._pack(args.json))):
         print(text, flush=True)
     if args.plot is not None and diagram.phases:

@@ -52,7 +52,7 @@ def run_from_dft(args: argparse.Namespace) -> int:
         if (args.json or args.plot or asks_for_page(args)) and not is_waiting:
             warn("--json, --plot and --report: nothing is written, as no diagram is verified")
         return code
-    lines, is_lacking = report.lines(loop, verified)
+    lines, is_lacking = report.lines(loop, verified, args.plot)
     diagram = report.make_diagram(loop, verified)
     write_anchored_tables(verified.compared, loop.file.folder)
     numbers = args.json and report.numbers(loop, verified) | diagram._pack(args.json)

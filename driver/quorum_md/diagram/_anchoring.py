@@ -83,13 +83,14 @@ def list_matches(
 ) -> list[Transition]:
     """Return the computed points that a measurement may refer to."""
     if measured.reaction == MELTING:
-        return [
+        near = [
             x
             for x in points
             if is_melting(x, melts)
             and abs(_get_nominal_fraction(x) - measured.fraction) < 0.02
             and (x.phases[0] == measured.phase if measured.phase else x.is_stable)
-        ][:1]
+        ]
+        return sorted(near, key=lambda x: abs(_get_nominal_fraction(x) - measured.fraction))[:1]
     alike = [x for x in points if x.reaction == measured.reaction]
     if math.isnan(measured.fraction) or not alike:
         return alike

@@ -21,6 +21,7 @@ from ._output.experiment import collect_experiment, format_experiment
 from ._output.figure import draw_diagram, fill_figure, make_figure
 from ._output.files import CsvFile, TdbFile, format_csv
 from ._output.selection import collect_numbers
+from ._output.summary import format_summary
 from ._output.text import format_diagram
 from ._output.view import View
 from ._results import (
@@ -338,7 +339,9 @@ class Diagram:
 
     def __str__(self) -> str:
         tables = format_diagram(self._equilibria, [*self.notes, *self.shortfalls])
-        return "\n".join([self._describe(), "", *tables, *format_experiment(self._equilibria)])
+        tables += format_experiment(self._equilibria)
+        tables += format_summary(self._equilibria, self._get_remarks().shortfalls)
+        return "\n".join([self._describe(), "", *tables])
 
     def __repr__(self) -> str:
         stable = [point for point in self.transitions if point.is_stable]

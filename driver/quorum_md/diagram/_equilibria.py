@@ -20,6 +20,7 @@ from ._anchoring import ANCHORING, MEASURED, Anchoring, anchor_phases
 from ._boundaries.binary import Binary
 from ._boundaries.compositions import add_compositions
 from ._boundaries.corrected import CorrectedBoundaries
+from ._boundaries.grey_fields import GreyField, hide_points, is_vague
 from ._boundaries.lines import judge_point, judge_tie_line
 from ._boundaries.ordering import get_minimum, is_within_field, locate_ordering, trace_orderings
 from ._boundaries.transitions import find_transitions, find_triple_points
@@ -223,7 +224,8 @@ class Equilibria:
         for name in list_rivals(self._data.missing_phases):
             if kelvin < self._data.missing_limits_K.get(name, np.inf):
                 fact = f"{name} has no free energy, and may replace this equilibrium"
-                result = doubted(result, Reason(Kind.MISSING_PHASE, fact, "see the advice on it"))
+                reason = Reason(Kind.MISSING_PHASE, fact, "see the advice on it")
+                result = doubted(result, reason.locate(name))
         if names := list_rivals(self._data.untried_phases):
             fact = f"the run has not yet tried {few(names)}, which may replace this equilibrium"
             result = doubted(result, Reason(Kind.UNFINISHED_RUN, fact, "resume it"))
@@ -286,9 +288,24 @@ class Equilibria:
         return self.binary.find_metastable_phases() if self.binary else []
 
     @cached_property
+    def grey_fields(self) -> list[GreyField]:
+        """The `unknown_fields`, with the invariant points that cannot be placed within them."""
+        if not self.binary:
+            return []
+        vague = (x for x in self.transitions if x.compositions and is_vague(x))
+        hidden = [x for x in vague if not self.binary.is_determined(x)]
+        return hide_points(self.binary.extrapolation.find_grey_fields(), hidden)
+
+    @property
+    def placed_transitions(self) -> list[Transition]:
+        """The `transitions` that tables show: all but those that a grey field hides."""
+        hidden = [point for field in self.grey_fields for point in field.hidden]
+        return [point for point in self.transitions if point not in hidden]
+
+    @cached_property
     def unknown_fields(self) -> list[UnknownField]:
         """See `Diagram.unknown_fields`."""
-        return self.binary.extrapolation.find_unknown_fields() if self.binary else []
+        return [field.publish() for field in self.grey_fields]
 
     @property
     def range_notes(self) -> list[str]:

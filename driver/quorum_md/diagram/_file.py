@@ -137,7 +137,8 @@ def _encode(value: Any) -> Any:
             content["reasons"] = full_reasons(value)
         return {"type": _TYPE_NAMES[type(value)], **{k: _encode(x) for k, x in content.items()}}
     if isinstance(value, Reason):
-        return {"type": "reason", "parts": [value.kind, value.fact, value.advice, value.level]}
+        parts = [value.kind, value.fact, value.advice, value.level]
+        return {"type": "reason", "parts": parts} | ({"phase": value.phase} if value.phase else {})
     if isinstance(value, np.ndarray) or (isinstance(value, float) and not math.isfinite(value)):
         content_bytes = base64.b64encode(np.asarray(value, "<f8").tobytes())
         return {"type": "array", "shape": np.shape(value), "float64": content_bytes.decode()}
@@ -157,7 +158,7 @@ def _decode(content: Any) -> Any:
     type_name = content.pop("type")
     if type_name == "reason":
         kind, fact, advice, level = content["parts"]
-        return restored(fact, level, kind).but(advice=advice)
+        return restored(fact, level, kind).but(advice=advice).locate(content.get("phase", ""))
     if type_name == "array":
         numbers = np.frombuffer(base64.b64decode(content["float64"]), "<f8")
         return numbers.astype(float).reshape(content["shape"])[()]

@@ -18,7 +18,6 @@ from ._antisites import TwoSublattices
 from ._correction import Correction, Term
 from ._distances import MemberDistances
 from ._domain import HELD, NEAR, OUTSIDE, Domain, JudgedState, SampledRange
-from ._parent import Minimum
 from ._solubility import Solute
 from ._surface import FRACTION, TEMPERATURE, Surface
 
@@ -125,6 +124,9 @@ class FreeEnergy(Restorable):
     # the names of the disordered solutions that it has taken in, each with the x of its element
     aliases: tuple[tuple[str, float], ...] = ()
     distances: MemberDistances | None = None
+    lattice: str = ""  # the same for all parts of one solution; "" for other phases
+    # the states at which it was unstable, each with its change; None in earlier formats
+    failures: tuple[JudgedState, ...] | None = None
 
     @property
     def has_members(self) -> bool:
@@ -185,19 +187,9 @@ class FreeEnergy(Restorable):
         """Return True for each state between those at which the phase has held."""
         return self.sampled.classify(states) == HELD
 
-    def name_states(self, states: Array) -> Any:
-        """Return its names at some states (…, 3); without order, those of the nearest aliases."""
-        if not self.aliases:
-            return np.full(states.shape[:-1], self.name)
-        names, places = zip(*self.aliases, strict=True)
-        nearest = np.abs(states[..., FRACTION, None] - np.array(places)).argmin(axis=-1)
-        order = self.analytic.antisites
-        is_ordered = isinstance(order, Minimum) and order.is_ordered(states)
-        return np.where(is_ordered, self.name, np.take(names, nearest))
-
-    def name_state(self, state: Array) -> str:
-        """Return its name at one state (3,)."""
-        return str(self.name_states(state))
+    def shares_lattice(self, other: FreeEnergy) -> bool:
+        """Return whether both phases are parts of one solution."""
+        return bool(self.lattice) and self.lattice == other.lattice
 
     def describe(self, state: Any) -> str:
         """Return a state of this phase in words."""
@@ -232,4 +224,4 @@ class FreeEnergy(Restorable):
             gaps = np.r_[np.log(place[0] / state[0]), np.subtract(place, state)[1:]]
             if (np.abs(gaps) < [in_T, reach_GPa, in_x]).all():
                 reasons += local_reasons
-        return reasons
+        return [reason.locate(self.name, state) for reason in reasons]

@@ -20,7 +20,8 @@ from ...diagram import Diagram
 from ...diagram._experiment import list_missed_targets
 from ...diagram._file import Remarks
 from ...diagram._output.experiment import collect_experiment, format_experiment
-from ...diagram._output.selection import list_json_temperatures_K
+from ...diagram._output.selection import list_json_temperatures_K, list_remarks
+from ...diagram._output.summary import describe_figure, format_summary
 from ...errors import QuorumError, few
 from ...phases._inner import (
     candidates_of,
@@ -200,11 +201,16 @@ def notes_on(loop: DiagramLoop, verified: VerifiedDiagram) -> list[str]:
     return [*notes, *(x for own in samples for x in own.describe_absurd()), *write_notes(samples)]
 
 
-def lines(loop: DiagramLoop, verified: VerifiedDiagram) -> tuple[list[str], bool]:
-    """The verified values as a table with notes, and True if something is lacking."""
+def lines(
+    loop: DiagramLoop, verified: VerifiedDiagram, figure: str | None = None
+) -> tuple[list[str], bool]:
+    """The verified values as a table with notes and a summary, and True if something is lacking."""
     notes, shortfalls = notes_on(loop, verified), _shortfalls(loop, verified)
-    table = table_of(replace(verified.verification, notes=[*notes, *shortfalls]))
-    return table + format_experiment(verified.compared), bool(shortfalls)
+    diagram = verified.compared
+    remarks = [*list_remarks(diagram), *notes, *shortfalls]
+    text = table_of(replace(verified.verification, notes=remarks)) + format_experiment(diagram)
+    ending = describe_figure(diagram, figure, loop.file.path)
+    return text + format_summary(diagram, shortfalls, ending), bool(shortfalls)
 
 
 def make_diagram(loop: DiagramLoop, verified: VerifiedDiagram) -> Diagram:

@@ -172,7 +172,7 @@ class VerifiedDiagram:
         if doubted := [x for x in self.results if x.verdict != "ok"]:
             n_all, first = len(self.results), doubted[0]
             part = f"{len(doubted)} of {n_all} values are not ok, first " if n_all > 1 else ""
-            sentences.append(f"{part}{first.origin.name}: {first.reasons[0]}")
+            sentences.append(first.reason_details[0].about(f"{part}{first.origin.name}"))
         if is_asked and self.excess(goals) > 1:
             x = self.find_worst(goals)
             goal = find_goal(self.diagram, x, goals)

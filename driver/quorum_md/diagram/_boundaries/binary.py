@@ -20,6 +20,8 @@ from .._results import MetastablePhase, TieLine, Transition
 from .._surface import FRACTION, TEMPERATURE, make_states
 from .compositions import judge_solubility, make_end_response
 from .extrapolation import Extrapolation, Threat, measure_height
+from .field_names import FieldNames
+from .grey_fields import MOST_ERROR
 from .hull import Field, Hulls, make_hulls
 from .ordering import find_tops
 from .reactions import Reaction, find_reactions
@@ -28,7 +30,7 @@ from .transitions import make_transition
 
 _MOST_IMBALANCE = 0.01  # of the range: a change farther from its root is the end of a phase's range
 _SAME = 1e-3  # of the range: the same point on two hulls
-_MOST_ERROR = 0.1  # relative, of an extrapolated point
+_BESIDE_REACTION = 0.04  # relative to T: twice the widest default goal of an invariant point
 _UNDETERMINED = Reason(
     Kind.EXTRAPOLATED, "the extrapolation is too uncertain to place this point", level="invalid"
 )
@@ -52,6 +54,7 @@ class Binary:
         self.phases = phases
         self.origin = origin
         self.hulls = make_hulls(domain, *phases)
+        self.field_names = FieldNames(self.hulls)
         self._is_rough = is_rough
 
     @cached_property
@@ -123,13 +126,36 @@ class Binary:
             both = response, responses[1 - side]
             ends.append(judge_solubility(doubted(end, *rivals), right.low - left.high, both))
         names = phases[0].name, phases[1].name
-        labels = (*map(FreeEnergy.name_state, phases, states),)
+        labels = (*map(self.field_names.name_state, (left.phase, right.phase), states),)
         return TieLine(kelvin, names, (ends[0], ends[1]), responses, labels)
 
     def _judge_rivals(self, numbers: Sequence[int], states: Array) -> list[Reason]:
         """Return a reason for each phase that may replace an equilibrium between two states."""
-        threats = () if self._is_rough else self.extrapolation.find_threats(numbers, states)
-        return [threat.reason for threat in threats]
+        if self._is_rough:
+            return []
+        threats = [*self.extrapolation.find_threats(numbers, states)]
+        others = [threat.phase for threat in threats]
+        ties = (x for x in self.extrapolation.find_ties(numbers, states) if x.phase not in others)
+        if np.ptp(states[:, FRACTION]) and len(numbers) == 2:
+            ties = (x for x in ties if not self._is_at_reaction(numbers, x))
+        return [threat.reason for threat in (*threats, *ties)]
+
+    @cached_property
+    def _reactions(self) -> list[Reaction]:
+        return find_reactions(self.hulls)
+
+    def _is_at_reaction(self, numbers: Sequence[int], tie: Threat) -> bool:
+        """Return whether a third phase ties with a tie line only as their reaction is near.
+
+        The error of that invariant point says so already, and no run would remove such a tie.
+        """
+        involved = {*numbers, self.phases.index(tie.phase)}
+        kelvin = tie.state[TEMPERATURE]
+        return any(
+            {*reaction.numbers} == involved
+            and abs(reaction.temperature_K - kelvin) < _BESIDE_REACTION * kelvin
+            for reaction in self._reactions
+        )
 
     def find_invariant_points(self) -> list[Transition]:
         """Return these and the transitions of the pure elements, with rising temperature.
@@ -200,15 +226,16 @@ class Binary:
                 reactants=reactants,
                 products=products,
                 phases=tuple(self.phases[k].name for k in numbers),
-                labels=(
-                    *(self.phases[k].name_state(x) for k, x in zip(numbers, states, strict=True)),
-                ),
+                labels=(*map(self.field_names.name_state, numbers, states),),
                 fractions=fractions,
                 is_stable=True,
                 is_extrapolated=hulls is not self.hulls and not all(are_known),
             )
+            if fractions in ((0, 0), (1, 1)):  # `quorum combine` finds it by this name
+                names = map(self.field_names.name_element, numbers, fractions)
+                point = replace(point, origin=replace(point.origin, name=" → ".join(names)))
             rivals = [] if point.is_extrapolated else self._judge_rivals(numbers, states[[0, -1]])
-            if point.is_extrapolated and point.sampling_error > _MOST_ERROR * point.mean:
+            if point.is_extrapolated and point.sampling_error > MOST_ERROR * point.mean:
                 rivals = [_UNDETERMINED]
             points.append(doubted(point, *rivals))
         return points
@@ -228,7 +255,9 @@ class Binary:
             height = measure_height(phase, state[None], [self.phases[k] for k in numbers], states)
             origin = replace(self.origin, name=f"{phase.name} above the hull", unit="eV")
             distance = height.make_result(origin, height.value[0], is_judged=not self._is_rough)
-            reasons = self._judge_rivals((left.phase, number, right.phase), states)
+            # a stable phase that ties with the hull leaves the distance as it is
+            threats = self.extrapolation.find_threats((left.phase, number, right.phase), states)
+            reasons = [] if self._is_rough else [threat.reason for threat in threats]
             if distance.mean < 2 * distance.sampling_error:
                 reasons.append(Threat(phase, state, distance.mean, distance.sampling_error).reason)
             distance = doubted(distance, *reasons)

@@ -5,7 +5,8 @@ states along its tangents, and bends away from them as thermodynamics demands: i
 by its heat capacity, and convex in x. The error of the bend along x is half its size, so that two
 standard errors reach down to the tangent, which is the lower bound of a convex function.
 
-A crystal bends at least so much that it does not end below the crystals of the pure element.
+A crystal bends at least so much that it does not end below the crystals of the pure element. Two
+parts of one solution are never extrapolated into each other.
 """
 
 from __future__ import annotations
@@ -184,7 +185,26 @@ def _continue_once(
         given["fractions"] = tuple(ends.tolist())
     if phase.sampled.has_ordered:
         given["fractions"] = _end_at_compounds(given["fractions"], phase, others)
+    given["fractions"] = _end_before_other_parts(given["fractions"], phase, others)
     return ContinuedFreeEnergy(**given, original=phase, others=others)
+
+
+def _end_before_other_parts(
+    span: tuple[float, float], phase: FreeEnergy, others: Sequence[FreeEnergy]
+) -> tuple[float, float]:
+    """Return the span of a part of a solution: it ends halfway to the next part on its lattice.
+
+    Both have one free energy, of which the nearer runs tell more.
+    """
+    low, high = span
+    own = phase.held_states[:, FRACTION]
+    for other in filter(phase.shares_lattice, others):
+        held = other.held_states[:, FRACTION]
+        if held.min() > own.min() and held.max() > own.max():
+            high = min(high, max(float(own.max() + held.min()) / 2, phase.fractions[1]))
+        elif held.min() < own.min() and held.max() < own.max():
+            low = max(low, min(float(own.min() + held.max()) / 2, phase.fractions[0]))
+    return low, high
 
 
 def _mark_ends_in_solution(phase: FreeEnergy, others: Sequence[FreeEnergy]) -> Any:

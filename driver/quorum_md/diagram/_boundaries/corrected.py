@@ -246,7 +246,7 @@ class CorrectedBoundaries:
                 advice = (
                     "verify it in a run file without the phase that it would replace, and compare"
                 )
-                yield Reason(Kind.FEW_SINGLE_POINTS, fact, advice)
+                yield Reason(Kind.FEW_SINGLE_POINTS, fact, advice).locate(rival.name)
 
 
 def _find_counterpart(point: Transition, others: Sequence[Transition]) -> Transition | None:

@@ -14,15 +14,15 @@ from typing import Any, NamedTuple
 import numpy as np
 from scipy import ndimage
 
-from ..._messages.reasons import Kind, Problem, Reason
+from ..._messages.reasons import Kind, Reason
 from ...arrays import Array
 from .._combination import LinearCombination
 from .._free_energy import FreeEnergy
 from .._reference import ReferenceCorrection
-from .._results import UnknownField
 from .._surface import FRACTION, TEMPERATURE, make_states
 from .compositions import SMALLER_ERROR
 from .continuation import advise_on_end, continue_phase, mark_replaced
+from .grey_fields import GreyField
 from .hull import Hulls
 
 _MARGIN = 0.015  # in x, around the followed states, so that a tangent can be found at their edge
@@ -56,12 +56,13 @@ class Threat(NamedTuple):
         height = f"{1e3 * abs(self.height_eV):.1f} ± {1e3 * self.error_eV:.1f} meV per atom {side}"
         if self.phase.has_held(self.state):
             fact = f"{name} lies only {height} this equilibrium, and may replace it"
-            return Reason(Kind.UNRESOLVED_CROSSING, fact, SMALLER_ERROR)
+            return Reason(Kind.UNRESOLVED_CROSSING, fact, SMALLER_ERROR).locate(name, self.state)
         fact = (
             f"{name} was not sampled as (meta)stable at {self.phase.describe(self.state)}, but by "
             f"extrapolation lies {height} this equilibrium, and may replace it"
         )
-        return Reason(Kind.EXTRAPOLATED, fact, advise_on_end(self.phase, self.state[FRACTION]))
+        advice = advise_on_end(self.phase, self.state[FRACTION])
+        return Reason(Kind.EXTRAPOLATED, fact, advice).locate(name, self.state)
 
 
 def measure_height(
@@ -101,6 +102,23 @@ class Extrapolation:
         energy = LinearCombination.at(self.phases[number], self._grids[number][is_wanted])
         return np.asarray(2**0.5 * energy.sampling_error)
 
+    def _mark_possible(self, number: int) -> Any:
+        """Return False for the states of a phase that its melting or disordering has ruled out.
+
+        A compound that was seen to disorder still reaches its transition, if it lies below the
+        hull by less than two errors up to there. Then both findings agree.
+        """
+        phase = self.phases[number]
+        grid = self._grids[number]
+        heights_eV = self.heights_eV[number]
+        is_possible = ~mark_replaced(phase, self.sampled.phases, grid)
+        is_open = ~is_possible & ~phase.sampled.has_melted(grid)
+        is_open &= (heights_eV < 0) & (heights_eV > -_FAR_EV)
+        if is_open.any():
+            errors_eV = self._estimate_errors_eV(number, is_open)
+            is_possible[is_open] = heights_eV[is_open] > -2 * errors_eV
+        return is_possible
+
     def _follow(self, number: int) -> Any:
         """Return True for the unknown states of a phase that are reached from its known ones.
 
@@ -113,7 +131,7 @@ class Extrapolation:
         is_open = ~is_known & ~is_low & (heights_eV < _FAR_EV)
         if is_open.any():
             is_close[is_open] = heights_eV[is_open] < 2 * self._estimate_errors_eV(number, is_open)
-        is_possible = ~mark_replaced(self.phases[number], self.sampled.phases, self._grids[number])
+        is_possible = self._mark_possible(number)
         moves = []
         for at, to in itertools.permutations((np.s_[:-1], np.s_[1:])):
             for is_free, a, b in (is_close, at, to), (is_low, np.s_[:, at], np.s_[:, to]):
@@ -136,6 +154,9 @@ class Extrapolation:
             for kelvin, row in zip(sampled.kelvins, sampled.rows, strict=True)
             for pair in itertools.pairwise(row)
         )
+        for heights_eV, is_known in zip(self.heights_eV, self._known, strict=True):
+            # a phase that ends while it is stable has its transition beyond its last row
+            is_open |= (is_known[:-1] & ~is_known[1:] & (heights_eV[:-1] < _ROUNDING_EV)).any()
         pairs = zip(self.heights_eV, self._followed, strict=True)
         if not (is_open or any((own[where] < -_ROUNDING_EV).any() for own, where in pairs)):
             return sampled
@@ -185,35 +206,71 @@ class Extrapolation:
             states: (2, 3) those of the first and of the last.
         """
         kelvin = states[0, TEMPERATURE]
-        kelvins = self.sampled.kelvins
-        rows = np.abs(kelvins - kelvin) < 0.999 * (kelvins[1] - kelvins[0])
-        ends = self.phases[numbers[0]], self.phases[numbers[-1]]
         for number, phase in enumerate(self.phases):
             tried = self._whole.make_grid(number, np.array(kelvin))
             is_rival = ~phase.has_held(tried) | (number in self.stable_nowhere)
-            is_rival &= number not in numbers and not _lacks_single_points(phase)
-            is_followed = self._followed[number][rows].any(axis=0)
+            is_rival &= self._may_compete(number, numbers)
+            is_followed = self._followed[number][self._mark_rows(kelvin)].any(axis=0)
             is_tried = np.where(phase.is_known(tried), is_rival, is_followed)
-            if not np.ptp(states[:, FRACTION]):  # one composition has no common tangent
-                is_tried &= np.abs(tried[:, FRACTION] - states[0, FRACTION]) < 1e-9
-            # The slope of a short tie line is vague. But a phase beside it that lies well above the
-            # hull of its own composition lies above every tangent.
-            x = tried[:, FRACTION]
-            is_beside = is_tried & (np.abs(x.clip(*states[:, FRACTION]) - x) > 1e-9)
-            if is_beside.any() and rows.any():
-                is_wanted = np.outer(rows, is_beside)
-                errors_eV = self._estimate_errors_eV(number, is_wanted)
-                is_close = self.heights_eV[number][is_wanted] < 2 * errors_eV
-                is_tried[is_beside] = is_close.reshape(rows.sum(), -1).any(axis=0)
-            if not is_tried.any():
+            yield from self._find_threat(number, is_tried, numbers, states)
+
+    def find_ties(self, numbers: Sequence[int], states: Array) -> Iterator[Threat]:
+        """Yield the phases that are stable elsewhere, and tie with an equilibrium where sampled.
+
+        A phase is no rival in and around its own field at that temperature, since the errors of
+        its boundaries cover that. The arguments are those of `find_threats`.
+        """
+        kelvin = states[0, TEMPERATURE]
+        fields = self.sampled.find_fields(kelvin)
+        for number, phase in enumerate(self.phases):
+            if number in self.stable_nowhere or not self._may_compete(number, numbers):
                 continue
-            height = measure_height(phase, tried[is_tried], ends, states)
-            heights_eV = height.value
-            errors_eV = height.sampling_error + _ROUNDING_EV
-            k = (heights_eV / errors_eV).argmin()
-            if heights_eV[k] < 2 * errors_eV[k]:
-                original = self.sampled.phases[number]
-                yield Threat(original, tried[is_tried][k], heights_eV[k], errors_eV[k])
+            if any(phase.shares_lattice(self.phases[k]) for k in numbers):
+                continue
+            tried = self._whole.make_grid(number, np.array(kelvin))
+            x = tried[:, FRACTION]
+            is_tried = phase.has_held(tried)
+            for field in (field for field in fields if field.phase == number):
+                low, high = states[:, FRACTION]
+                is_tried &= x < high + 1e-9 if field.high > high else x > low - 1e-9
+            yield from self._find_threat(number, is_tried, numbers, states)
+
+    def _may_compete(self, number: int, numbers: Sequence[int]) -> bool:
+        return number not in numbers and not _lacks_single_points(self.phases[number])
+
+    def _mark_rows(self, kelvin: float) -> Any:
+        """Return True for the temperatures of the grid on both sides of a temperature."""
+        kelvins = self.sampled.kelvins
+        return np.abs(kelvins - kelvin) < 0.999 * (kelvins[1] - kelvins[0])
+
+    def _find_threat(
+        self, number: int, is_tried: Any, numbers: Sequence[int], states: Array
+    ) -> Iterator[Threat]:
+        """Yield the worst of some fractions of a phase, if it may lie below an equilibrium."""
+        kelvin = states[0, TEMPERATURE]
+        rows = self._mark_rows(kelvin)
+        tried = self._whole.make_grid(number, np.array(kelvin))
+        x = tried[:, FRACTION]
+        if not np.ptp(states[:, FRACTION]):  # one composition has no common tangent
+            is_tried &= np.abs(x - states[0, FRACTION]) < 1e-9
+        # The slope of a short tie line is vague. But a phase beside it that lies well above the
+        # hull of its own composition lies above every tangent.
+        is_beside = is_tried & (np.abs(x.clip(*states[:, FRACTION]) - x) > 1e-9)
+        if is_beside.any() and rows.any():
+            is_wanted = np.outer(rows, is_beside)
+            errors_eV = self._estimate_errors_eV(number, is_wanted)
+            is_close = self.heights_eV[number][is_wanted] < 2 * errors_eV
+            is_tried[is_beside] = is_close.reshape(rows.sum(), -1).any(axis=0)
+        if not is_tried.any():
+            return
+        ends = self.phases[numbers[0]], self.phases[numbers[-1]]
+        height = measure_height(self.phases[number], tried[is_tried], ends, states)
+        heights_eV = height.value
+        errors_eV = height.sampling_error + _ROUNDING_EV
+        k = (heights_eV / errors_eV).argmin()
+        if heights_eV[k] < 2 * errors_eV[k]:
+            original = self.sampled.phases[number]
+            yield Threat(original, tried[is_tried][k], heights_eV[k], errors_eV[k])
 
     def find_needs(self, kelvin: float) -> Iterator[Need]:
         """Yield the stretches of x in which the stable phases at a temperature are not known."""
@@ -243,37 +300,23 @@ class Extrapolation:
                 row |= (fractions >= need.low) & (fractions <= need.high)
         return is_unknown
 
-    def find_unknown_fields(self) -> list[UnknownField]:
+    def find_grey_fields(self) -> list[GreyField]:
         """Return the connected parts of the `span` in which the stable phases are not known."""
         kelvins = self.sampled.kelvins
         fractions = np.linspace(*self.span, _N_FRACTIONS)
         labels, _ = ndimage.label(self.mark_unknown(kelvins, fractions), np.ones((3, 3)))
         fields = []
         for label, (rows, columns) in enumerate(ndimage.find_objects(labels), 1):
-            advice: dict[str, dict[str, None]] = {}  # by the name of the phase
+            needs = []
             for kelvin, row in zip(kelvins[rows], labels[rows], strict=True):
                 own = fractions[row == label]
                 for low, high, number, x in self.find_needs(kelvin):
                     if ((own >= low) & (own <= high)).any():
-                        phase = self.sampled.phases[number]
-                        advice.setdefault(phase.name, {})[advise_on_end(phase, x)] = None
+                        needs.append((self.sampled.phases[number], self._make_states(kelvin, x)))
             limits_K = float(kelvins[rows][0]), float(kelvins[rows][-1])
             limits = float(fractions[columns][0]), float(fractions[columns][-1])
-            sentence = _describe_unknown(limits_K, limits, advice)
-            fields.append(UnknownField(limits_K, limits, tuple(advice), str(sentence)))
+            fields.append(GreyField(limits_K, limits, tuple(needs)))
         return fields
-
-
-def _describe_unknown(
-    limits_K: Sequence[float], limits: Sequence[float], advice: dict[str, dict[str, None]]
-) -> Problem:
-    kelvins = " to ".join(dict.fromkeys(f"{kelvin:.0f}" for kelvin in limits_K))
-    fractions = " to ".join(dict.fromkeys(f"{x:.2f}" for x in limits))
-    fact = f"the stable phases at {kelvins} K and x = {fractions} are not known, as "
-    if not advice:
-        return Problem(f"{fact}no phase was sampled as (meta)stable there", "add one that is")
-    fact += f"{' and '.join(advice)} would be stable beyond the states that were sampled"
-    return Problem(fact, "; ".join(text for texts in advice.values() for text in texts))
 
 
 def _lacks_single_points(phase: FreeEnergy) -> bool:

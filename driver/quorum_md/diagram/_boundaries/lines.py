@@ -74,9 +74,10 @@ def _find_doubts(
             height_eV = phase(state) - np.polyval(tangent_eV, phase.fractions[0])
             if phase.is_known(state) and 0 <= height_eV < falls_eV.sum():
                 fact = f"{phase.name} is given as a line, but may be stable beside its composition"
-                yield Reason(Kind.HOMOGENEITY_RANGE, fact, advice)
+                yield Reason(Kind.HOMOGENEITY_RANGE, fact, advice).locate(phase.name)
             continue
-        yield from (x.failure for x in phase.solutes if x.failure and kelvin >= x.failed_K)
+        failures = (x.failure for x in phase.solutes if x.failure and kelvin >= x.failed_K)
+        yield from (failure.locate(phase.name) for failure in failures)
         shifts = site_fractions * [abs(solute.reach) for solute in phase.solutes]
         is_biased = any(
             abs(response.stencils[phase.name].weights.sum()) * falls_eV.sum() > error > 0
@@ -90,4 +91,4 @@ def _find_doubts(
                 f"{phase.name} is given as a line, but dissolves {phase.solutes[most].element}, "
                 f"which moves its x by {bound} {shifts[most]:.1g}"
             )
-            yield Reason(Kind.HOMOGENEITY_RANGE, fact, advice)
+            yield Reason(Kind.HOMOGENEITY_RANGE, fact, advice).locate(phase.name)

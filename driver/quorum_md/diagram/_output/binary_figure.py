@@ -15,6 +15,7 @@ from ...errors import warn
 from ...figures import DARK, ORANGE, plain
 from ...figures._colors import series_color
 from ...figures.draw import mark_verdicts
+from .._boundaries.fields import Region, trace_regions
 from .._boundaries.hull import Hulls
 from .._domain import Domain
 from .._equilibria import Equilibria
@@ -35,13 +36,11 @@ from .marks import judge_for_mark, name_sampling_error, shade_unknown
 from .measured import read_points
 from .names import format_label, typeset
 from .regions import (
-    Region,
     keep_known,
     list_boundaries,
     list_points,
     locate_point,
     mark_vague,
-    trace_regions,
 )
 from .selection import list_table_temperatures_K
 from .view import View, name_components

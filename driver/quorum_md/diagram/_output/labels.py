@@ -2,24 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import numpy as np
 from scipy.spatial.distance import pdist
 
 from ...arrays import Array
+from .._boundaries.fields import Region
 from .._equilibria import Equilibria
-from .._free_energy import FreeEnergy
 from .._results import Transition
 from .._surface import make_states
 from .canvas import Canvas, Form
 from .names import number_twins, typeset
-from .regions import Region, list_points, locate_point
+from .regions import list_points, locate_point
 from .view import View, convert_fractions, name_components
 
 _MOST_LABELS = 6  # with the temperatures and compositions of invariant points
 _CLOSEST = 0.04  # of both axes, between two such points
+_SPECK = 0.005  # of the range of T: a line that is shorter is not visible
 _LIFT_PT = 4  # from a point to its label
 _LINE = 0.005  # in x: an ordered phase that stays so near its stoichiometry looks like a line
 
@@ -64,12 +65,13 @@ def name_regions(canvas: Canvas, diagram: Equilibria, view: View, regions: list[
         phases = [diagram.free_energies[k] for k in region.phases]
         row = len(region.kelvins) // 2
         states = make_states(region.kelvins[row], domain.pressures_GPa[0], region.ends[row])
-        names = map(FreeEnergy.name_state, phases, states)
+        names = map(diagram.binary.field_names.name_state, region.phases, states)
         name = " + ".join(number_twins([*map(typeset, names)]))
         is_compound = not phases[0].is_solution or phases[0].stoichiometry is not None
         if len(phases) == 1 and is_compound and np.ptp(region.ends) < 2 * _LINE:
             ends = view.convert(domain, region.trace_side(0)[~region.is_open][[0, -1]])
-            if phases[0].name not in name_components(domain):  # which the axis names
+            is_speck = np.ptp(region.kelvins) < _SPECK * np.ptp(domain.temperatures_K)
+            if not is_speck and phases[0].name not in name_components(domain):  # the axis names it
                 forms = Form(name, "medium", is_upright=True), Form(name, is_upright=True)
                 middle = ends.mean(axis=0)
                 canvas.write_beside(
@@ -78,8 +80,11 @@ def name_regions(canvas: Canvas, diagram: Equilibria, view: View, regions: list[
             continue
         mask = _mark_region(region, fractions, kelvins) & is_known
         if len(phases) == 1 and phases[0].aliases:
-            _name_orders(canvas, phases[0], mask, make_states(kelvins, 0, fractions[:, None]))
-            continue
+            grid = make_states(kelvins, domain.pressures_GPa[0], fractions[:, None])
+            parts = diagram.binary.field_names.divide_field(region.phases[0], grid, mask)
+            if len(parts) > 1:
+                _name_parts(canvas, parts)
+                continue
         sizes = ("medium", "small")[len(phases) - 1 :]
         tried = [Form(name, size) for size in sizes]
         tried += [Form(name.replace(" + ", " +\n")), Form(name, is_upright=True)]
@@ -89,12 +94,10 @@ def name_regions(canvas: Canvas, diagram: Equilibria, view: View, regions: list[
         canvas.write_with_leader(middle, form)
 
 
-def _name_orders(canvas: Canvas, phase: FreeEnergy, mask: Any, states: Array) -> None:
-    """Name the parts of a field of a phase that has taken in others on its lattice."""
-    names = phase.name_states(states)
-    for name in np.unique(names[mask]):
-        forms = (Form(typeset(name), size) for size in ("medium", "small"))
-        canvas.write_within(mask & (names == name), *forms)
+def _name_parts(canvas: Canvas, masks: Mapping[str, Any]) -> None:
+    """Name the parts into which a continuous ordering divides a field."""
+    for name, mask in masks.items():
+        canvas.write_within(mask, *(Form(typeset(name), size) for size in ("medium", "small")))
 
 
 def _find_middle(region: Region) -> Array:

@@ -72,6 +72,16 @@ def format_boundaries(diagram: Equilibria) -> list[str]:
     return _format_tables(diagram, [points, tabulate_tie_lines(diagram)], ())
 
 
+def tabulate_invariant_points(diagram: Equilibria) -> list[list[str]]:
+    """Return a head, and name, T with its errors, x and verdict of each placed transition."""
+    rows, _ = _tabulate_transitions(diagram, TEMPERATURE)
+    if diagram.computed.reference:
+        rows = _keep_total_errors(rows)
+    is_filled = [any(cell != "–" for cell in column[1:]) for column in zip(*rows, strict=True)]
+    pairs = zip(rows[0], is_filled, strict=True)
+    return _select_columns(rows, [y and x not in ("Δs / k", "members") for x, y in pairs])
+
+
 def _format_tables(
     diagram: Equilibria, tables: list[Table], notes: Iterable[str], gives_advice: bool = True
 ) -> list[str]:
@@ -81,7 +91,9 @@ def _format_tables(
         tables = [(rows, [[x for x in own if x != ANCHORED] for own in y]) for rows, y in tables]
         notes = [f"no anchored value is ok, as {ANCHORED}", *notes]
     tables = [*_drop_repeated_advice(tables, gives_advice)]
-    remarks = list_remarks(diagram) if gives_advice else []
+    remarks = (
+        list_remarks(diagram) if gives_advice else [x.sentence.fact for x in diagram.grey_fields]
+    )
     blocks = [aligned(rows, reasons) for rows, reasons in tables if reasons]
     wrapper = textwrap.TextWrapper(98, subsequent_indent="  ", break_on_hyphens=False)
     blocks.append([*map(wrapper.fill, [*remarks, *notes])])
@@ -128,7 +140,7 @@ def _tabulate_phases(diagram: Equilibria) -> Table:
 
 def _tabulate_transitions(diagram: Equilibria, axis: int) -> Table:
     domain = diagram.domain
-    points = [point for point in diagram.transitions if point._axis == axis]
+    points = [point for point in diagram.placed_transitions if point._axis == axis]
     headings = "T / K", "P / GPa"
     head = ["transition", headings[1 - axis], headings[axis], *_ERRORS]
     rows = [[*head, "x", "Δs / k", "Δv / Å³", "members", "verdict"]]
@@ -152,7 +164,8 @@ def _tabulate_transitions(diagram: Equilibria, axis: int) -> Table:
 
 
 def _tabulate_compositions(diagram: Equilibria) -> Table:
-    named = [pair for x in diagram.transitions for pair in name_compositions(x, x.compositions)]
+    points = diagram.placed_transitions
+    named = [pair for x in points for pair in name_compositions(x, x.compositions)]
     rows = [[name, *_format_fraction(result), result.verdict] for name, result in named]
     return [["composition", "x", *_ERRORS, "verdict"], *rows], [full_reasons(x) for _, x in named]
 

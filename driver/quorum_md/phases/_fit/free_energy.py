@@ -11,7 +11,7 @@ import numpy as np
 from scipy.special import chdtrc
 
 from ..._material.symmetry import symmetry_of
-from ..._messages.reasons import Kind, Reason, kind_of
+from ..._messages.reasons import Kind, Reason, as_reason, kind_of
 from ...arrays import Array
 from ...diagram._bases import Constant, Function, Joined, Polynomials, ThermalEnergy
 from ...diagram._correction import RUNS, SIZE, TIMESTEP, make_independent_terms
@@ -288,6 +288,12 @@ def make_free_energy(runs: PhaseRuns, analytic: AnalyticPart, fit: Surface) -> F
         solutes=measure_solutes(runs, analytic),
         volumes_A3=np.array([(volume.value_eV, error_of(volume, volumes)) for volume in volumes]),
         aliases=phase.aliases,
+        lattice=phase.solution_lattice,
+        failures=tuple(
+            JudgedState((state[0], state[1], state[2]), (as_reason(change),))
+            for column in runs.columns.values()
+            for state, change in column.changes.items()
+        ),
     )
     if has_surrogate(runs.system.file):  # only its links tell of the members
         return free_energy

@@ -95,7 +95,8 @@ class Partition:
         """The two results from values, errors, members and noise (…, 1 + elements)."""
         name = f"{'liquidus' if new is self.crystal else 'solidus'} of {self.crystal.phase.name}"
         of_others = (Kind.MISSING_PHASE, Kind.UNFINISHED_RUN)
-        doubts = [*doubts, *(x for x in self.crossing.reason_details if x.kind in of_others)]
+        shared = (reason for reason in self.crossing.reason_details if reason.kind in of_others)
+        doubts = [*doubts, *shared]
 
         def result(which: int | slice, name: str, unit: str) -> PlainResult:
             origin = replace(self._origin, name=name, unit=unit, parts=() if unit else new.elements)

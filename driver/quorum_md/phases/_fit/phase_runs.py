@@ -13,6 +13,7 @@ import numpy as np
 
 from ..._material.stability import LEAVES_SITES
 from ..._messages.reasons import Kind, Reason, kind_of
+from ...arrays import Array
 from ...diagram._domain import RUNG, SampledRange
 from ...diagram._surface import FRACTION, PRESSURE
 from ...units import thermal_energy_eV
@@ -527,6 +528,27 @@ class PhaseRuns:
         )
         return max(onsets_K, default=np.inf)
 
+    def _tabulate_limits_K(self, places: Array) -> Array:
+        """Return the `limits_K` (columns, 4) of all columns.
+
+        One that was only tried where it loses its order says nothing about colder states. Between
+        columns that have held, it has their limits, up to the temperature of that loss.
+        """
+        columns = [*self.columns.values()]
+        limits_K = np.array([column.limits_K() for column in columns])
+        has_held = np.isfinite(limits_K[:, 0])
+        for k, column in enumerate(columns if self.phase.is_ordered else ()):
+            kinds = {change.kind for change in column.changes.values()}
+            is_between = has_held[:k].any() and has_held[k + 1 :].any()
+            if has_held[k] or not is_between or kinds != {Kind.DISORDERS}:
+                continue
+            beside_K = [np.interp(places[k], places[has_held], x) for x in limits_K[has_held].T]
+            lost_K = column.find_onset_K(Kind.DISORDERS)
+            colder_K = [state[0] for state in column.states if state[0] < lost_K]
+            if colder_K and colder_K[-1] > beside_K[0]:
+                limits_K[k] = np.minimum(beside_K, [np.inf, colder_K[-1], np.inf, lost_K])
+        return limits_K
+
     @property
     def sampled_range(self) -> SampledRange:
         """The temperatures at which the phase has held."""
@@ -546,7 +568,7 @@ class PhaseRuns:
         return SampledRange(
             axis,
             places,
-            np.array([column.limits_K() for column in self.columns.values()]),
+            self._tabulate_limits_K(places),
             disorder_K if self.phase.is_ordered else None,
             None if self.phase.is_melt else melting_K,
             is_solid_solution and bool(Kind.ORDERS in kinds or self.restrained_states),

@@ -24,6 +24,7 @@ from ...diagram._correction import SIZE, TIMESTEP
 from ...diagram._experiment import list_missed_targets
 from ...diagram._output.experiment import collect_experiment, format_experiment
 from ...diagram._output.selection import add_included_phases, collect_numbers
+from ...diagram._output.summary import describe_figure, format_summary
 from ...diagram._output.text import format_diagram
 from ...lammps._probe import read_warnings
 from .._blocks.reference import LEAST_MELT
@@ -157,7 +158,8 @@ def shortfalls(diagram: FittedDiagram) -> list[str]:
 def _describe_unfinished(diagram: FittedDiagram, is_running: bool = False) -> list[str]:
     advice = f"resume with `quorum phases {diagram.system.file.path}`"
     left = "Further runs are planned" if is_running else _left(diagram)
-    return [f"not finished ({left[0].lower()}{left[1:]}); {advice}"] if left else []
+    fact = f"not finished ({left[:1].lower()}{left[1:]})"
+    return [Reason(Kind.UNFINISHED_RUN, fact, advice)] if left else []
 
 
 def _list_final_shortfalls(diagram: FittedDiagram) -> list[str]:
@@ -202,7 +204,7 @@ def missing_phases(
             continue
         why, name = why_none(runs), runs.phase.name
         advice = ", or ".join(filter(None, [why.advice, (other_ways or {}).get(name)]))
-        sentences.append(why.but(advice=advice).about(name))
+        sentences.append(why.but(advice=advice).about(name).locate(name))
     return [*sentences, *_unseen(diagram)]
 
 
@@ -245,7 +247,8 @@ def _unseen(diagram: FittedDiagram) -> list[str]:
             for runs, state, change in find_fatal_changes(diagram)
         ]
         cause = f" ({'; '.join(ends)})" if ends else ""
-        return [f"{' and '.join(names)}: found only by extrapolation{cause}; see the unknown field"]
+        fact = f"{' and '.join(names)}: found only by extrapolation{cause}"
+        return [Reason(Kind.EXTRAPOLATED, fact, "see the unknown field")]
     return [
         f"{first.name} and {lost.name} "
         + (
@@ -371,20 +374,26 @@ def notes_on(diagram: FittedDiagram) -> list[str]:
     return [*notes, *chosen_notes(system), *alloy_notes(diagram), *added_notes(diagram)]
 
 
-def lines(diagram: FittedDiagram, is_running: bool = False) -> list[str]:
-    """The results as tables, with notes. `is_running` saves the plan that finds them unfinished."""
+def lines(diagram: FittedDiagram, is_running: bool = False, figure: str | None = None) -> list[str]:
+    """The results as tables with notes, and the summary of a T–x diagram, which names its figure.
+
+    `is_running` saves the plan that finds them unfinished.
+    """
     further = [nuclei_table(diagram)]
-    if unfinished := _describe_unfinished(diagram, is_running):  # the only advice is then to go on
-        tables = [*unfinished, "", *format_diagram(diagram, notes_on(diagram), further, False)]
+    if lacking := _describe_unfinished(diagram, is_running):  # the only advice is then to go on
+        tables = [*lacking, "", *format_diagram(diagram, notes_on(diagram), further, False)]
     else:
-        remarks = [*notes_on(diagram), *_list_final_shortfalls(diagram)]
-        tables = format_diagram(diagram, remarks, further)
-    return tables + format_experiment(diagram)
+        lacking = _list_final_shortfalls(diagram)
+        tables = format_diagram(diagram, [*notes_on(diagram), *lacking], further)
+    ending = describe_figure(diagram, figure, diagram.system.file.path)
+    return tables + format_experiment(diagram) + format_summary(diagram, lacking, ending)
 
 
-def write_results(diagram: FittedDiagram, is_running: bool = False) -> str:
+def write_results(
+    diagram: FittedDiagram, is_running: bool = False, figure: str | None = None
+) -> str:
     """Return the text of the results, and keep it in the output folder if there are any."""
-    text = "\n".join(lines(diagram, is_running))
+    text = "\n".join(lines(diagram, is_running, figure))
     if diagram.phases:
         write_atomically(diagram.system.file.folder / "results.txt", f"{text}\n")
     return text

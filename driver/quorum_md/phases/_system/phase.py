@@ -138,6 +138,15 @@ class Phase:
         return self.table.structure, self.table.file, self.formula
 
     @property
+    def solution_lattice(self) -> str:
+        """The sites on which it is a disordered solution at some states; "" if it never is one."""
+        if self.parent and (self.parent.is_continuous or not self.is_ordered):
+            return self.parent.name
+        if self.has_own_sites:
+            return ""
+        return "melt" if self.is_melt else self.table.structure or self.table.file
+
+    @property
     def fractions(self) -> tuple[float, float]:
         """Least and largest x; 0 without a composition axis."""
         if self.is_solution:
