@@ -13,6 +13,7 @@ import torch
 
 from lammps_tools import run_lammps
 from quorum_md._processes.native import need_compiler
+from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.layout import run_on_all
 from quorum_md.lammps.evaluate import choose_gpu
@@ -74,6 +75,27 @@ def test_the_gpu_is_chosen_before_mpi_starts(mpi, monkeypatch, launcher, before,
         monkeypatch.setenv(name, value)
     assert run_on_all("remd", False, lambda world: 7) == 7
     assert mpi == [before] and os.environ["CUDA_VISIBLE_DEVICES"] == after
+
+
+@pytest.mark.parametrize("launcher", [{}, {"SLURM_LOCALID": "0"}, {"MPI_LOCALRANKID": "0"}])
+def test_a_lone_process_sees_all_gpus(monkeypatch, launcher):
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "4,5")
+    for name, value in launcher.items():
+        monkeypatch.setenv(name, value)
+    assert run_on_all("phases", False, lambda world: 7) == 7
+    assert os.environ["CUDA_VISIBLE_DEVICES"] == "4,5"
+
+
+@pytest.mark.parametrize("words", [["phases"], ["pin", "run"], ["remd"]])
+@pytest.mark.parametrize(("device", "visible"), [("cuda", "5"), ("cuda:1", "4,5")])
+def test_a_numbered_device_is_not_hidden_from_any_rank(
+    monkeypatch, tmp_path, words, device, visible
+):
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "4,5")
+    monkeypatch.setenv("MPI_LOCALRANKID", "1")
+    (tmp_path / "in.toml").write_text(f'[potential]\ndevice = "{device}"\n')
+    assert main([*words, str(tmp_path / "in.toml")]) == 2  # it has no model
+    assert os.environ["CUDA_VISIBLE_DEVICES"] == visible
 
 
 def test_a_shell_of_slurm_is_one_process(mpi, monkeypatch):

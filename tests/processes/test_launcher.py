@@ -1,12 +1,13 @@
 """The ranks that a command starts by itself, with launchers that work and that fail."""
 
 import os
+import subprocess
 import sys
 
 import pytest
 
 from quorum_md._processes import cores, launcher, programs
-from quorum_md._processes.mpi import run_on_all
+from quorum_md._processes.mpi import limit_threads, run_on_all
 from quorum_md.errors import _LAUNCHED_FROM, QuorumError
 
 
@@ -62,6 +63,38 @@ def test_the_ranks_of_a_pbs_job(monkeypatch, tmp_path, hosts, n_cpus, n_threads,
     monkeypatch.setenv("NCPUS", str(n_cpus))
     monkeypatch.setenv("OMP_NUM_THREADS", str(n_threads))
     assert cores.find_rank_limit().number == n_ranks
+
+
+def test_the_threads_that_pbs_sets_are_those_of_all_ranks(monkeypatch, tmp_path):
+    """`qsub -l select=1:ncpus=4:mpiprocs=4` sets both variables to 4."""
+    (tmp_path / "nodes").write_text("a\n" * 4)
+    monkeypatch.setenv("PBS_NODEFILE", str(tmp_path / "nodes"))
+    monkeypatch.setenv("NCPUS", "4")
+    monkeypatch.setenv("OMP_NUM_THREADS", "4")
+    assert cores.find_rank_limit().number == 4
+    threads = [launcher.make_rank_environment(n)["OMP_NUM_THREADS"] for n in (1, 4)]
+    assert threads == ["4", "1"]
+
+
+@pytest.mark.parametrize(
+    ("variables", "expected"),
+    [
+        ({}, None),
+        ({"PMI_SIZE": "2"}, "1"),
+        ({"PMI_SIZE": "2", "OMP_NUM_THREADS": "3"}, "3"),
+        ({"PMI_SIZE": "2", "OMP_NUM_THREADS": "2,1"}, "2,1"),
+        ({"SLURM_STEP_NUM_TASKS": "2", "SLURM_CPUS_PER_TASK": "2"}, "2"),
+    ],
+)
+def test_the_threads_of_ranks_that_the_user_starts(monkeypatch, variables, expected):
+    monkeypatch.setattr(os, "environ", {**variables})
+    limit_threads()
+    assert os.environ.get("OMP_NUM_THREADS") == expected
+
+
+def test_the_command_sets_its_threads_before_numpy_reads_them():
+    code = "import sys, quorum_md.cli; sys.exit('numpy' in sys.modules)"
+    subprocess.run([sys.executable, "-c", code], check=True)
 
 
 @pytest.mark.parametrize(("name", "value"), [("OMP_NUM_THREADS", "4"), ("SLURM_CPUS_ON_NODE", "1")])

@@ -146,6 +146,13 @@ def _has_teacher(path: str) -> bool:
     return bool(meant("dft", content)) and not any(meant(x, content) for x in _OF_LEARN)
 
 
+def _names_one_gpu(path: str) -> bool:
+    """True if the device of a run file has a number, as "cuda:1" has."""
+    content = _read(path)[1]
+    table = content.get(meant("potential", content) or "")
+    return isinstance(table, dict) and ":" in str(table.get(meant("device", table) or "", ""))
+
+
 def _command_of(path: str) -> str:
     """The command of a run file, by its tables; "" if it has none of them."""
     content = _read(path)[1]

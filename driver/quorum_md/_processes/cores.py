@@ -65,10 +65,7 @@ def _is_beside_allocation() -> bool:
 
 def _list_job_cores() -> list[Limit]:
     """Return the cores that a batch job has on this machine."""
-    # PBS lists the host of each MPI process, this one first, and its NCPUS is for one process
-    hosts = _read_text(Path(os.environ.get("PBS_NODEFILE", ""))).split()
-    n_processes = hosts.count(hosts[0]) if hosts else 0
-    if n_processes > 1:
+    if (n_processes := _count_pbs_processes()) > 1:
         return [Limit(n_processes * _count_threads(), f"PBS_NODEFILE has {n_processes} processes")]
     # LSF lists each host with its cores, this one first, and its LSB_DJOB_NUMPROC is for all
     words = os.environ.get("LSB_MCPU_HOSTS", "").split()
@@ -82,8 +79,32 @@ def _read_limits(*variables: str) -> list[Limit]:
     return [Limit(n, f"{name} is {n}") for name in variables if (n := _read_count(name))]
 
 
+def _count_pbs_processes() -> int:
+    """Return the MPI processes of a PBS job on this machine, which its file lists first."""
+    hosts = _read_text(Path(os.environ.get("PBS_NODEFILE", ""))).split()
+    return hosts.count(hosts[0]) if hosts else 0
+
+
 def _count_threads() -> int:
-    return _read_count("OMP_NUM_THREADS") or 1
+    """Return the threads of each of several ranks."""
+    n_threads = _read_count("OMP_NUM_THREADS") or 1
+    n_processes = _count_pbs_processes()
+    # by default, PBS sets both variables to the cores of all processes of the machine
+    if 1 < n_processes <= n_threads == _read_count("NCPUS"):
+        return n_threads // n_processes
+    return n_threads
+
+
+def choose_rank_threads() -> dict[str, str]:
+    """Return the variable with which each of several ranks keeps to its own cores.
+
+    Without it, OpenMP, OpenBLAS and torch would each take a thread for every core of the machine.
+    """
+    if not os.environ.get("OMP_NUM_THREADS"):
+        return {"OMP_NUM_THREADS": "1"}
+    if _read_count("OMP_NUM_THREADS"):
+        return {"OMP_NUM_THREADS": str(_count_threads())}
+    return {}
 
 
 def _read_count(variable: str) -> int:

@@ -13,7 +13,7 @@ from typing import Any, Literal
 
 from .._io.files import STOPPED
 from ..errors import _LAUNCHED_FROM, QuorumError, _has_terminal
-from .cores import are_local, find_rank_limit
+from .cores import are_local, choose_rank_threads, find_rank_limit
 from .crashes import repeat_after_crashes
 from .mpi import MISSED_GOAL
 from .programs import ProcessGroup, environment, how_to_install_lammps, search_path
@@ -40,6 +40,7 @@ def make_rank_environment(n_ranks: int) -> dict[str, str]:
     and Open MPI would count the tasks of the job in place of its cores.
     """
     variables = {name: x for name, x in environment().items() if not name.startswith(_OF_RANK)}
+    variables |= choose_rank_threads() if n_ranks > 1 else {}
     if n_ranks == 1 or not are_local(n_ranks):
         return variables
     hidden = *_OF_BATCH, *_OF_REMOTE_START

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from ..errors import _LAUNCHED_FROM, QuorumError, as_sentence, warn
+from .cores import choose_rank_threads
 from .programs import how_to_install_lammps, list_cores
 
 # environment variables in which launchers give the number of processes, and the number of a process
@@ -24,7 +25,9 @@ _LOCAL_RANK = (
 MISSED_GOAL = 64
 
 
-def run_on_all(command: str, debug: bool, work: Callable[[Any], int]) -> int:
+def run_on_all(
+    command: str, debug: bool, work: Callable[[Any], int], *, _keeps_gpus: bool = False
+) -> int:
     """Call `work(world)` on all ranks, with the MPI communicator of the job.
 
     A rank that fails prints its error and ends the others, which may be waiting for it.
@@ -32,6 +35,7 @@ def run_on_all(command: str, debug: bool, work: Callable[[Any], int]) -> int:
     Args:
         command: name of the command, for errors.
         debug: print tracebacks.
+        _keeps_gpus: every rank sees all GPUs, as the input names one of them by its number.
 
     Returns:
         The exit code of `work`.
@@ -43,7 +47,8 @@ def run_on_all(command: str, debug: bool, work: Callable[[Any], int]) -> int:
         # MPICH's collectives in shared memory occupy a core while they wait, which other ranks need
         os.environ.setdefault("MPIR_CVAR_DEVICE_COLLECTIVES", "none")
     local_ranks = [int(os.environ[name]) for name in _LOCAL_RANK if name in os.environ]
-    if local_ranks:  # before MPI starts: if it supports GPUs, it looks for them then
+    # before MPI starts: if it supports GPUs, it looks for them then. A lone process keeps them all
+    if local_ranks and (local_ranks[0] or _n_started() > 1) and not _keeps_gpus:
         choose_gpu(local_ranks[0])
     try:
         import h5py  # noqa: F401 - before LAMMPS, whose HDF5 it would take for its own
@@ -61,7 +66,7 @@ def run_on_all(command: str, debug: bool, work: Callable[[Any], int]) -> int:
         )
     try:
         machine = world.Split_type(MPI.COMM_TYPE_SHARED)  # ranks of this machine
-        if not local_ranks:
+        if not (local_ranks or _keeps_gpus) and (machine.rank or machine.size > 1):
             choose_gpu(machine.rank)
         if machine.size > 1:
             cores = machine.allgather(list_cores())
@@ -84,6 +89,14 @@ def run_on_all(command: str, debug: bool, work: Callable[[Any], int]) -> int:
         time.sleep(0.3)  # launchers lose output that is printed just before the end
         world.Abort(2)
         return 2
+
+
+def limit_threads() -> None:
+    """Keep a rank that the user has started to its own cores; call this before numpy is loaded."""
+    if _n_started() > 1:
+        if n_cores := os.environ.get("SLURM_CPUS_PER_TASK"):
+            os.environ.setdefault("OMP_NUM_THREADS", n_cores)
+        os.environ.update(choose_rank_threads())
 
 
 def _n_started() -> int:

@@ -25,6 +25,7 @@ from .._io.text import PLAIN
 from .._messages.checks import nearest
 from .._messages.remedies import worded
 from .._processes.crashes import allow_restart
+from .._processes.mpi import limit_threads
 from .._version import __version__
 from ..errors import QuorumError, QuorumWarning, _show_warnings_plainly, as_sentence
 from ..figures import check_figure_path, style
@@ -222,6 +223,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     if argv is None:  # a process of its own
         _leave_working_folder()
         _spare_the_collector()
+        limit_threads()
         os.environ[_IN_COMMAND] = "yes"
     for stream in (sys.stdout, sys.stderr):  # a terminal may lack characters such as Å
         if isinstance(stream, io.TextIOWrapper):

@@ -86,6 +86,7 @@ def tell(text: str) -> None:
 def run_remd(args: argparse.Namespace) -> int:
     """Plan, check, inspect or run a ladder; a failure on one rank ends all ranks."""
     began = time.monotonic()
+    from .._parsing.toml_input import _names_one_gpu
     from .._processes.mpi import run_on_all
     from ..exchange._inner import by_replica, check_scripts, read_remd, run, status, try_states
 
@@ -115,7 +116,7 @@ def run_remd(args: argparse.Namespace) -> int:
         print(f"temperatures: {', '.join(f'{kelvin:.5g}' for kelvin in kelvins)} K")
         print(loaded)
     else:
-        return run_on_all("remd", args.debug, work)
+        return run_on_all("remd", args.debug, work, _keeps_gpus=_names_one_gpu(path))
     return 0
 
 
@@ -150,6 +151,7 @@ def _plan(args: argparse.Namespace, files: list[str]) -> None:
 def run_pin(args: argparse.Namespace) -> int:
     """Inspect, run or analyse a pinning run. The analysis returns 1 if no melting point is left."""
     began, path = time.monotonic(), args.input
+    from .._parsing.toml_input import _names_one_gpu
     from .._processes.mpi import run_on_all
     from ..pinning import analyse, run
     from ..pinning._inner import (
@@ -202,4 +204,5 @@ def run_pin(args: argparse.Namespace) -> int:
 
     if args.list or args.check:
         return look()
-    return run_on_all("pin", args.debug, look if args.plan else work)
+    task = look if args.plan else work
+    return run_on_all("pin", args.debug, task, _keeps_gpus=_names_one_gpu(path))
