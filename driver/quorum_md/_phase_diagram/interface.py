@@ -166,7 +166,7 @@ def _run_tables(
         folder.mkdir(parents=True, exist_ok=True)
     with lock(folder / LOCK):
         if "search" in tables and "dft" not in tables:
-            tables["phases"] = _search(tables, folder, tell) | tables.get("phases", {})
+            tables["phases"] = _search(tables, folder, ranks, tell) | tables.get("phases", {})
             del tables["search"]
         paths = [folder / name for name in ("phases.toml", *files)]
         former = {path: path.read_bytes() for path in paths if path.is_file()}
@@ -186,7 +186,7 @@ def _run_tables(
             raise
 
 
-def _search(tables: Tables, folder: Path, tell: Tell) -> dict[str, PhaseTable]:
+def _search(tables: Tables, folder: Path, ranks: Ranks | None, tell: Tell) -> dict[str, PhaseTable]:
     """Find the crystals of a formula with a model or a script."""
     model = tables["potential"].get("model")
     search: Tables = {x: tables[x] for x in ("potential", "search", "state") if x in tables}
@@ -195,7 +195,8 @@ def _search(tables: Tables, folder: Path, tell: Tell) -> dict[str, PhaseTable]:
     }
     path = folder / "search.toml"
     write_run_file(path, search, {})
-    _run_child(str(path), 1, tell, only_searches=True)
+    ranks = ranks or read_ranks("ranks", tables.get("run", {}).get("ranks", 1))
+    _run_child(str(path), ranks, tell, only_searches=True)
     return read_finished_search(str(path)).phases
 
 
