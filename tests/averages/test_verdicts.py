@@ -102,14 +102,16 @@ def test_one_frame_may_make_noise_that_is_small_beside_the_sampling_error():
 
 def test_the_noise_between_heat_capacities_is_not_too_small():
     """All members are harmonic, and so have the same heat capacity."""
-    ratios = []
-    for seed in range(120):
-        x = np.random.default_rng(seed).normal(size=(400, 6))
-        harmonic = (x**2 / 2).sum(axis=1, keepdims=True) * [0.96, 1, 1.04]
-        energies_eV = KT * (harmonic + x[:, :1] * [0.1, -0.15, 0.05])
-        result = heat_capacity(energies_eV, temperature_K=KT / BOLTZMANN_EV_K)
-        ratios.append(result.model_error_uncorrected / result.model_error_noise)
+    runs_eV = KT * np.random.default_rng(0).gamma(3.0, size=(3000, 400, 1))
+
+    def compare(run_eV):
+        result = heat_capacity(run_eV * [0.96, 1, 1.04], temperature_K=KT / BOLTZMANN_EV_K)
+        return result.model_error_uncorrected / result.model_error_noise
+
+    ratios = [*map(compare, runs_eV[:120])]
     assert np.sqrt(np.mean(np.square(ratios))) == pytest.approx(1, abs=0.12)
+    without_tail = np.argsort(runs_eV.max(axis=1)[:, 0])[:20]
+    assert max(map(compare, runs_eV[without_tail])) < 4
 
 
 def test_a_heat_capacity_of_few_atoms_is_rarely_far_too_low():
@@ -118,7 +120,35 @@ def test_a_heat_capacity_of_few_atoms_is_rarely_far_too_low():
     lowest = np.argsort(runs_eV.var(axis=1)[:, 0])[:30]
     results = [heat_capacity(runs_eV[k], temperature_K=KT / BOLTZMANN_EV_K) for k in lowest]
     z = np.array([(x.mean - 2) / x.sampling_error for x in results])
-    assert np.sum(z < -4) <= 6  # of 3000; plain errors give 9
+    assert np.sum(z < -4) == 0  # of 3000; plain errors give 9
+
+
+def test_the_noise_of_a_model_error_covers_runs_that_find_it_too_small():
+    """Harmonic members differ in their stiffness, so the spread and its noise shrink together."""
+    stiffnesses = np.array([0.97, 1.005, 1.025])
+    runs_eV = KT * np.random.default_rng(1).gamma(6.0, size=(3000, 200, 1))
+    exact_eV = np.std(6 * KT / stiffnesses, ddof=1)
+
+    def score(run_eV):
+        result = reweight(run_eV[:, 0], run_eV * stiffnesses, kT_eV=KT)
+        return (result.model_error - exact_eV) / result.model_error_noise
+
+    lowest = np.argsort(runs_eV.var(axis=1)[:, 0])[:20]
+    assert sum(score(x) < -4 for x in runs_eV[lowest]) <= 1  # of 3000
+    assert 0.6 < np.std([*map(score, runs_eV[:100])]) < 1
+
+
+def test_a_drift_that_may_be_chance_widens_the_error():
+    """Without a doubt, the error covers what a real relaxation of that size adds to the mean."""
+    relaxation = np.exp(-3 * (np.arange(1000) + 0.5) / 1000)
+    shape = relaxation - relaxation.mean()
+    noise = np.random.default_rng(4).normal(size=1000)
+    noise -= noise.mean() + shape * (shape @ noise) / (shape @ shape)
+    results = {z: average(noise + z * relaxation / np.linalg.norm(shape)) for z in (0, 2, 3.3, 5)}
+    assert results[2].sampling_error < 1.3 * results[0].sampling_error
+    assert results[3.3].verdict == "ok" and results[3.3].notes
+    assert results[3.3].mean / results[3.3].sampling_error == pytest.approx(1, abs=0.2)
+    assert results[5].verdict != "ok"
 
 
 def test_a_possible_slow_relaxation_widens_the_error_of_many_frames():

@@ -9,6 +9,7 @@ import pytest
 
 from exact_series import ar1, assert_unit_normal
 from exchange_rows import FREEDOM, KELVIN, carried_order, harmonic_rows, write_journal
+from quorum_md.averages.reweighting import _OF_DRIFT
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.records import (
@@ -248,7 +249,8 @@ def test_replicas_that_relax_together_drift():
         for k, size in enumerate((0.0, 0.5)):
             rows["columns"][..., 0] += size * np.exp(-np.arange(400) / 130)[:, None]
             runs = [state_run(NAME, header, rows[10 * s :], s) for s in range(4)]
-            n_drifting[k] += "drift" in pooled(runs, 345.0).reweight("order").reason_kinds
+            result = pooled(runs, 345.0).reweight("order")
+            n_drifting[k] += "drift" in result.reason_kinds or _OF_DRIFT in result.notes
     assert n_drifting[0] <= 1 and n_drifting[1] >= 12  # a larger drift counts as a short run
 
 

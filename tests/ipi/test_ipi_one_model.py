@@ -164,6 +164,7 @@ def test_two_models_share_the_beads_of_plain_i_pi(second, outputs, levels):
         ("old", {}, ["doubtful"]),
         ("twin", {"conserved": False}, []),
         ("old", {"conserved": False}, ["doubtful"]),
+        ("refit", {}, ["doubtful"]),
         ("refit", {"outputs": NAMED}, ["invalid"]),
     ],
 )

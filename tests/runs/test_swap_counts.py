@@ -59,6 +59,15 @@ def test_the_rarest_element_decides(tmp_path, commands, totals, atoms, rarest):
     assert half._relaxation.rarest.per_atom == pytest.approx(rarest[0] / 2, rel=0.15)
 
 
+@pytest.mark.parametrize(("third", "expected"), [(0.0, []), (0.1, ["few_swaps"])])
+def test_sgcmc_needs_no_moves_of_a_type_that_its_group_lacks(tmp_path, third, expected):
+    first = np.random.default_rng(0).uniform(0.3, 0.6, 400)
+    columns = {"f_mc[3]": first, "f_mc[4]": 1 - third - first, "f_mc[5]": np.full(400, third)}
+    commands = ALLOY + "fix mc all sgcmc 10 0.5 300 0.1 1e9"
+    (run,) = load_runs(log(tmp_path / "log", commands=commands, types=3, **columns), discard=0)
+    assert kinds(run) == expected
+
+
 def test_a_sum_over_three_elements_can_only_show_too_few(tmp_path):
     assert kinds(counted(tmp_path, FIX, {"f_mc[2]": 3000})) == ["uncounted_swaps"]
     assert kinds(counted(tmp_path, FIX, {"f_mc[2]": 30})) == ["few_swaps"]

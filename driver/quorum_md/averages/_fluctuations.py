@@ -18,6 +18,7 @@ from numpy.typing import ArrayLike
 
 from ..arrays import Array
 from ..units import EV_A3_BAR, EV_A3_GPA, thermal_energy_eV
+from ._tails import allow_for_missed_tails
 from ._uniformity import select_heaviest_run
 from .ensemble import CommitteeRun, FrameWeights, check_method, ensemble, finite
 from .expansion import (
@@ -32,10 +33,6 @@ from .expansion import (
 from .reweighting import Reweighted, by_method, summarise
 
 _STEP = 2.0**-13  # of derivatives, in standard deviations of the variables
-# see `_allow_for_missed_tails`
-_TAIL_OF_NOISE = 5.0
-_TAIL_OF_ERROR = 3.0
-_MOST_SKEWNESS = 1.5
 _CLOSER = 2.0**-10  # factor on the members' deviations, which leaves only their first order
 _CHUNK = 1 << 23  # numbers in an array over frames, members and components: 64 MB
 
@@ -45,6 +42,7 @@ class Response(NamedTuple):
 
     variables: Array  # (n, K, d) for each member, or (n, 1, d) if all have the same
     formula: Callable[[Array, Array], Array]  # means (R, d), covariances (R, d, d) -> (R, …)
+    is_heat: bool = False  # the only variable is an energy or enthalpy over kT
 
 
 class _Linearised:
@@ -169,8 +167,8 @@ def response_and_noise(
         averages, least, shape = _averages(response, run, overlaps, method, order)
         if run._is_linear and (method, order) == ("cumulant", 1):
             averages = _to_first_order(averages, response, run, overlaps)
-        averages = _allow_for_ringing(averages, heaviest)
-        averages = _allow_for_missed_tails(averages, heaviest, run.n_frames / max(inefficiency, 1))
+        n_independent = run.n_frames / max(inefficiency, 1)
+        averages = allow_for_missed_tails(averages, heaviest, n_independent, response.is_heat)
         more: dict[str, Any] = {"inefficiency": inefficiency, "relaxations": relaxations}
         about = run.kT_eV, run.n_frames, method, order, shape
         noises[method] = np.sqrt(averages.sampling_centred)
@@ -178,50 +176,6 @@ def response_and_noise(
 
     result = by_method(method, average)
     return result, noises[result.method]
-
-
-def _is_one_variable(variables: Array) -> bool:
-    """True if a response rests on the variance of a single variable (d, n) that does vary.
-
-    Between several variables, memory and tails can cancel, as in a slope of stress against strain.
-    """
-    return len(variables) == 1 and bool(np.ptp(variables))
-
-
-def _allow_for_ringing(averages: MemberAverages, variables: Array) -> MemberAverages:
-    """Raise the sampling errors of a response to what the memory of its variable (1, n) implies.
-
-    The square of a Gaussian variable has the inefficiency Σ ρ(t)². The whole spectrum gives this
-    sum, also for a ringing volume, whose slow amplitude hardly shows in the spectrum of its square.
-    """
-    if not _is_one_variable(variables):
-        return averages
-    powers = np.abs(np.fft.rfft(variables[0] - variables.mean())[1:]) ** 2
-    # an ordinate of a spectrum has an exponential distribution, so ⟨I²⟩ = 2⟨I⟩²
-    inefficiency = np.mean(powers**2) / (2 * np.mean(powers) ** 2)
-    missing = np.maximum(0.0, inefficiency * averages.uncorrelated - averages.sampling_reference)
-    return replace(averages, sampling=averages.sampling + missing)
-
-
-def _allow_for_missed_tails(
-    averages: MemberAverages, variables: Array, n_independent: float
-) -> MemberAverages:
-    """Widen the errors of a response for the rare, large values (d, n) that most runs lack.
-
-    The noise between members rests on sixth moments, and is always too small. The sampling error
-    is so only for a skewed variable, as the energy of a few atoms: a run without its tail has both
-    too small a variance and too small an error of it.
-    """
-    skewness = 0.0
-    if _is_one_variable(variables):
-        deviations = variables[0] - variables.mean()
-        skewness = min(abs(np.mean(deviations**3)) / np.mean(deviations**2) ** 1.5, _MOST_SKEWNESS)
-    rarity = max(n_independent, 1.0) ** -0.5
-    return replace(
-        averages,
-        sampling=(1 + _TAIL_OF_ERROR * rarity * skewness**2) ** 2 * averages.sampling,
-        sampling_centred=(1 + _TAIL_OF_NOISE * rarity) ** 2 * averages.sampling_centred,
-    )
 
 
 def _averages(
@@ -331,7 +285,7 @@ def heat_response(
 ) -> Response:
     """The heat capacity in k_B; `volumes_A3` is None at constant volume."""
     enthalpies = _enthalpies_eV(energies_eV, volumes_A3, pressure_bar) / kT_eV
-    return Response(enthalpies[..., None], lambda _, covariances: covariances[:, 0, 0])
+    return Response(enthalpies[..., None], lambda _, covariances: covariances[:, 0, 0], True)
 
 
 def compressibility(volumes_A3: Array, kT_eV: float) -> Response:

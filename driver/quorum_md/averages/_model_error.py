@@ -9,6 +9,8 @@ import numpy as np
 from ..arrays import Array
 
 _CHANCE = 0.1  # probability that sampling noise alone passes for a model error
+_SKEW = 10.0  # see `widen_skewed_noise`; it leaves one miss of four times the noise in 5000
+_FEWEST_SAMPLES = 100.0  # so that the wider noise takes at most 3 % from a model error
 
 
 def spread(members: Array, sampling_centred: Array) -> tuple[Any, Any, Any]:
@@ -27,6 +29,23 @@ def spread(members: Array, sampling_centred: Array) -> tuple[Any, Any, Any]:
     noise = sampling_centred.sum(axis=0) / (len(members) - 1)
     whole = (members - members[0]).var(axis=0, ddof=1)  # exactly 0 if all are equal
     return np.sqrt(without_noise(whole, noise, len(members))), np.sqrt(whole), np.sqrt(noise)
+
+
+def widen_skewed_noise(members: Array, sampling_centred: Array, n_independent: float) -> Array:
+    """Return `sampling_centred` (K, …) of `spread`, widened for the noise that follows the spread.
+
+    Members differ by a mean of products of two fluctuations. With n Gaussian samples, a part
+    s √(2/n) of its noise is proportional to the spread s itself, so a run that finds too small a
+    spread also finds too small a noise. The noise is at least that part times 1 + 10/√n.
+    """
+    if len(members) < 2:
+        return sampling_centred
+    n_samples = max(n_independent, _FEWEST_SAMPLES)
+    _, whole, noise = spread(members, sampling_centred)
+    following = 2 * np.maximum(whole**2 - noise**2, 0.0) / n_samples
+    share = np.minimum(following, noise**2) / np.where(noise > 0, noise**2, 1.0)
+    growth = share * (1 + _SKEW / n_samples**0.5) ** 2
+    return np.asarray(np.maximum(growth, 1.0) * sampling_centred)
 
 
 def without_noise(whole: Array, noise: Array, n_members: int) -> Array:

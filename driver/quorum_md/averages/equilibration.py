@@ -14,6 +14,8 @@ from .timeseries import block_length, block_means, variance_of_mean, variance_of
 
 _FEWEST_BLOCKS = 16  # shorter runs are not searched for a drift
 _RELAXATION = 1 / 3  # relaxation time of a drift, as a part of the run
+# what a relaxation adds to the average of a run, over its size at the start
+_MEAN_OF_RELAXATION = _RELAXATION * (1 - math.exp(-1 / _RELAXATION))
 _DIFFERENT = 4.0  # standard errors between the mean of a start and that of the rest, to drop it
 
 

@@ -15,10 +15,12 @@ from ..arrays import Array
 from ..errors import QuorumError
 from ._centring import judge_average
 from ._distance import compute_distances, judge_distances
+from ._model_error import widen_skewed_noise
 from ._origin import Origin
 from ._result import Result, added_model_errors
 from ._uniformity import FEWEST_ATOMS, harmonic_size, nonlinearity, thermal_share
 from .ensemble import CommitteeRun, FrameWeights, check_method, ensemble, finite
+from .equilibration import _MEAN_OF_RELAXATION
 from .expansion import (
     MemberAverages,
     Overlap,
@@ -31,11 +33,20 @@ from .expansion import (
 )
 from .free_energy import excess_scatter
 from .timeseries import block_length
-from .verdict import Evidence, Heaviest, Order, _allow_for_slow_relaxations, judge, severity
+from .verdict import (
+    Evidence,
+    Heaviest,
+    Order,
+    _allow_for_drift,
+    _allow_for_slow_relaxations,
+    judge,
+    severity,
+)
 
 _OWN_SHARE = 1e-3  # least difference between members' own observables, over their fluctuation
 _MINOR_SHIFT = 0.5  # of the model error, for the most that reweighting can move the members by
 _RUN_FAR_MEMBERS = "run {members} alone in this state, and add each such run with --pool"
+_OF_DRIFT = Detail("most of the sampling error allows for a possible drift; run longer to lower it")
 
 
 @dataclass(frozen=True)
@@ -275,7 +286,6 @@ def summarise(
     """
     correlation = float(_ratio(result.sampling_reference.sum(), result.uncorrelated.sum()))
     result = _with_rare_frames(result, overlap, least_error2)
-    model, uncorrected, noise = spread(result.values[:-1], result.sampling_centred)
     first2 = (result.first**2).mean(axis=0)
     is_judged = _select_judged(overlap, method)
     sigma_h = np.where(is_judged, overlap.sigma_h, 0.0)
@@ -292,6 +302,9 @@ def summarise(
         float((result.sampling_reference**2).sum() / error_variance) if error_variance else np.inf
     )
     independent = float(result.variance.sum() / squared_error) if squared_error else np.inf
+    fewest = min(n_frames / inefficiency, independent)
+    centred = widen_skewed_noise(result.values[:-1], result.sampling_centred, fewest)
+    model, uncorrected, noise = spread(result.values[:-1], centred)
     disagreement = float(result.disagreement.mean())
     freedom = overlap.n_runs - 1 if overlap.one_state else 0
     scatter = excess_scatter(freedom * disagreement, freedom)
@@ -299,6 +312,9 @@ def summarise(
         n_frames / inefficiency, min(relaxations, slow)
     )
     scatter = max(scatter, widening)
+    bias2, drift = _estimate_drift(result.trend, n_frames / inefficiency)
+    errors = np.sqrt(scatter**2 * result.sampling + bias2)
+    notes: list[str] = [_OF_DRIFT] if bias2 > result.sampling[-1].mean() else []
     evidence = Evidence(
         method=method,
         n_frames=n_frames,
@@ -315,7 +331,7 @@ def summarise(
         relaxations=relaxations,
         n_runs=overlap.n_runs,
         disagreement=disagreement,
-        drift=float(np.sqrt(_ratio(*result.trend.sum(axis=1)))),
+        drift=drift,
         average=_heaviest(result.heaviest[0], result.sampling_reference),
         members=_heaviest(result.heaviest[1], np.nan_to_num(uncorrected) ** 2),
         _noise=float(np.sqrt(np.mean(np.square(noise)))),
@@ -340,8 +356,8 @@ def summarise(
         model_error=shaped(model),
         model_error_uncorrected=shaped(uncorrected),
         model_error_noise=shaped(noise),
-        statistical_error=shaped(scatter * np.sqrt(result.sampling[-1])),
-        members_statistical_error=shaped(scatter * np.sqrt(result.sampling[:-1])),
+        statistical_error=shaped(errors[-1]),
+        members_statistical_error=shaped(errors[:-1]),
         reference_mean=shaped(result.reference),
         effective_samples=overlap.samples,
         sigma_h=overlap.sigma_h,
@@ -350,13 +366,26 @@ def summarise(
         independent_frames=n_frames / inefficiency,
         verdict=verdict,
         reasons=reasons,
-        notes=_unresolved(model, noise),
+        notes=_unresolved(model, noise) + notes,
         n_frames=n_frames,
         n_members=len(overlap.samples),
         kT_eV=kT_eV,
         method=method,
         order=order,
     )
+
+
+def _estimate_drift(trend: Array, n_independent: float) -> tuple[float, float]:
+    """Return what a drift adds to the squared sampling error, and `Evidence.drift`.
+
+    `trend` is that of `MemberAverages`. The many points of a curve do not drift together by chance.
+    """
+    change2, error2 = trend.sum(axis=1)
+    drift = float(np.sqrt(_ratio(change2, error2)))
+    if trend.shape[1] != 1:
+        return 0.0, drift
+    share, drift = _allow_for_drift(n_independent, drift)
+    return float((share * _MEAN_OF_RELAXATION) ** 2 * change2), drift
 
 
 def _select_judged(overlap: Overlap, method: str) -> NDArray[np.bool_]:

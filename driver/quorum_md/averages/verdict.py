@@ -28,6 +28,7 @@ INDEPENDENT_INVALID = 5.0
 # runs of one state disagree if sampling alone would make them differ as much with less probability
 DISAGREEMENT_CHANCE = 1e-2
 DRIFT = 2.75  # largest change of an average from the start of a run to its end, in standard errors
+_CHANCE_DRIFTS = 2.25, 3.25, 3.75  # see `_allow_for_drift`
 MOST_OF_ALL = 0.7  # largest part of a sum of squares that one frame may contribute
 _HARMLESS_NOISE = 0.5  # of the members' differences, over the sampling error; one frame may make it
 _SPOILT = 0.98  # a frame with this part of that noise is no chance event, however small the noise
@@ -138,6 +139,18 @@ def _allow_for_slow_relaxations(independent: float, relaxations: float) -> tuple
     if not is_few or independent < EFFECTIVE_DOUBTFUL:
         return 1.0, relaxations
     return (INDEPENDENT_DOUBTFUL / relaxations) ** 0.5, INDEPENDENT_DOUBTFUL
+
+
+def _allow_for_drift(independent: float, drift: float) -> tuple[float, float]:
+    """Return the part of a drift's bias that counts as sampling error, and the drift left to judge.
+
+    By chance, one in a hundred and fifty series drifts beyond `DRIFT`. With many independent
+    frames, the error therefore grows in place of a doubt, until chance is no longer credible.
+    """
+    harmless, whole, most = _CHANCE_DRIFTS
+    if independent < EFFECTIVE_DOUBTFUL or drift > most:
+        return 0.0, drift
+    return float(np.interp(drift, (harmless, whole), (0, 1))), min(drift, DRIFT)
 
 
 def _run_length(e: Evidence) -> Reason | None:

@@ -98,8 +98,8 @@ class Fluctuation(NamedTuple):
         """The observable divided by a number of atoms or molecules."""
 
         def build(run: _Run, own: Fluctuation) -> Response:
-            variables, formula = self.build(run, own)
-            return Response(variables, lambda *moments: formula(*moments) / divisor)
+            whole = self.build(run, own)
+            return whole._replace(formula=lambda *moments: whole.formula(*moments) / divisor)
 
         return self._replace(build=build)
 
@@ -174,8 +174,8 @@ def _compressibility(run: _Run, own: Fluctuation) -> Response:
 
 
 def _bulk_modulus(run: _Run, own: Fluctuation) -> Response:
-    variables, compressibility = _compressibility(run, own)
-    return Response(variables, lambda *moments: 1 / compressibility(*moments))
+    inverse = _compressibility(run, own)
+    return inverse._replace(formula=lambda *moments: 1 / inverse.formula(*moments))
 
 
 def _thermal_expansion(run: _Run, own: Fluctuation) -> Response:

@@ -117,16 +117,21 @@ def _list_signs(run: Run, committee_unit: str) -> Iterator[str]:
             if _are_unequal(_read_bead(run, path, committee_unit) - first_eV, least_eV):
                 yield f"the beads in {paths[0]} and {path} differ systematically in their energies"
                 return
+    mean_eV = run.energies_eV.mean(axis=1)
+    has_two_groups = _has_gap(mean_eV, max(run.kT_eV, least_eV))
+    # two phases differ in their mean energy too
+    if not has_two_groups and any(_has_gap(x - mean_eV, least_eV) for x in run.energies_eV.T):
+        yield "the differences between the members form two groups that lie far apart"
     is_one_chain = (np.diff(run._replicas) == 0) & (np.diff(run.steps) == run.stride)
     if run.table.has("conserved") and is_one_chain.sum() >= _FEWEST_FRAMES:
         jumps_eV = np.abs(np.diff(run.table.energy_eV("conserved")))[is_one_chain]
-        changes_eV = np.abs(np.diff(run.energies_eV.mean(axis=1)))[is_one_chain]
+        changes_eV = np.abs(np.diff(mean_eV))[is_one_chain]
         k = int(jumps_eV.argmax())
         is_jump = jumps_eV[k] > max(_JUMP * np.quantile(jumps_eV, 0.25), run.kT_eV, least_eV)
         if is_jump and changes_eV[k] > jumps_eV[k] / 2 - _GAP * np.median(changes_eV):
             step = run.steps[1:][is_one_chain][k]
             yield f"the conserved energy jumps by {jumps_eV[k]:.3g} eV before step {step}"
-    elif not run.exchange and _has_gap(run.energies_eV.mean(axis=1), max(run.kT_eV, least_eV)):
+    elif not run.exchange and has_two_groups:
         yield "the energies form two groups that lie far apart"
 
 

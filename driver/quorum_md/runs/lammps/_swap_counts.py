@@ -75,6 +75,8 @@ def count_swaps(run: Run, script: Script, n_types: int = 1) -> dict[str, Array]:
             swaps[kind] = swaps.get(kind, 0.0) + found[k]
             if fix.style == "quorum/swap" and (column := run.table.get(_entry(fix, k))):
                 n_atoms[kind] = float(column.values.mean())
+            elif fix.style == "sgcmc" and (column := run.table.get(_concentration(fix, k))):
+                n_atoms[kind] = (run.n_atoms or np.nan) * float(column.values.mean())
     counts = {}
     for name in find_swapping(script):
         alike = [kind for kind in kinds if _name(kind, script) == name]
@@ -116,13 +118,18 @@ def _count_transmutations(run: Run, fix: Fix, n_types: int) -> list[Array]:
     if n_types == 2 and every and run.table.has(f"{name}[1]"):
         is_new = np.diff(run.steps // every, prepend=run.steps[0] // every) > 0
         return 2 * [np.cumsum(is_new * run.table.column(f"{name}[1]").values) / 2]
-    columns = [run.table.get(f"{name}[{3 + k}]") for k in range(n_types)]
+    columns = [run.table.get(_concentration(fix, k)) for k in range(n_types)]
     if n_types == 2:  # one concentration gives the other
         columns = [columns[0] or columns[1], columns[1] or columns[0]]
     changes = [np.abs(np.diff(x.values, prepend=x.values[0])) for x in columns if x]
     if not run.n_atoms or len(changes) < n_types:
         return []
     return [run.n_atoms * np.cumsum(change) / 2 for change in changes]
+
+
+def _concentration(fix: Fix, place: int) -> str:
+    """The column of `fix sgcmc` with the concentration of the type at a place, from 0."""
+    return f"f_{fix.identity}[{3 + place}]"
 
 
 def _entry(fix: Fix, place: int) -> str:
