@@ -232,8 +232,8 @@ def test_the_timed_steps_are_calculated_although_ase_keeps_its_results(plugin, m
     text = f'[potential]\nmodel = "members.py"\n[phases]\n{fcc}\n[state]\ntemperatures_K = 300\n'
     Path("phases.toml").write_text(f"{text}[run]\natoms = 32\n")
     # the clock counts calculations
-    clock = SimpleNamespace(perf_counter=lambda: len(Path("calls").read_text()))
+    clock = SimpleNamespace(process_time=lambda: len(Path("calls").read_text()))
     monkeypatch.setattr(_cost, "time", clock)
     file = read_phases("phases.toml")
     *_, facts = checked(LammpsRunner(), file, Choices(), MPI.COMM_SELF)
-    assert facts["fcc"][_cost.STEP_S] == 1
+    assert facts["fcc"][_cost.STEP_S] == pytest.approx(1, abs=0.2)

@@ -17,6 +17,7 @@ from quorum_md.errors import QuorumError
 from quorum_md.phases import analyse, run
 from quorum_md.phases._execution import runner as _runner
 from quorum_md.phases._execution.preparation import describe_input
+from quorum_md.phases._execution.progress import PassProgress
 from quorum_md.phases._execution.workflow import run_with
 from quorum_md.phases._fit.link.estimate import estimate_link
 from quorum_md.phases._planning.links import find_fault_of_surrogate
@@ -54,8 +55,9 @@ class Gap:
         block |= {"steps": n_steps, "recorded_steps": n_steps}
         kT = K * state[0]
         springs = np.exp(self.stiffer + self.scatter * np.linspace(-1.73, 1.73, 3 * n))
-        slow = rng.normal(size=(3 * n_steps // 10, 3))
-        for side, own in ((FORWARD, slow), (BACKWARD, slow[[-1] * (n_steps // 10)])):
+        slow = rng.normal(size=(3 * max(n_steps, 100) // 10, 3))
+        sides = (FORWARD, slow), (BACKWARD, slow[[-1] * (n_steps // 10)])
+        for side, own in sides if n_steps else sides[:1]:
             squares = rng.normal(size=(len(own), 3 * n)) ** 2 / 2
             squares /= springs if side == BACKWARD else 1
             x = state[2] + 0.01 * own[:, 2] * (0 < state[2] < 1)
@@ -157,7 +159,7 @@ def test_the_melting_point_and_the_members_are_those_of_the_potential(surrogate,
     melt = Gap(lambda x: 0.009, stiffer=-0.03, members=members)
     exact_K = (1200 + 0.009 / K) / (1.2 + 0.045 - 1.5 * np.r_[0, members])
     scores = []
-    for seed in range(8):
+    for seed in range(16):
         path = write_linked(tmp_path / str(seed), more=f"[run]\nseed = {seed}")
         diagram = run_linked(path, Gap(members=0 * members), melt)
         (found,) = diagram.transitions
@@ -166,6 +168,9 @@ def test_the_melting_point_and_the_members_are_those_of_the_potential(surrogate,
         assert found.entropy_k == pytest.approx(1.245, abs=0.08)
         scores.append((found.mean - exact_K[0]) / found.sampling_error)
     assert 0.4 < rms(scores) < 1.4
+    # the potential runs at one state, and the members score frames at a second one
+    links = diagram._fitted.fits[0].links
+    assert (len(links.measured), len(links.scored)) == (1, 2)
     diagram.save(tmp_path / "a.json")
     assert Diagram.load(tmp_path / "a.json").transitions[0].mean == found.mean
 
@@ -212,6 +217,26 @@ def test_a_failed_link_asks_for_a_refit_and_then_for_a_direct_run(gap, surrogate
     reason = next(x for x in found.reason_details if x.kind == Kind.POOR_SURROGATE)
     assert found.verdict != "ok" and "remove surrogate" in reason.advice
     assert not any(tmp_path.glob("phases/fcc/link-*/00001.npz"))
+
+
+def test_no_link_runs_between_a_failed_one_and_the_refit(surrogate, tmp_path):
+    run_linked(write_linked(tmp_path), Gap(change=MELTS), Gap(change=MELTS))
+    assert len([*tmp_path.glob("phases/*/link-*/*.npz")]) == 1
+
+
+def test_the_time_left_has_the_links_at_the_pace_of_the_potential(surrogate, monkeypatch, tmp_path):
+    """Each of two links evaluates 256 atoms 170 times, and the simulated runs take no time."""
+    monkeypatch.setattr(_runner, "time_step_s", lambda *_: 10.0)
+    times_s = {}
+    begin_round = PassProgress.begin_round
+
+    def note_time(progress, title, hand, *arguments):
+        begin_round(progress, title, hand, *arguments)
+        times_s.setdefault(hand[0].sort == LINK, progress.estimate_left_s())
+
+    monkeypatch.setattr(PassProgress, "begin_round", note_time)
+    run_linked(write_linked(tmp_path), Gap(), Gap())
+    assert times_s == pytest.approx({False: 3400, True: 3400}, rel=0.02)
 
 
 @pytest.mark.parametrize(("excess_eV", "needs_refit"), [(0.0, False), (-0.07, True)])
@@ -267,7 +292,7 @@ def test_only_a_long_run_names_the_faster_route(
 ):
     monkeypatch.setattr(_runner, "time_step_s", lambda *_: step_s)
     path = write(tmp_path, COPPER, RANGE)
-    assert any("min with a surrogate" in line for line in describe_input(path, Alone()))
+    assert any(" with a surrogate" in line for line in describe_input(path, Alone()))
     for is_first_start in (True, False):
         lines = []
         assert run(path, Alone(), report=lines.append) == 0

@@ -6,11 +6,14 @@ import time
 from collections.abc import Callable
 from functools import partial
 from importlib.util import find_spec
+from pathlib import Path
 from typing import Any
 
+from .._active_learning.labels import LABELS
 from .._io.files import STOPPED, OutOfTime
 from ..errors import QuorumError
 from ..phases._inner import (
+    SURROGATE_FOLDER,
     FittedDiagram,
     LammpsRunner,
     find_phases,
@@ -19,6 +22,12 @@ from ..phases._inner import (
     run_with,
 )
 from .surrogate import SurrogateLoop, Tell
+
+
+def _has_begun(folder: Path) -> bool:
+    """Return whether an output folder has labels of a surrogate, or blocks."""
+    patterns = f"{SURROGATE_FOLDER}/*/{LABELS}", "*/*/*.npz"
+    return any(any(folder.glob(pattern)) for pattern in patterns)
 
 
 def run_with_potential(
@@ -35,13 +44,15 @@ def run_with_potential(
     run = partial(run_with, path=path, world=world, report=report, began=began)
     run = partial(run, only=only, after_pass=after_pass)
     file = read_phases(path)
+    tell = report if world.rank == 0 else lambda _: None
+    if world.rank == 0 and _has_begun(file.folder):  # loading a model may take minutes
+        tell(f"resuming the run in {file.settings.output.folder}")
     if not has_surrogate(file):
         return run(LammpsRunner())
     if only is not None:
         raise QuorumError(f"--only: {path} has a surrogate, which all phases share; leave it out")
     if not find_spec("torch"):
         raise file.error("potential", "surrogate: its fit needs PyTorch; run `pip install torch`")
-    tell = report if world.rank == 0 else lambda _: None
     try:
         file = find_phases(file, world, report, began)
     except OutOfTime:

@@ -3,41 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from pathlib import Path
+from operator import attrgetter
 
 import numpy as np
 from ase import Atoms
 from numpy.random import Generator
 
-from .._active_learning.melts import (
-    Distances,
-    has_order,
-    mixed_melts,
-    neighbour_distances_A,
-    pack_melt,
-)
-from .._active_learning.phase_cells import HALTED, MIXED, N_MIXED, arranged
+from .._active_learning.melts import Distances, has_order, neighbour_distances_A
+from .._active_learning.phase_cells import arranged
 from .._material.box import Frame
-from .._material.collapse import AGAINST_HOLES, has_overlap
+from .._material.collapse import AGAINST_HOLES
+from .._processes.team import Team
 from ..errors import QuorumError
-from ..phases._inner import (
-    BACKWARD,
-    LINK,
-    JobContext,
-    Phase,
-    State,
-    label_frames,
-    make_atoms,
-    run_cell,
-)
-from ..verification._inner import Start, with_volume
+from ..phases._inner import BACKWARD, LINK, JobContext, Phase, State, make_atoms
+from ..verification._inner import with_volume
+from .cells import CellRunner, CrystalRun, Heating, Labels, MeltRun, MixedMelts, SinglePoint, Task
 
-_HEATING = 0.5 * 1.25 ** np.arange(10)  # temperatures of a crystal, over a guess of its melting
-_LINDEMANN = 0.14  # rms displacement of a small crystal at its melting point, in ρ^(−1/3)
-_AROUND = 0.8, 1.15  # range of the runs, over such an estimate
+# A melting point lies between these parts of a small cell's temperature by Lindemann's criterion.
+# Metals are near the upper end, and silicon is near the lower one.
+_MELTING_PARTS = 0.55, 0.87
+_BELOW = 0.9  # bottom of the range of the runs, over the lowest melting point
+_ABOVE = 1.15  # its top, over the highest temperature by that criterion
 _HOTTER = 1.25  # factor from the range to the first temperature of a melt
 _MELT_VOLUMES = 1.05, 1.2, 1.12  # of the packings of a melt, over the volume of the crystals
-_RATTLE = 0.03
 _OVERHEATING = 3.0, 5.0, 8.0  # factors on the top of the range
 _AT_REST = 0.92  # volume of a crystal at rest, over that in a run
 _BEYOND_FRACTIONS = {False: 0.3, True: 0.08}  # of a solution that may widen, by `is_ordered`
@@ -45,124 +33,123 @@ _MOST_BOXES = 10  # that a refit gets from the runs
 
 
 class Sampler:
-    """Makes the training data of a surrogate, by short runs of the potential in small cells.
+    """Plans the training data of a surrogate on the first rank, and lets all ranks make them.
 
     Args:
-        contexts: one for each phase, with the true potential.
-        starts: the small cell of each phase, by its name.
-        log: the file for the output of LAMMPS.
-        rng: the source of all random numbers.
+        runner: that of this rank in the team.
+        rng: the source of the seeds of all tasks.
+
+    Attributes:
+        results: the labels so far.
+        meltings_K: the corrected guess for each heated crystal, by its name and composition.
     """
 
-    def __init__(
-        self, contexts: Sequence[JobContext], starts: Mapping[str, Start], log: Path, rng: Generator
-    ) -> None:
-        self._contexts = contexts
-        self._starts = starts
-        self._log = log
+    def __init__(self, team: Team[CellRunner], runner: CellRunner, rng: Generator) -> None:
+        self._team = team
+        self._contexts = [*runner.contexts.values()]
+        self._starts = runner.starts
         self._rng = rng
-        self._pressures_GPa = contexts[0].system.pressures_GPa
-        self._crystals: list[tuple[float, Atoms]] = []  # x and sites, at the volumes of the runs
+        self._pressures_GPa = self._contexts[0].system.pressures_GPa
+        phases = [context.store.phase for context in self._contexts]
+        self._crystals = [phase for phase in phases if not phase.is_melt]
+        self._melts = [phase for phase in phases if phase.is_melt]
+        self._sites: list[tuple[float, Atoms]] = []  # x and sites, at the volumes of the runs
         self.results: list[Atoms] = []
+        self.meltings_K: dict[tuple[str, float], float] = {}
 
-    def sample(self, range_K: Sequence[float], guesses_K: Mapping[str, float]) -> None:
-        """Label frames of all phases across a range of temperatures.
+    def heat(self, guesses_K: Mapping[str, float]) -> tuple[float, float]:
+        """Label crystals up to their melting points, from guesses by their names.
 
-        Without a range, the crystals are heated from half of their guessed melting points, and the
-        range is taken around the temperatures at which they should melt.
+        Returns a range around these points, in K.
         """
-        crystals = [context for context in self._contexts if not context.store.phase.is_melt]
-        found_K = {
-            (context.store.phase.name, x): self._heat(
-                context, x, guesses_K[context.store.phase.name]
-            )
-            for context in crystals
-            for x in context.store.phase.reference_fractions
-            if context.store.phase.name in guesses_K and not range_K
-        }
-        low_K, high_K = range_K or np.multiply(_AROUND, [f(found_K.values()) for f in (min, max)])
-        for context in crystals:
-            phase = context.store.phase
-            n_states = 2 if phase.is_solution else 3 if phase.table.candidate else 6
-            for x in (x for x in _list_fractions(phase) if (phase.name, x) not in found_K):
-                for pressure_GPa in np.unique(np.linspace(*self._pressures_GPa, 3)):
-                    kelvins = np.linspace(0.9 * low_K, 1.05 * high_K, n_states)
-                    for _ in self._run_crystal(
-                        context, [State(t, pressure_GPa, x) for t in kelvins]
-                    ):
-                        pass
-        if not self._crystals:
-            raise _make_refusal(crystals[0], "the crystals")
-        for context in (context for context in self._contexts if context.store.phase.is_melt):
-            self._sample_melt(context, low_K, high_K)
+        tasks = [
+            Heating(phase.name, self._draw_seed(), [State(kelvin, self._pressures_GPa[0], x)])
+            for phase in self._crystals
+            if (kelvin := guesses_K.get(phase.name))
+            for x in phase.reference_fractions
+        ]
+        highest_K = 0.0
+        for task, labels in zip(tasks, self._share(tasks), strict=True):
+            guess_K, _, x = task.states[0]
+            limit_K = labels.melting_K or guess_K
+            bounds_K = np.multiply(_MELTING_PARTS, limit_K)
+            self.meltings_K[task.phase, x] = float(np.clip(guess_K, *bounds_K))
+            highest_K = max(highest_K, limit_K)
+        return _BELOW * min(self.meltings_K.values()), _ABOVE * highest_K
 
-    def _run_crystal(self, context: JobContext, states: Sequence[State]) -> Iterator[float]:
-        """Label frames of a crystal at each state, and yield the rms displacement in ρ^(−1/3)."""
-        phase = context.store.phase
-        x = states[0].fraction
-        sites = arranged(phase, self._starts[phase.name], x, self._rng)
-        n_frames = 2 if phase.table.candidate else 3
-        runs = run_cell(context, self._log, sites, states, n_frames, self._rng)
-        for number, frames in enumerate(runs):
-            self.results += label_frames(context, self._log.with_suffix(".labels"), frames)
-            if not (number or phase.table.candidate):
-                cell = with_volume(sites, frames[0].get_volume() / len(sites), is_melt=False)
-                cell.info = frames[0].info | {"pressure_GPa": states[0].pressure_GPa}
-                self._crystals.append((x, cell))
-            yield float(np.mean([_measure_displacement(sites, atoms) for atoms in frames]))
+    def sample(self, low_K: float, high_K: float) -> None:
+        """Label all phases across a range of temperatures, except crystals that were heated."""
+        tasks = [
+            task for phase in self._crystals for task in self._plan_crystal(phase, low_K, high_K)
+        ]
+        # the melts get their volumes and distances from the crystals that are no candidates
+        candidates = {phase.name for phase in self._crystals if phase.table.candidate}
+        self._share([task for task in tasks if task.phase not in candidates])
+        if not self._sites:
+            raise _make_refusal(self._contexts[0], "the crystals")
+        of_melts = [task for phase in self._melts for task in self._plan_melt(phase, low_K, high_K)]
+        self._share([*(task for task in tasks if task.phase in candidates), *of_melts])
+        for phase in self._melts:
+            if not any(atoms.info["config_type"] == phase.name for atoms in self.results):
+                raise _make_refusal(
+                    self._contexts[0], f"{phase.name} near {_HOTTER * high_K:.0f} K"
+                )
 
-    def _heat(self, context: JobContext, fraction: float, guess_K: float) -> float:
-        """Heat a crystal up to Lindemann's criterion, and return that temperature in K."""
-        states = [State(t, self._pressures_GPa[0], fraction) for t in guess_K * _HEATING]
-        for state, displacement in zip(states, self._run_crystal(context, states), strict=False):
-            if displacement > _LINDEMANN:
-                return state.temperature_K * max((_LINDEMANN / displacement) ** 2, _AROUND[0])
-        return guess_K
+    def _draw_seed(self) -> int:
+        return int(self._rng.integers(2**63))
 
-    def _sample_melt(self, context: JobContext, low_K: float, high_K: float) -> None:
-        """Label frames of a melt that is cooled from several packings, as one alone may freeze."""
-        phase = context.store.phase
+    def _share(self, tasks: Sequence[Task]) -> list[Labels]:
+        """Run tasks on all ranks, and keep their labels and the sites of their crystals."""
+        outcomes = self._team.share(CellRunner.run, tasks, attrgetter("cost"), "labels", "cells")
+        required = {phase.name for phase in self._crystals if not phase.table.candidate}
+        for task, labels in zip(tasks, outcomes, strict=True):
+            self.results += labels.results
+            if isinstance(task, CrystalRun) and labels.sites and task.phase in required:
+                self._sites.append((task.states[0].fraction, labels.sites))
+        return outcomes
+
+    def _plan_crystal(self, phase: Phase, low_K: float, high_K: float) -> Iterator[Task]:
+        n_states = 2 if phase.is_solution else 3 if phase.table.candidate else 6
+        kelvins = np.linspace(0.9 * low_K, 1.05 * high_K, n_states)
+        for x in (x for x in _list_fractions(phase) if (phase.name, x) not in self.meltings_K):
+            for pressure_GPa in np.unique(np.linspace(*self._pressures_GPa, 3)):
+                states = [State(kelvin, pressure_GPa, x) for kelvin in kelvins]
+                yield CrystalRun(phase.name, self._draw_seed(), states)
+
+    def _plan_melt(self, phase: Phase, low_K: float, high_K: float) -> Iterator[Task]:
+        """Yield runs that cool a melt from several packings, as one alone may freeze."""
         n_runs = 7 if phase.is_solution else 5 if np.ptp(self._pressures_GPa) else 3
-        stiffness_eV_A2 = max(cell.info["stiffness_eV_A2"] for _, cell in self._crystals)
         kelvins = np.linspace(_HOTTER * high_K, low_K, 3 if phase.is_solution else 4)
         first, last = zip(self._pressures_GPa, phase.fractions, strict=True)
         for number, (pressure_GPa, x) in enumerate(np.linspace(first, last, n_runs)):
             sites, distances_A = self._make_sites(phase, x, pressure_GPa)
             volume_A3 = _MELT_VOLUMES[number % 3] * sites.get_volume() / len(sites)
-            cell = pack_melt(with_volume(sites, volume_A3, True), distances_A, _RATTLE, self._rng)
             states = [State(kelvin, pressure_GPa, x) for kelvin in (kelvins[0], *kelvins)]
-            runs = run_cell(context, self._log, cell, states, 3, self._rng, stiffness_eV_A2)
-            frames = [atoms for own in runs for atoms in own][2:]
-            self.results += label_frames(context, self._log, frames)
+            start = with_volume(sites, volume_A3, True), distances_A
+            yield MeltRun(phase.name, self._draw_seed(), *start, states, self._stiffness_eV_A2)
             if number == n_runs // 2 and has_order(distances_A):
-                mixed = mixed_melts([sites] * N_MIXED, distances_A, self._rng)
-                for atoms in mixed:
-                    atoms.info = {"config_type": phase.name + MIXED}
-                self.results += label_frames(context, self._log, mixed)
-        if not any(atoms.info["config_type"] == phase.name for atoms in self.results):
-            raise _make_refusal(context, f"{phase.name} near {kelvins[0]:.0f} K")
+                yield MixedMelts(phase.name, self._draw_seed(), sites, distances_A)
 
     def add_hot_melts(self, high_K: float) -> None:
         """Label melts that are as hot and dense as the start of the first melt of a run.
 
-        A surrogate of a steep potential may let atoms fall into each other there. Frames in which
-        the potential's own atoms overlap are left out, as they would teach it a soft core.
+        A surrogate of a steep potential may let atoms fall into each other there.
         """
-        stiffness_eV_A2 = max(cell.info["stiffness_eV_A2"] for _, cell in self._crystals)
+        stiffness_eV_A2 = _OVERHEATING[-1] * self._stiffness_eV_A2
         pressure_GPa = self._pressures_GPa[1]
-        for context in (context for context in self._contexts if context.store.phase.is_melt):
-            phase = context.store.phase
+        tasks = []
+        for phase in self._melts:
             for x in np.linspace(*phase.fractions, 3):
                 sites, distances_A = self._make_sites(phase, x, pressure_GPa)
                 dense = with_volume(sites, _AT_REST * sites.get_volume() / len(sites), True)
-                cell = pack_melt(dense, distances_A, _RATTLE, self._rng)
                 states = [State(factor * high_K, pressure_GPa, x) for factor in _OVERHEATING]
-                options = self._rng, _OVERHEATING[-1] * stiffness_eV_A2, True
-                runs = run_cell(context, self._log, cell, states, 3, *options)
-                frames = [atoms for own in runs for atoms in own if not has_overlap(atoms)]
-                for atoms in frames:
-                    atoms.info["config_type"] += HALTED  # for its lower weight
-                self.results += label_frames(context, self._log, frames)
+                run = dense, distances_A, states, stiffness_eV_A2
+                tasks.append(MeltRun(phase.name, self._draw_seed(), *run, is_overheated=True))
+        self._share(tasks)
+
+    @property
+    def _stiffness_eV_A2(self) -> float:
+        return float(max(cell.info["stiffness_eV_A2"] for _, cell in self._sites))
 
     def _make_sites(self, melt: Phase, x: float, pressure_GPa: float) -> tuple[Atoms, Distances]:
         """Return the atoms of a melt at the volume of the nearest crystal, and their distances."""
@@ -170,7 +157,7 @@ class Sampler:
         def rank(pair: tuple[float, Atoms]) -> tuple[float, float]:
             return abs(pair[1].info["pressure_GPa"] - pressure_GPa), abs(pair[0] - x)
 
-        nearest = min(self._crystals, key=rank)[1]
+        nearest = min(self._sites, key=rank)[1]
         sites = arranged(melt, self._starts[melt.name], x, self._rng)
         known_A = neighbour_distances_A(nearest)
         numbers = np.unique(sites.numbers).tolist()
@@ -181,7 +168,7 @@ class Sampler:
     @property
     def has_order(self) -> bool:
         """True if a crystal keeps some pairs of elements apart, as a salt does."""
-        return any(has_order(neighbour_distances_A(cell)) for _, cell in self._crystals)
+        return any(has_order(neighbour_distances_A(cell)) for _, cell in self._sites)
 
     def add_boxes(self, faults: Mapping[str, Sequence[State]]) -> None:
         """Label whole boxes from the links, beginning with the links that failed a check."""
@@ -201,10 +188,12 @@ class Sampler:
         shuffled = [
             group[k] for group in (first, others) for k in self._rng.permutation(len(group))
         ]
+        tasks = []
         for context, frame in shuffled[:_MOST_BOXES]:
             atoms = make_atoms(context, frame)
             atoms.info["config_type"] = context.store.phase.name
-            self.results += label_frames(context, self._log, [atoms])
+            tasks.append(SinglePoint(context.store.phase.name, 0, atoms))
+        self._share(tasks)
 
 
 def _make_refusal(context: JobContext, phases: str) -> QuorumError:
@@ -222,10 +211,3 @@ def _list_fractions(phase: Phase) -> list[float]:
     low, high = np.clip(np.add(phase.fractions, [-margin, margin]), *phase.widest_fractions)
     n_fractions = 2 if phase.table.candidate or phase.is_ordered else 4
     return sorted({*np.linspace(low, high, n_fractions).tolist(), *phase.reference_fractions})
-
-
-def _measure_displacement(sites: Atoms, frame: Atoms) -> float:
-    """Return the rms distance of the atoms from their sites, in ρ^(−1/3)."""
-    steps = frame.get_scaled_positions() - sites.get_scaled_positions()
-    steps_A = (steps - steps.round()) @ frame.cell.array
-    return float(np.sqrt(steps_A.var(axis=0).sum()) / np.cbrt(frame.get_volume() / len(frame)))

@@ -8,7 +8,8 @@ phases/fcc/                        the runs of the last surrogate, and their lin
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+import math
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -25,11 +26,13 @@ from .._io.files import CONTINUE, Stop, lock, writing
 from .._material.box import trial_log
 from .._messages.checks import duration_s
 from .._processes.groups import split_alone, wait_for_all
-from ..errors import QuorumError, progress
+from .._processes.team import Team
+from ..errors import QuorumError
 from ..lammps.external import _own_blas
 from ..phases._inner import (
     FACTS,
     SURROGATE_FOLDER,
+    FittedDiagram,
     JobContext,
     OutputTable,
     PhasesFile,
@@ -37,16 +40,21 @@ from ..phases._inner import (
     Store,
     SurrogateRounds,
     SurrogateRunner,
+    System,
+    begin_search_at,
     checked,
+    choose_first_middle_K,
     find_fault_of_surrogate,
     guess_of_melting_K,
     list_losses_by_surrogate,
     read_choices,
     read_fitted_diagram,
+    system_with,
 )
 from ..structures._write import write_frames
 from ..structures.read import read_frames
 from ..verification._inner import small_starts
+from .cells import CellRunner
 from .labels import Sampler
 
 Tell = Callable[[str], None]
@@ -68,7 +76,7 @@ class _FitInput:
 class SurrogateLoop(FittingLoop):
     """Fits a surrogate and runs the phases with it, until the surrogate passes its checks.
 
-    Every rank runs the loop. The first rank labels and fits, and all ranks share the dynamics.
+    Every rank runs the loop. All ranks share the labels and the dynamics, and the first one fits.
     """
 
     def __init__(
@@ -128,6 +136,7 @@ class SurrogateLoop(FittingLoop):
 
     def _step(self) -> list[str]:
         if self.rounds.fault or not self.rounds.n_fitted:
+            self._label()
             self._on_first(self._fit_round)
         model = model_of(self.file.folder, self.rounds.n_fitted)
         self._runner.load(model, self._system, self._potential)
@@ -163,10 +172,6 @@ class SurrogateLoop(FittingLoop):
         rounds = self.rounds
         number = rounds.n_fitted + 1
         paths = [model_of(self.file.folder, k + 1).with_name(LABELS) for k in range(number)]
-        if rounds.fault:
-            self.tell(f"another fit follows, as {rounds.fault}")
-        if not paths[-1].exists():
-            self._label(paths[-1], number)
         frames = [atoms for path in paths for atoms in read_frames(path)]
         fitter = Fitter(
             self.file,
@@ -187,47 +192,74 @@ class SurrogateLoop(FittingLoop):
         self.rounds = replace(rounds, n_fitted=number, fault="")
         self.rounds.write(self._input.folder)
 
-    def _label(self, path: Path, number: int) -> None:
-        """Write the potential's results for short runs, and for the links of the last round."""
-        earlier = read_fitted_diagram(self._input.path) if number > 1 else None
-        system = earlier.system if earlier else self._system
-        phases = *system.phases, *system.candidates
-        is_known = not system.finds_range or bool(earlier and earlier.transitions)
-        guesses_K = {
-            name: guess_of_melting_K(facts["bulk_energy_eV"]) for name, facts in self._facts.items()
-        }
-        settings = replace(
-            system.file.settings, phases={phase.name: phase.table for phase in phases}
-        )
-        whole = replace(system, file=replace(system.file, settings=settings), phases=phases)
+    def _label(self) -> None:
+        """Let all ranks make the labels of the next round, unless these are there."""
+        number = self.rounds.n_fitted + 1
+        path = model_of(self.file.folder, number).with_name(LABELS)
+        if self.rounds.fault:
+            self.tell(f"another fit follows, as {self.rounds.fault}")
+        if self._world.bcast(path.exists()):
+            return
+        system = self._system
+        if number > 1:
+            system = system_with(self._input, self._world.bcast(read_choices(self._input.folder)))
+        is_refit_here = number > 1 and self._world.rank == 0
+        earlier = read_fitted_diagram(self._input.path) if is_refit_here else None
         self.tell(f"short runs of {self._potential.name} in small cells, for its surrogate")
-        with (
-            progress(None, "labels", "steps") as bar,
-            trial_log(system.file) as log,
-            contextlib.chdir(system.file.root),
-        ):
+        with self._stop, self._open_runner(system) as runner:
+            team = Team(self._world, runner, self._stop)
 
-            def after_steps(n_steps: int) -> None:
-                bar.update(n_steps)
-                self._in_time()
+            def lead() -> SurrogateRounds:
+                sampler = Sampler(team, runner, self._rng(number))
+                self._sample(sampler, system, earlier)
+                self._keep_labels(sampler, system, path)
+                return self.rounds
 
-            stores = (Store(system, phase) for phase in phases)
-            contexts = [
-                JobContext(system, self._potential, store, self._alone, after_steps)
-                for store in stores
-            ]
-            starts = small_starts(whole, USUAL_ATOMS, is_tight=True)
-            sampler = Sampler(contexts, starts, log, self._rng(number))
-            sampler.sample(system.temperatures_K if is_known else (), guesses_K)
-            if earlier and list_losses_by_surrogate(earlier):
-                sampler.add_hot_melts(system.temperatures_K[1])
-            if earlier:
-                sampler.add_boxes(
-                    {fit.name: [*fit.links.faults] for fit in earlier.fits if fit.links}
-                )
+            self.rounds = team.lead(lead)
+
+    @contextlib.contextmanager
+    def _open_runner(self, system: System) -> Iterator[CellRunner]:
+        """Yield the small cells of all phases and candidates, with the potential on this rank."""
+        phases = *system.phases, *system.candidates
+        tables = {phase.name: phase.table for phase in phases}
+        file = replace(system.file, settings=replace(system.file.settings, phases=tables))
+        starts = small_starts(replace(system, file=file, phases=phases), USUAL_ATOMS, is_tight=True)
+        with trial_log(system.file) as log, contextlib.chdir(system.file.root):
+            options = self._alone, lambda _: self._stop.check()
+            contexts = {
+                phase.name: JobContext(system, self._potential, Store(system, phase), *options)
+                for phase in phases
+            }
+            yield CellRunner(contexts, starts, log)
+
+    def _sample(self, sampler: Sampler, system: System, earlier: FittedDiagram | None) -> None:
+        """Collect the potential's results for short runs, and for the links of the last round."""
+        if not system.finds_range or (earlier and earlier.transitions):
+            sampler.sample(*system.temperatures_K)
+        elif earlier:  # its range has moved towards the melting point, but may not have reached it
+            low_K, high_K = system.temperatures_K
+            guesses_K = {phase.name: math.sqrt(low_K * high_K) for phase in system.phases}
+            ends_K = low_K, high_K, *sampler.heat(guesses_K)
+            sampler.sample(min(ends_K), max(ends_K))
+        else:
+            energies_eV = {name: facts["bulk_energy_eV"] for name, facts in self._facts.items()}
+            guesses_K = {name: guess_of_melting_K(x) for name, x in energies_eV.items()}
+            sampler.sample(*sampler.heat(guesses_K))
+        if earlier and list_losses_by_surrogate(earlier):
+            sampler.add_hot_melts(system.temperatures_K[1])
+        if earlier:
+            sampler.add_boxes({fit.name: [*fit.links.faults] for fit in earlier.fits if fit.links})
+
+    def _keep_labels(self, sampler: Sampler, system: System, path: Path) -> None:
+        """Write the labels, and what their runs have found about the phases."""
+        folder = self._input.folder
+        if sampler.meltings_K and not read_choices(folder).middles_K:
+            begin_search_at(folder, choose_first_middle_K(system, [*sampler.meltings_K.values()]))
+            self.tell("beginning from {:g} to {:g} K".format(*read_choices(folder).temperatures_K))
+        names = (phase.name for phase in (*system.phases, *system.candidates))
         self.rounds.may_have_charges = sampler.has_order and not system.axis
-        self.rounds.phases = (*dict.fromkeys([*self.rounds.phases, *settings.phases]),)
-        self.rounds.write(self._input.folder)
+        self.rounds.phases = (*dict.fromkeys([*self.rounds.phases, *names]),)
+        self.rounds.write(folder)
         with writing(path.parent, CONTINUE):
             path.parent.mkdir(exist_ok=True)
         write_frames(path, sampler.results)

@@ -15,6 +15,10 @@ from ..arrays import Array
 WITHOUT_MEMBERS = "variable quorum_no_members string yes"
 WITH_MEMBERS = "variable quorum_no_members delete"
 WITH_MEMBERS_IN_RUN = "variable quorum_no_members string no"  # `delete` would renumber variables
+# After these, separate members in Python take turns at the steps of the dynamics, whose energies
+# are then of no use. The second command leaves the last step of each run to the mean.
+IN_TURNS = "variable quorum_in_turns string all"
+IN_TURNS_BUT_LAST = "variable quorum_in_turns string inner"
 _FACTOR_TOLERANCE = 2e-3  # relative; 0.333 counts as a third
 # Largest distance of a member's forces from those of the mean, relative to these. A bare core
 # beside a whole potential has 1.

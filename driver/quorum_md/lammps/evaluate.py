@@ -16,7 +16,9 @@ import sys
 import threading
 import warnings
 from collections.abc import Sequence
+from contextlib import suppress
 from select import poll
+from typing import BinaryIO
 
 import numpy as np
 from ase import Atoms
@@ -25,12 +27,14 @@ from ase.data import atomic_numbers, chemical_symbols
 from ..arrays import Array
 from ..errors import QuorumError, _show_warnings_plainly
 from ..models._loaded import LoadedModel
-from ..models._one_drives import choose_driver
+from ..models._one_drives import choose_driver, evaluate_in_turn
+from ..models._processor_time import process_s
 from ..models.calculators import _CopiesWarning
 from ..models.load import _list_files_behind
 from ..models.potential import Evaluation, Potential
 
-_FILES = 4  # the type of the message that asks whether the files of the model are unchanged
+_FILES = 4  # the message that asks whether the model's files are unchanged, and for `process_s`
+_IN_TURN = 5
 _FILES_STATEMENT = "quorum: files of the members: "  # in the log of LAMMPS
 
 
@@ -58,17 +62,22 @@ class _Model:
         Type 2 brings a factor for each column, and asks for the `gradient`. Types 0 and 1 bring
         pbc, cell, and (ID, Z, x, y, z) of each atom; 1 says that type 2 will follow. Their answer
         is the energies (N, columns), or the totals (1, columns) of a model without atomic energies.
-        Type 3 asks for the remainders (1, K) of the last structure.
+        Type 3 asks for the remainders (1, K) of the last structure. Type 5 is type 1 followed by
+        the number of a turn, for `evaluate_in_turn`.
         """
         if message[0] == 3:
             return self.potential._remainders([self.atoms], False).energies_eV
         if message[0] == 2:
             return self.gradient(message[None, 1:].copy())
-        table = message[13:].reshape(-1, 5)
+        is_in_turn = message[0] == _IN_TURN
+        table = message[13 : -1 if is_in_turn else None].reshape(-1, 5)
         numbers, cell, pbc = table[:, 1].astype(int), message[4:13].reshape(3, 3), message[1:4]
         self.atoms = Atoms(numbers=numbers, positions=table[:, 2:], cell=cell, pbc=pbc.astype(bool))
         self.potential.check([self.atoms])
-        self.evaluation = self.potential.forward([self.atoms], bool(message[0]))
+        if is_in_turn:
+            self.evaluation = evaluate_in_turn(self.potential, [self.atoms], int(message[-1]))
+        else:
+            self.evaluation = self.potential.forward([self.atoms], bool(message[0]))
         rows = total = self.evaluation.energies_eV
         self.potential.check_finite(total)
         if self.evaluation.atom_energies_eV is not None:
@@ -93,7 +102,17 @@ class _Model:
 
 def _send(link: socket.socket, text: str, numbers: Sequence[float] | Array = ()) -> None:
     data, words = np.asarray(numbers, dtype=float), text.encode()
-    link.sendall(struct.pack("qq", len(words), data.size) + words + data.tobytes())
+    with suppress(ConnectionError):  # LAMMPS was killed, and the next `_receive` ends this process
+        link.sendall(struct.pack("qq", len(words), data.size) + words + data.tobytes())
+
+
+def _receive(stream: BinaryIO) -> Array | None:
+    """Return the next message, or None if LAMMPS has ended before or within it."""
+    with suppress(ConnectionError, struct.error):
+        n_bytes = 8 * struct.unpack("q", stream.read(8))[0]
+        if len(data := stream.read(n_bytes)) == n_bytes:
+            return np.frombuffer(data)
+    return None
 
 
 def _problem(error: Exception) -> str:
@@ -143,10 +162,9 @@ def main(
     _send(link, served.potential.digest, served.facts())
     files = shlex.join(_list_files_behind(model, loaded.potential))
     stream = link.makefile("rb")
-    while size := stream.read(8):
-        message = np.frombuffer(stream.read(8 * struct.unpack("q", size)[0]))
+    while (message := _receive(stream)) is not None:
         if message[0] == _FILES:
-            _send(link, files and _FILES_STATEMENT + files, [loaded.is_current()])
+            _send(link, files and _FILES_STATEMENT + files, [loaded.is_current(), process_s()])
             continue
         try:
             text, answer = "", served.answer(message)

@@ -1,8 +1,13 @@
-"""A committee of which one member gives the forces, while the others wait until they are due."""
+"""A committee of which one member gives the forces, while the others wait until they are due.
+
+That member is either always the same, or the members take turns.
+"""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
+from typing import TypeGuard
 
 import numpy as np
 from ase import Atoms
@@ -10,20 +15,50 @@ from ase import Atoms
 from .._messages.checks import expect
 from ..arrays import Array, Integers
 from ..errors import QuorumError
-from .calculators import JoinedPotential
+from .calculators import JoinedPotential, _joined_gradient
 from .frozen import JoinedFrozen
 from .potential import Evaluation, Frozen, Potential, Question
+
+# Steps within which every member has its turn. With ω Δt = 0.2, no vibration resonates with them.
+_MOST_TURNS = 4
+
+
+def has_separate_members(committee: Potential) -> TypeGuard[JoinedPotential]:
+    """Return whether each member can be evaluated alone, and their plain mean gives the forces."""
+    return (
+        isinstance(committee, JoinedPotential)
+        and committee.weighting is None
+        and len(committee.parts) == committee.n_members
+    )
+
+
+def evaluate_in_turn(committee: Potential, structures: Sequence[Atoms], turn: int) -> Evaluation:
+    """Evaluate the member whose turn it is in place of all, if the members are separate.
+
+    Over a few steps, the atoms get the impulse of the mean, as in a method with multiple time
+    steps. They therefore sample the ensemble of the mean, up to terms in ε (ω Δt)². In a large
+    committee, several members share a turn. The energies lack the committee's offsets.
+    """
+    if not has_separate_members(committee):
+        return committee.forward(structures, True)
+    n_members = committee.n_members
+    n_due = math.ceil(n_members / _MOST_TURNS)
+    due = [committee.parts[(turn * n_due + k) % n_members] for k in range(n_due)]
+    parts = [member.forward(structures, True) for member in due]
+    mean_eV = np.mean([part.energies_eV for part in parts], axis=0)
+
+    def gradient(factors: Array) -> tuple[list[Array], list[Array]]:
+        shares = factors.sum(axis=1, keepdims=True).repeat(n_due, axis=1) / n_due
+        return _joined_gradient(parts, shares)
+
+    return Evaluation(mean_eV.repeat(n_members, axis=1), None, gradient)
 
 
 def choose_driver(committee: Potential, driven_by: int | str) -> Potential:
     """Return a committee that its "mean" or a member drives; raises `QuorumError`."""
     if driven_by == "mean":
         return committee
-    if not (
-        isinstance(committee, JoinedPotential)
-        and committee.weighting is None
-        and len(committee.parts) == committee.n_members
-    ):
+    if not has_separate_members(committee):
         raise QuorumError(
             f"driven_by: {committee.name} has no separate members, expected a file or a calculator "
             "for each, and no baseline; give these, or leave it out"

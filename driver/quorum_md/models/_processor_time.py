@@ -19,3 +19,8 @@ def processor_s() -> float:
     """
     ended = os.times()
     return time.thread_time() + ended.children_user + ended.children_system + _delegated_s
+
+
+def process_s() -> float:
+    """Return `processor_s` with the time of all other threads of this process."""
+    return processor_s() - time.thread_time() + time.process_time()

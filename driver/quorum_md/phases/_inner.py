@@ -23,7 +23,7 @@ from ._output.report import (
 )
 from ._planning.links import find_fault_of_surrogate, list_losses_by_surrogate
 from ._planning.near_hull import has_first_pass
-from ._planning.ranges import begin_search_at
+from ._planning.ranges import begin_search_at, choose_first_middle_K
 from ._sampling.anchor_run import ANGLE as ANGLE_OF_SWITCHES
 from ._sampling.box import JobContext, common_mass_Da, timestep_fs
 from ._sampling.link_run import BACKWARD, LINK
@@ -65,7 +65,7 @@ from ._system.selection import FOLDER as SEARCH_FOLDER
 from ._system.selection import Relaxed, Search, list_pressures_GPa
 from ._system.surrogate_rounds import FOLDER as SURROGATE_FOLDER
 from ._system.surrogate_rounds import SurrogateRounds
-from ._system.system import System, system_of
+from ._system.system import System, system_of, system_with
 
 __all__ = [
     "ANGLE_OF_PAIRS",
@@ -105,6 +105,7 @@ __all__ = [
     "candidates_of",
     "carry_free_energies",
     "checked",
+    "choose_first_middle_K",
     "choose_ranks",
     "common_mass_Da",
     "describe_compositions",
@@ -142,6 +143,7 @@ __all__ = [
     "searched",
     "status",
     "system_of",
+    "system_with",
     "text_of",
     "tight_box",
     "timestep_fs",

@@ -133,6 +133,10 @@ class Evaluator {
   {
     return std::vector<double>(size_t(n_columns()), 0.0);
   }
+  // From now on `forward` may take the next of several separate members in place of their mean.
+  virtual void allow_turns(bool) {}
+  // The processor time so far of other processes that evaluate the model for this rank.
+  virtual double measure_remote_s() { return 0.0; }
   // True if `forward_lists` can be used: it saves the copies of all edges in a Cluster.
   virtual bool reads_lists() const { return false; }
   // Energies as by `forward`. All edges and their gradients go to `take`, block by block.

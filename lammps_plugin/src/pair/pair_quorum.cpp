@@ -285,12 +285,14 @@ void PairQuorum::compute(int eflag, int vflag)
   totals_eV_.assign(facts_.n_columns, 0.0);
   quorum::Drive drive = {std::vector<double>(n_members_, 1.0 / n_members_)};
   const bool has_baseline = model_->info().has_baseline;
+  model_->allow_turns(are_turns_allowed());
   // every call of `together` makes the ranks wait for each other: one is enough without a baseline
   together([&] {
     if (empty) return;
     rows_eV = direct ? &evaluate_lists() : &summed(model_->forward(layout_.cluster, true));
     if (!direct && !has_baseline) take_gradient(model_->gradient(drive.cotangents, deviation));
   }, who);
+  model_->allow_turns(false);
   if (has_baseline) {
     // the mixing depends on energies of the whole system: those of all ranks
     auto totals = totals_eV_;
@@ -339,6 +341,14 @@ bool PairQuorum::are_members_due() const
   for (auto *compute : modify->get_compute_by_style("^pair$"))
     if (is_certain || compute->matchstep(step)) return true;
   return false;
+}
+
+// True if the driver of `quorum phases` has promised that it does not read the energy of this step.
+bool PairQuorum::are_turns_allowed() const
+{
+  if (!model_->info().whole_system || update->whichflag != 1 || update->setupflag) return false;
+  const char *steps = input->variable->retrieve("quorum_in_turns");
+  return steps && (std::strcmp(steps, "all") == 0 || update->ntimestep != update->laststep);
 }
 
 // Completes the members' energies where they are due. At other steps they are not numbers.
@@ -437,6 +447,11 @@ void *PairQuorum::extract(const char *name, int &dimension)
     if (force->kspace) take_elements();
     dimension = 0;
     return charges_ ? &charges_->cutoff_A : nullptr;
+  }
+  if (std::strcmp(name, "quorum_remote_s") == 0 && model_) {
+    dimension = 0;
+    const auto problem = quorum::problem_of([&] { remote_s_ = model_->measure_remote_s(); });
+    return problem.empty() ? &remote_s_ : nullptr;
   }
   dimension = 2;
   return std::strcmp(name, "scale") == 0 ? scale_ : nullptr;

@@ -85,6 +85,7 @@ class PairQuorum : public Pair {
   void write_deviation();
   bool is_perturbed() const;
   bool are_members_due() const;
+  bool are_turns_allowed() const;
   void add_remainders(bool direct, bool empty);
 
   Opener opener_;
@@ -93,6 +94,7 @@ class PairQuorum : public Pair {
   quorum::ModelFacts facts_;
   std::string driven_by_;                 // value of the keyword: "mean", or a member
   int model_number_ = 0;
+  double remote_s_ = 0.0;                 // for extract()
   bool is_ready_ = false;                 // init_style() has seen this model
   int n_members_ = 0;
   bool fold_ = false;                     // images of an atom are one atom

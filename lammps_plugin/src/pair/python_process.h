@@ -23,7 +23,8 @@ class PythonProcess {
     std::vector<double> numbers;
   };
   // the first number of a message
-  static constexpr double ENERGIES = 0, BEFORE_GRADIENT = 1, GRADIENT = 2, REMAINDERS = 3, FILES = 4;
+  static constexpr double ENERGIES = 0, BEFORE_GRADIENT = 1, GRADIENT = 2, REMAINDERS = 3, FILES = 4,
+                          IN_TURN = 5;
 
   // Returns the process of a model. A new one is started if the files of the model have changed.
   static std::shared_ptr<PythonProcess> open(const Options &options, const std::string &driven_by)
@@ -31,7 +32,9 @@ class PythonProcess {
     static Loaded<PythonProcess> loaded;
     // a Python file may choose its members by the folder and the environment
     auto key = key_of(options.file + " " + driven_by, options) + std::filesystem::current_path().string();
-    for (char **variable = environ; *variable; variable++) key += *variable;
+    for (char **variable = environ; *variable; variable++)
+      // torch sets this one when it fits a surrogate
+      if (std::string(*variable).rfind("TORCHINDUCTOR_CACHE_DIR=", 0) != 0) key += *variable;
     auto process = loaded.find(key, [](const auto &kept) { return kept->is_current(); });
     if (process) return process;
     loaded.close_idle();

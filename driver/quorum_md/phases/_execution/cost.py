@@ -12,22 +12,31 @@ from ..._material.box import trial_log
 from ..._material.potential import ForceField
 from .._planning.job_kinds import SWAP_COSTS
 from .._sampling.box import Box, JobContext
+from .._sampling.link_run import LEAST_STEPS, count_evaluations, count_scored_frames
 from .._sampling.probe import choose_trial_state
 from .._sampling.start import ideal_frame
 from .._system.grid import expect_n_states
 from .._system.input import find_obstacle_to_surrogate
+from .._system.phase import Phase
 from .._system.system import System
 
-STEP_S = "step_s"  # the fact of a phase that has the time of a step; folders do not keep it
-_TIMED_STEPS = 5
+# Facts of a phase, which folders do not keep: the processor time of a step, and that of a step at
+# which separate members take turns.
+STEP_S = "step_s"
+TURN_S = "turn_s"
+_TIMED_STEPS = 4
 _TIMED_MOVE_A = 0.001  # at most, in a step
 # Steps of a state, with its share of the switches and of the further runs for a default goal:
 _OF_STATE = 2400
 _OF_CANDIDATE = 2000
 _OVERHEAD_S = 4e-6  # per atom and step, of the pair potential and the analysis, at 2 GHz
-_SURROGATE_S = 7e-6  # per atom and step, at 2 GHz
-_FIT_S = 20.0  # for each phase
-_OF_LINKS = {False: 550, True: 2500}  # evaluations of a box, with labels, by `is_solution`
+_SURROGATE_S = 5e-6  # per atom and step, at 2 GHz
+_FIT_S = 15.0  # for each element
+_BLOCKS = {False: 1.4, True: 12.0}  # usual number of shortest links of a phase, by `is_solution`
+_CANDIDATE_BLOCKS = {False: 1.0, True: 3.0}
+_LABEL_STEPS = {False: 650, True: 2000}  # of the small cells of a phase, by `is_solution`
+_LABEL_ATOMS = 33
+_LABELLED_PART = 0.07  # further evaluations of all members, for each such step
 _LONG_S = 600.0
 _WORTHWHILE = 2.0  # least gain for which the other route is named
 
@@ -41,47 +50,74 @@ class Cost(NamedTuple):
     surrogate_s: float  # infinite if the run file cannot have one
 
 
-def time_step_s(context: JobContext, facts: Mapping[str, Any]) -> float:
-    """Return the time of one step of a phase's box, at its volume at rest."""
+def time_step_s(context: JobContext, facts: Mapping[str, Any], *commands: str) -> float:
+    """Return the processor time of one step of a phase's box at rest, after further commands."""
     phase = context.store.phase
     generator = np.random.default_rng(0)
     state = choose_trial_state(context)
     frame = ideal_frame(context, state, generator)
     factor = np.cbrt(phase.n_atoms * facts["volume_at_rest_A3"] / np.linalg.det(frame.cell_A))
     frame = frame._replace(cell_A=factor * frame.cell_A)
-    # a model may work in another process, or on a device
-    clock = time.perf_counter if context.potential.has_model else time.process_time
     with trial_log(context.system.file) as log, Box(context, phase.name, log, frame) as box:
         # a calculator of ASE returns its last result at once, unless the atoms have moved
         box.draw_velocities(state.temperature_K, generator)
-        box.do(f"fix quorum_move all nve/limit {_TIMED_MOVE_A}")
+        box.do(f"fix quorum_move all nve/limit {_TIMED_MOVE_A}", *commands)
         box.set_up()
-        began_s = clock()
+        began_s = _read_processor_s(box)
         box.advance(_TIMED_STEPS)
-        return (clock() - began_s) / _TIMED_STEPS
+        return (_read_processor_s(box) - began_s) / _TIMED_STEPS
+
+
+def _read_processor_s(box: Box) -> float:
+    """Return the processor time of this process, and of that which runs a model in Python."""
+    remote_s = box._lmp.extract_pair("quorum_remote_s") if box.potential.has_model else 0.0
+    return time.process_time() + float(remote_s or 0.0)
+
+
+def estimate_atom_times_s(system: System, facts: Facts) -> tuple[float, float]:
+    """Return the potential's time for one atom: with all members, and with members in turns."""
+    times_s = []
+    for phase in system.phases:
+        step_s = facts[phase.name].get(STEP_S, 0.0)
+        times_s.append(np.array([step_s, facts[phase.name].get(TURN_S, step_s)]) / phase.n_atoms)
+    whole_s, turn_s = np.mean(times_s, axis=0)
+    return float(whole_s), float(turn_s)
+
+
+def estimate_link_s(phase: Phase, n_steps: int, atom_times_s: tuple[float, float]) -> float:
+    """Return the potential's time in a block of a link that records so many steps."""
+    whole_s, turn_s = atom_times_s
+    n_scored = count_scored_frames(n_steps)
+    return phase.n_atoms * (n_scored * whole_s + (count_evaluations(n_steps) - n_scored) * turn_s)
 
 
 def estimate_cost(system: System, potential: ForceField, facts: Facts) -> Cost:
     """Return the times for the default goals, from the facts of the phases."""
-    atom_s = np.mean(
-        [facts[phase.name].get(STEP_S, 0.0) / phase.n_atoms for phase in system.phases]
-    )
+    whole_s, turn_s = atom_times_s = estimate_atom_times_s(system, facts)
     has_local_swaps = potential.is_model_alone or any(
         phase_facts.get("is_eam") for phase_facts in facts.values()
     )
+    has_members = any(phase_facts.get("n_members", 0) > 1 for phase_facts in facts.values())
     direct_s = 0.0
-    surrogate_s = np.inf if find_obstacle_to_surrogate(system.file.settings) else 0.0
+    surrogate_s = _FIT_S * len({element for phase in system.phases for element in phase.counts})
     for phase in (*system.phases, *system.untried):
+        is_candidate = phase not in system.phases
         n_steps = _OF_STATE * expect_n_states(phase, system) * phase.slowness("state")
-        n_steps = n_steps if phase in system.phases else _OF_CANDIDATE
+        n_steps = _OF_CANDIDATE if is_candidate else n_steps
         has_swaps = phase.is_solution or phase.finds_order
         own, local = (
             SWAP_COSTS[is_local] if has_swaps else 1.0 for is_local in (has_local_swaps, True)
         )
-        direct_s += phase.n_atoms * n_steps * (own * atom_s + _OVERHEAD_S)
+        direct_s += phase.n_atoms * n_steps * (own * whole_s + _OVERHEAD_S)
         surrogate_s += phase.n_atoms * n_steps * (local * _SURROGATE_S + _OVERHEAD_S)
-        surrogate_s += phase.n_atoms * _OF_LINKS[phase.is_solution] * atom_s + _FIT_S
-    return Cost(direct_s, surrogate_s)
+        n_blocks = (_CANDIDATE_BLOCKS if is_candidate else _BLOCKS)[phase.is_solution]
+        surrogate_s += n_blocks * estimate_link_s(phase, LEAST_STEPS, atom_times_s)
+        if has_members and not is_candidate:
+            surrogate_s += estimate_link_s(phase, 0, atom_times_s)
+        n_label_steps = _LABEL_STEPS[phase.is_solution] / (2 if is_candidate else 1)
+        surrogate_s += _LABEL_ATOMS * n_label_steps * (turn_s + _LABELLED_PART * whole_s)
+    has_obstacle = find_obstacle_to_surrogate(system.file.settings)
+    return Cost(direct_s, np.inf if has_obstacle else surrogate_s)
 
 
 def describe_cost(cost: Cost) -> str:
@@ -100,5 +136,7 @@ def advise_surrogate(cost: Cost) -> list[str]:
 
 
 def _round_time(seconds: float) -> str:
+    if seconds < 115:
+        return f"{max(round(seconds, -1), 10):.0f} s"
     size_s, unit = (3600, "h") if seconds > 2 * 3600 else (60, "min")
-    return f"{max(float(f'{seconds / size_s:.2g}'), 1):.0f} {unit}"
+    return f"{float(f'{seconds / size_s:.2g}'):.0f} {unit}"

@@ -14,11 +14,18 @@ from .._fit.columns import Column
 from .._fit.phase_runs import PhaseRuns
 from .._planning.jobs import Job, first_state_job
 from .._planning.spread import cost_of
+from .._sampling.link_run import LEAST_STEPS, LINK, count_evaluations
 from .._system.grid import State, expect_n_states
+from .._system.input import has_surrogate
+from .._system.phase import Phase
+from .._system.system import System
+from .cost import estimate_link_s
 
 _STATES_OF_ANCHOR = 2.5  # time of the first periods of an anchor, over that of a state
 _CHANCE_OF_GROWTH = 0.1  # of a column that has its usual number of states
 _STATES_WHILE_GROWING = 1.0  # that follow the present one of a column, beyond that number
+_LEAST_LINK_S = 0.1
+_TIMED_PART = 0.03  # of a link, for which its expected time counts in the pace of the links
 
 
 class Work(NamedTuple):
@@ -29,8 +36,39 @@ class Work(NamedTuple):
     steps: int
 
 
+def measure_link(phase: Phase, n_steps: int, atom_times_s: tuple[float, float]) -> Work:
+    """Return a block of a link, whose cost is its time in s by the timed steps of the potential."""
+    time_s = estimate_link_s(phase, n_steps, atom_times_s)
+    return Work(LINK, max(time_s, _LEAST_LINK_S), count_evaluations(n_steps))
+
+
+def list_later_links(
+    system: System,
+    all_runs: Sequence[PhaseRuns],
+    running: Sequence[Job],
+    atom_times_s: tuple[float, float],
+) -> Iterator[Work]:
+    """Yield the first links that a run with a surrogate still lacks after some jobs."""
+    if not has_surrogate(system.file):
+        return
+    by_name = {runs.phase.name: runs for runs in all_runs}
+    planned = {(job.phase, job.state) for job in running if job.kind == LINK}
+    for phase in (*system.phases, *system.untried):
+        n_links = 1  # of a candidate that has not begun
+        if runs := by_name.get(phase.name):
+            n_links = sum(
+                not any(
+                    (phase.name, state) in planned or runs.store.blocks(LINK, state)
+                    for state in column.held
+                )
+                for column in runs.columns.values()
+                if column.held or not column.changes
+            )
+        yield from [measure_link(phase, LEAST_STEPS, atom_times_s)] * n_links
+
+
 def measure_work(job: Job, runs: PhaseRuns) -> Work:
-    """Return the sort and size of a job."""
+    """Return the sort and size of a job that is no link."""
     has_swaps = job.kind == "state" and runs.phase.has_swaps_at(job.state.fraction)
     return Work((job.kind, job.is_by_pairs, has_swaps), cost_of(job, runs), job.steps)
 
@@ -80,6 +118,7 @@ class PassProgress:
         self._later: dict[Hashable, float] = {}  # this rank's share of later costs, by sort
         self._spent: dict[Hashable, Any] = defaultdict(lambda: np.zeros(2))  # seconds and cost
         self._began_s = self._last_s = 0.0
+        self._timed_s = _LEAST_LINK_S  # the weight of the expected pace of the links
 
     def begin_round(
         self, title: str, hand: Sequence[Work], later: Sequence[Work], n_groups: int
@@ -94,6 +133,8 @@ class PassProgress:
         self._later = defaultdict(float)
         for work in later:
             self._later[work.sort] += work.cost / n_groups
+        if links_s := [work.cost for work in (*hand, *later) if work.sort == LINK]:
+            self._timed_s = _TIMED_PART * min(links_s)
 
     def advance(self, n_steps: int) -> None:
         """Count steps of the present job. Steps beyond its plan only take time."""
@@ -118,10 +159,17 @@ class PassProgress:
 
     def estimate_left_s(self) -> float:
         """Return the time that the rest of the pass should take."""
-        # a tenth of the overall pace steadies that of a sort which has just begun
-        overall = sum(self._spent.values()) / 10
         costs = [*(work[:2] for work in self._hand), *self._later.items()]
-        return float(sum(cost * np.divide(*self._spent[sort] + overall) for sort, cost in costs))
+        return sum(cost * self._estimate_pace(sort) for sort, cost in costs)
+
+    def _estimate_pace(self, sort: Hashable) -> float:
+        """Return the time in s for each unit of the cost of a sort of jobs."""
+        # A tenth of the overall pace steadies that of a sort which has just begun. It tells nothing
+        # of the links, whose potential may be a hundred times dearer than its surrogate.
+        others = [spent for other, spent in self._spent.items() if other != LINK]
+        prior = np.full(2, self._timed_s) if sort == LINK else sum(others, np.zeros(2)) / 10
+        seconds, cost = self._spent[sort] + prior
+        return float(seconds / cost) if cost else 0.0
 
     def end_pass(self) -> None:
         """Remove the bar."""

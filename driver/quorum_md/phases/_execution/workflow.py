@@ -26,18 +26,20 @@ from .._output.report import first_pass, list_box_warnings
 from .._planning.ends import describe_melting
 from .._planning.evidence import Evidence
 from .._planning.jobs import Job
+from .._planning.links import fails_check
 from .._planning.rules import Scope, Voice, decide, move_range_to_ends
 from .._planning.spread import cost_of, spread
 from .._sampling.box import JobContext, StoppedError
+from .._sampling.link_run import LINK
 from .._system.choices import Choices, read_choices, write_choices
 from .._system.facts import FACTS
 from .._system.input import has_surrogate, read_phases
 from .._system.system import System
-from .cost import STEP_S, advise_surrogate, estimate_cost
+from .cost import STEP_S, TURN_S, advise_surrogate, estimate_atom_times_s, estimate_cost
 from .crashes import run_despite_crashes
 from .events import Events
 from .preparation import KnownFacts, checked, find_phases
-from .progress import PassProgress, list_later_work, measure_work
+from .progress import PassProgress, list_later_links, list_later_work, measure_link, measure_work
 from .runner import JobRunner, LammpsRunner
 
 Tell = Callable[[str], None]
@@ -88,6 +90,7 @@ class _Workflow(Groups):
         self._fits: KnownFits = {}
         self._changed: set[str] = set()  # the phases with jobs in the last round
         self._has_run = False
+        self._awaits_plan = False  # a refit may follow, which would discard this group's next jobs
         self._has_news = False  # the last plan has found new results
         self._evidence: Evidence | None = None  # of the last plan
         self._candidates: list[PhaseRuns] = []  # once their estimates have begun
@@ -106,7 +109,8 @@ class _Workflow(Groups):
                 write_choices(self.system.file.folder, self.system.choices)
                 for name in names:
                     store = self.contexts[name].store
-                    kept = {key: value for key, value in self.facts[name].items() if key != STEP_S}
+                    facts = self.facts[name]
+                    kept = {key: facts[key] for key in facts if key not in (STEP_S, TURN_S)}
                     store.write_facts(self.system.fixed(self.potential, store.phase) | kept)
                 all_runs = [PhaseRuns(self.system, self.contexts[name].store) for name in names]
             code = self._run_rounds(all_runs, only)
@@ -136,15 +140,31 @@ class _Workflow(Groups):
             )
         if jobs:
             self._has_run = True
-            self._progress.begin_round(
-                first_pass(all_runs) if self._memory.is_first_pass else "further runs",
-                [measure_work(job, by_name[job.phase]) for job in hands[0]],
-                [work for runs in all_runs for work in list_later_work(runs, jobs)],
-                self.n_groups,
-            )
+            self._begin_progress(all_runs, by_name, jobs, hands[0])
         return hands
 
+    def _begin_progress(
+        self,
+        all_runs: list[PhaseRuns],
+        by_name: dict[str, PhaseRuns],
+        jobs: Sequence[Job],
+        own_jobs: Sequence[Job],
+    ) -> None:
+        """Give the progress bar the jobs of a round, and the work that is known to follow."""
+        times_s = estimate_atom_times_s(self.system, self.facts)
+        hand = [
+            measure_link(by_name[job.phase].phase, job.lengths[0], times_s)
+            if job.kind == LINK
+            else measure_work(job, by_name[job.phase])
+            for job in own_jobs
+        ]
+        later = [work for runs in all_runs for work in list_later_work(runs, jobs)]
+        later += list_later_links(self.system, [*by_name.values()], jobs, times_s)
+        title = first_pass(all_runs) if self._memory.is_first_pass else "further runs"
+        self._progress.begin_round(title, hand, later, self.n_groups)
+
     def _run_round(self, hands: list[list[Job]]) -> bool:
+        self._awaits_plan = False
         return self._run_own(hands[self.number], self._run_job)
 
     def _plan(self, all_runs: list[PhaseRuns], only: str | None) -> Sequence[Job]:
@@ -215,6 +235,8 @@ class _Workflow(Groups):
 
     def _run_job(self, job: Job) -> bool:
         """Run and keep the blocks of a job; False if it was stopped."""
+        if self._awaits_plan:
+            return True
         context = replace(self.contexts[job.phase], comm=self.group, after_steps=self._after_steps)
         blocks = run_despite_crashes(self._runner, context, job, self.facts.get(job.phase, {}))
         self._since = time.monotonic()
@@ -223,6 +245,8 @@ class _Workflow(Groups):
                 if self.root:
                     context.store.write(job.kind, job.state, number, block)
                     self._events.note(context.store.phase, job, block)
+                if job.kind == LINK and fails_check(context.store.phase, job.state, block):
+                    self._awaits_plan = True
                 if block["change"]:
                     break
                 self._since = time.monotonic()

@@ -135,10 +135,9 @@ def _link_to_potential(phase: FreeEnergy, links: Links) -> FreeEnergy:
     linked = links.correct(phase)
     if not links.measured:
         return add_unknown_members(linked, links.count_members())
-    places = np.array([link.state for link in links.measured.values()])
-    members = [link.members for link in links.measured.values()]
-    orders = np.array([links.runs.states[state].order for state in links.measured])
-    return add_members(linked, links.runs.system.file, places, members, orders)
+    places, members = zip(*links.scored.values(), strict=True)
+    orders = np.array([links.runs.states[state].order for state in links.scored])
+    return add_members(linked, links.runs.system.file, np.array(places), members, orders)
 
 
 def find_widenings(kinds: Sequence[str], fit: Fit) -> dict[str, float]:

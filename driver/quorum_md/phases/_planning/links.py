@@ -13,15 +13,16 @@ from ...diagram._domain import RUNG
 from ...diagram._results import MetastablePhase
 from ...diagram._surface import apply_each
 from ...units import thermal_energy_eV
-from .._blocks.store import is_by_pairs
+from .._blocks.store import Block, is_by_pairs
 from .._fit.fitted_diagram import FittedDiagram
 from .._fit.free_energy import PhaseFit
-from .._fit.link.estimate import WIDEST_KT
+from .._fit.link.estimate import WIDEST_KT, estimate_link
 from .._fit.link.term import Links, list_data
 from .._fit.phase_runs import PhaseRuns
 from .._sampling.link_run import LEAST_STEPS, LINK, count_evaluations
 from .._system.grid import State
 from .._system.input import has_surrogate
+from .._system.phase import Phase
 from .._system.surrogate_rounds import SurrogateRounds
 from .allocation import GROWTH, ErrorForecast, choose_jobs
 from .goals import ErrorTarget, list_error_targets, stack_responses
@@ -39,9 +40,16 @@ _FRACTION_STEP = 0.1  # is as far as one rung of the temperature
 
 
 def make_link_job(runs: PhaseRuns, state: State, n_steps: int = LEAST_STEPS) -> Job:
-    """Return the next block of a link."""
+    """Return the next block of a link. Without steps, the potential only scores frames."""
     number = runs.store.next_number(LINK, state)
     return Job(runs.phase.name, LINK, state, number, (n_steps,), count_evaluations(n_steps))
+
+
+def fails_check(phase: Phase, state: State, block: Block) -> bool:
+    """Return whether one block of a link, taken by itself, speaks against the surrogate."""
+    if block["change"]:
+        return bool(block["is_refuted"])
+    return bool(block["recorded_steps"] and estimate_link(state, phase.n_atoms, [block]).fault)
 
 
 def find_fault_of_surrogate(diagram: FittedDiagram) -> str:
@@ -96,7 +104,8 @@ def plan_first_links(
 def plan_columns(links: Links, error_targets: Sequence[ErrorTarget] = ()) -> list[Job]:
     """Return a link for each column that lacks one, at the state that is nearest to the targets.
 
-    With a committee, a column without swaps gets a second link, for the entropies of the members.
+    In a column without swaps, the members of a committee then score frames at a second state,
+    which gives their entropies.
     """
     runs = links.runs
     name = runs.phase.name
@@ -109,14 +118,16 @@ def plan_columns(links: Links, error_targets: Sequence[ErrorTarget] = ()) -> lis
     jobs = []
     for column in (column for column in runs.columns.values() if column.held):
         n_wanted = 2 if has_members and not runs.phase.has_swaps_at(column.fraction) else 1
-        n_measured = sum(state in links.measured for state in column.held)
+        is_linked = any(state in links.measured for state in column.held)
+        n_scored = sum(state in links.scored for state in column.held)
         n_failed = sum(state in links.failed for state in column.held)
         untried = [state for state in column.held if state not in links.blocks]
-        if untried and n_measured < n_wanted and n_failed < _MOST_FAILURES:
+        if untried and (n_scored < n_wanted or not is_linked) and n_failed < _MOST_FAILURES:
             places = np.vstack(targets or [np.mean(column.held, axis=0)])
             distances = _measure_distances(runs, untried, places)
             distances += [*map(links.is_at_edge, untried)]
-            jobs.append(make_link_job(runs, untried[distances.argmin()]))
+            n_steps = 0 if is_linked else LEAST_STEPS
+            jobs.append(make_link_job(runs, untried[distances.argmin()], n_steps))
     return jobs
 
 

@@ -51,9 +51,14 @@ Change = tuple[Choices, str]  # with a sentence on it
 def first_range(system: System, facts: Mapping[str, Mapping[str, Any]]) -> Choices:
     """The choices with a range that is guessed from the stiffness of the crystals."""
     phases = [phase for phase in system.phases if not phase.is_melt] or system.phases
-    energy_eV = np.mean([facts[phase.name]["bulk_energy_eV"] for phase in phases])
+    kelvins = [guess_of_melting_K(facts[phase.name]["bulk_energy_eV"]) for phase in phases]
+    return _around(system.choices, choose_first_middle_K(system, kelvins))
+
+
+def choose_first_middle_K(system: System, meltings_K: Sequence[float]) -> float:
+    """Return the middle of the first range, from rough melting points of the crystals."""
     part = 1.0 if any(phase.is_melt for phase in system.phases) else _SOLID_PART
-    return _around(system.choices, part * guess_of_melting_K(float(energy_eV)))
+    return part * float(np.mean(meltings_K))
 
 
 def begin_search_at(folder: Path, *kelvins: float) -> None:

@@ -1,4 +1,8 @@
-"""A block of a link: both potentials run in turn, and each evaluates the frames of the other."""
+"""A block of a link: both potentials run, and each evaluates the frames of the other.
+
+Separate members take turns at the steps of the potential, and all of them score its recorded
+frames. A block without such steps only scores frames of the surrogate, for the model error.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +19,7 @@ from ..._material.stability import PhaseChanged, change_by
 from ..._messages.reasons import Kind, kind_of
 from ...arrays import Array
 from ...errors import QuorumError
+from ...lammps._members import IN_TURNS, IN_TURNS_BUT_LAST
 from ...neighbours import NeighborList
 from .._blocks.store import Block, has_fixed_fraction
 from .._system.grid import State
@@ -35,8 +40,17 @@ _SHELL_EDGE = 0.06
 
 
 def count_evaluations(n_steps: int) -> int:
-    """Return how often a block with these recorded steps evaluates the potential."""
-    return n_steps + _SETTLING_ROWS * ROW_STEPS + _FORWARD_FRAMES * n_steps // ROW_STEPS
+    """Return how often a block with these recorded steps evaluates the potential, or a member."""
+    return _count_forward_frames(n_steps) + (n_steps and n_steps + _SETTLING_ROWS * ROW_STEPS)
+
+
+def count_scored_frames(n_steps: int) -> int:
+    """Return how many of the evaluations of `count_evaluations` need all members."""
+    return _count_forward_frames(n_steps) + n_steps // ROW_STEPS
+
+
+def _count_forward_frames(n_steps: int) -> int:
+    return _FORWARD_FRAMES * max(n_steps, LEAST_STEPS) // ROW_STEPS
 
 
 def run_link(
@@ -54,7 +68,6 @@ def run_link(
     """
     generator = context.generator(LINK, state, number)
     log = context.store.folder(LINK, state) / f"log-{number}.lammps"
-    n_rows = n_steps // ROW_STEPS
     block: dict[str, Any] = {"change": "", "steps": count_evaluations(n_steps)}
     block["recorded_steps"] = n_steps
     if context.failure:
@@ -66,20 +79,20 @@ def run_link(
             run.begin(start)
             if start.get("is_restrained") and run.swaps:
                 run.restraint = OrderRestraint(box, run.swaps)
-            frames, sampled_eV = _sample(run, _FORWARD_FRAMES * n_rows, _FORWARD_STRIDE)
+            frames, sampled_eV = _sample(run, _count_forward_frames(n_steps), _FORWARD_STRIDE)
         block |= frames[-1]._asdict()
         energies_eV, block["gaps_eV"] = _evaluate(context, log, frames, counts_steps=True)
         block |= _tabulate(FORWARD, context, frames, energies_eV, sampled_eV)
-        with Box(context, context.potential.name, log, frames[-1]) as box:
-            run = _Run(
-                box, state, generator, start, context.store.phase.has_swaps_at(state.fraction)
-            )
-            run.begin(start)
-            frames, sampled_eV = _sample(run, n_rows, 1)
-            block |= box.outside(box.step - n_steps)
-        energies_eV = _evaluate(surrogate, log, frames, counts_steps=False)[0]
-        block |= _tabulate(BACKWARD, context, frames, sampled_eV, energies_eV)
-        block |= {BACKWARD + key: value for key, value in frames[-1]._asdict().items()}
+        if n_steps:
+            with Box(context, context.potential.name, log, frames[-1]) as box:
+                is_fixed = context.store.phase.has_swaps_at(state.fraction)
+                run = _Run(box, state, generator, start, is_fixed)
+                run.begin(start)
+                frames, sampled_eV = _sample(run, n_steps // ROW_STEPS, 1)
+                block |= box.outside(box.step - n_steps)
+            energies_eV = _evaluate(surrogate, log, frames, counts_steps=False)[0]
+            block |= _tabulate(BACKWARD, context, frames, sampled_eV, energies_eV)
+            block |= {BACKWARD + key: value for key, value in frames[-1]._asdict().items()}
     except (PhaseChanged, QuorumError) as error:
         block |= {"change": change_by(error), "is_refuted": bool(frames)}
     if context.comm.rank == 0 and kind_of(block["change"]) != Kind.RUN_FAILS:
@@ -92,8 +105,10 @@ def _sample(run: _Run, n_frames: int, stride: int) -> tuple[list[Frame], Array]:
     frames = []
     energies_eV = []
     for number in range(-_SETTLING_ROWS, n_frames * stride):
+        is_recorded = number >= 0 and (number + 1) % stride == 0
+        run.box.do(IN_TURNS_BUT_LAST if is_recorded else IN_TURNS)
         frame = run._row(number)[0]
-        if number >= 0 and (number + 1) % stride == 0:
+        if is_recorded:
             frames.append(frame)
             of_swaps_eV = run.swaps.own_energy_eV() if run.swaps else 0.0
             energies_eV.append(run.box.energy_eV() - of_swaps_eV)

@@ -13,6 +13,7 @@ from ..._material.box import Frame
 from ..._material.npt import integrator
 from ..._material.stability import PhaseChanged
 from ...errors import QuorumError
+from ...lammps._members import IN_TURNS
 from .._system.grid import State
 from .box import Box, JobContext
 from .evaluator import make_upright_A
@@ -41,7 +42,7 @@ def run_cell(
     """Yield some frames for each state in turn, until the run fails.
 
     A crystal begins at rest. A melt needs the stiffness of the crystals, which their frames have
-    in `info`.
+    in `info`. Separate members of a committee take turns at the steps.
     """
     phase = context.store.phase
     types = context.types_of([*cell.symbols])
@@ -49,6 +50,7 @@ def run_cell(
     freedom = "edges" if phase.freedom == "all" else phase.freedom  # so small a cell shears away
     freedom = "fixed" if keeps_volume else freedom
     with Box(context, phase.name, log, frame) as box, suppress(PhaseChanged, QuorumError):
+        box.do(IN_TURNS)
         box.set_up()
         if not phase.is_melt:
             relax_volume(box, states[0])

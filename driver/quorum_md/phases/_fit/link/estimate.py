@@ -58,7 +58,6 @@ class Link:
     log_volume: Measured
     variance_kT2: float  # of the gap of the box, over its atoms
     mismatch_kT: Measured  # the effect of a response that the gap's fluctuations do not explain
-    members: MemberMeans | None  # of the potential; None without a committee
 
     @property
     def bias_kT(self) -> float:
@@ -77,7 +76,7 @@ class Link:
 
 
 def estimate_link(state: State, n_atoms: int, blocks: Sequence[Block]) -> Link:
-    """Sum up the blocks of a link, none of which has left its phase."""
+    """Sum up the blocks of a link. None has left its phase, and the potential has run in some."""
     sides = [_read_rows(state, blocks, side) for side in (FORWARD, BACKWARD)]
     forward = sides[0]
     values, variances = _jackknife(_compute_differences, sides)
@@ -103,13 +102,12 @@ def estimate_link(state: State, n_atoms: int, blocks: Sequence[Block]) -> Link:
         volume,
         width.value,
         mismatch,
-        _estimate_members(state, n_atoms, blocks, forward),
     )
 
 
 def _read_rows(state: State, blocks: Sequence[Block], side: str) -> Rows:
     def join(key: str) -> Array:
-        return np.concatenate([block[side + key] for block in blocks])
+        return np.concatenate([block[side + key] for block in blocks if side + key in block])
 
     kT_eV = thermal_energy_eV(state.temperature_K)
     energies_eV = join("surrogate_eV" if side == FORWARD else "potential_eV")
@@ -181,13 +179,18 @@ def _jackknife(compute: Callable[..., Array], sides: Sequence[Rows]) -> tuple[Ar
     return values, variances
 
 
-def _estimate_members(
-    state: State, n_atoms: int, blocks: Sequence[Block], forward: Rows
-) -> MemberMeans | None:
-    """Return g_k − g of the potential's members by two cumulants, and their distances from it."""
+def estimate_members(
+    state: State, n_atoms: int, blocks: Sequence[Block]
+) -> tuple[State, MemberMeans | None]:
+    """Return the state with its mean fraction, and the members there; None without a committee.
+
+    They have g_k − g by two cumulants in the surrogate's frames, and their distances from the mean.
+    """
+    forward = _read_rows(state, blocks, FORWARD)
+    state = state._replace(fraction=float(forward.fractions.mean()))
     members_eV = np.concatenate([block["gaps_eV"] for block in blocks])
     if members_eV.shape[1] < 2:
-        return None
+        return state, None
     fractions = [forward.fractions] if np.ptp(forward.fractions) else []
     members_eV = without(members_eV, fractions)[0]
     gaps = without(forward.gaps, fractions)[0]
@@ -195,4 +198,4 @@ def _estimate_members(
     shifts_eV = cumulant_rows(members_eV, kT_eV)[0]
     # from the ensemble of the surrogate to that of the potential
     shifts_eV = shifts_eV + centre_series(members_eV, gaps[:, None], 1.0) - members_eV
-    return measure_members(members_eV, members_eV, shifts_eV, kT_eV, n_atoms)
+    return state, measure_members(members_eV, members_eV, shifts_eV, kT_eV, n_atoms)

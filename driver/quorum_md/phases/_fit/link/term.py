@@ -22,7 +22,7 @@ from ..._sampling.link_run import LINK
 from ..._system.grid import State
 from ..phase_runs import PhaseRuns
 from ..smooth import basis_of
-from .estimate import Link, estimate_link
+from .estimate import Link, estimate_link, estimate_members
 
 LINK_BIAS = "link bias"  # the name of a term, beside `LINK`
 RUN_DIRECTLY = "remove surrogate from [potential], and give another [output] folder"
@@ -41,10 +41,16 @@ class Links:
             state: own for state in runs.states if (own := runs.store.blocks(LINK, state))
         }
         self.failed = {state: own[-1] for state, own in self.blocks.items() if own[-1]["change"]}
+        sound = {state: own for state, own in self.blocks.items() if state not in self.failed}
+        # the members also score frames at states where the potential does not run
+        self.scored = {
+            state: estimate_members(state, runs.phase.n_atoms, blocks)
+            for state, blocks in sound.items()
+        }
         self.measured = {
             state: estimate_link(state, runs.phase.n_atoms, blocks)
-            for state, blocks in self.blocks.items()
-            if state not in self.failed
+            for state, blocks in sound.items()
+            if any(block["recorded_steps"] for block in blocks)
         }
 
     @property
@@ -95,7 +101,8 @@ class Links:
         }
         doubts = [JudgedState(state, (fault,)) for state, fault in self.faults.items()]
         for state in self.measured:
-            if (outside := outside_of(self.blocks[state])).finding:
+            driven = [block for block in self.blocks[state] if block["recorded_steps"]]
+            if (outside := outside_of(driven)).finding:
                 reasons = outside.reasons(phase.name, f"at {phase.describe(state)}")
                 doubts.append(JudgedState(state, (*reasons,)))
         if len(self.runs.columns) > 1:  # each link decides the term at all temperatures
