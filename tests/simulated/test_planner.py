@@ -64,6 +64,12 @@ def test_a_lattice_between_the_elements_that_accepts_no_swaps_casts_doubt(tmp_pa
 
 
 @pytest.mark.slow
+def test_a_column_whose_failures_rule_out_the_wanted_states_is_tried_beside_them(tmp_path):
+    """Its bcc fails at 693 and 1020 K for x = 0.35, and a state at 1280 K excludes it."""
+    assert report.is_ok(run_system(make_material(4), tmp_path))
+
+
+@pytest.mark.slow
 def test_the_errors_hold_in_a_population(tmp_path):
     rows = [run_system(make_material(number), tmp_path / str(number)) for number in range(3, 11)]
     assert not report.count_wrong(rows)

@@ -20,6 +20,7 @@ from ...diagram._boundaries.continuation import (
     mark_replaced,
 )
 from ...diagram._boundaries.hull import Field, Hulls
+from ...diagram._domain import RUNG
 from ...diagram._free_energy import FreeEnergy
 from ...diagram._surface import FRACTION, TEMPERATURE, make_states
 from .._fit.columns import Column
@@ -33,6 +34,7 @@ from .near_hull import OpenEnd, step_to_reach
 _BELOW_SOLIDUS = 0.93  # the lower end of a new range, over the lowest temperature of the melt
 _ROOM_FOR_MEMBERS = 0.03  # relative distance of a committee's melting from the ends of its range
 _WIDEST_ORDERING_GAP = 0.07  # in x
+_DETOURS = 0, 1, -1, 2, -2, 3, -3  # in rungs from a wanted temperature, the best first
 _THREAT_STRIDE = 10  # over the temperatures of the hulls; it gives those of the printed tie lines
 
 
@@ -230,8 +232,11 @@ def list_steps_to_threats(diagram: FittedDiagram) -> list[Step]:
     steps: list[Step] = []
     for (name, place), own_K in wanted_K.items():
         runs = diagram.get_runs(name)
+        column = runs.find_column(place)
+        if not column.held:  # its failures may rule out these very temperatures
+            own_K = [kelvin * RUNG**step for step in _DETOURS for kelvin in own_K]
         if not runs.left_out:  # else those states have run
-            steps += step_to_reach(runs, runs.find_column(place), np.array(own_K))
+            steps += step_to_reach(runs, column, np.array(own_K))
     return [*dict.fromkeys(steps)]
 
 
