@@ -14,7 +14,8 @@ from ..arrays import Array
 from .expansion import MemberAverages
 
 _OF_NOISE = 5.0  # over the root of the independent frames, for several variables
-_OF_ERROR = 12.5  # times the squared relative error that the variance of one variable should have
+_OF_ERROR = 20.0  # over their number, for the variance of a single Gaussian variable
+_OF_SKEWED_ERROR = 25.0  # the same, times the squared skewness, in addition
 _FEWEST_FRAMES = 100.0  # the errors of shorter runs are widened as a whole
 _MOST_SKEWNESS = 1.5
 _HIDDEN_SKEWNESS = 6.0  # over the root of the independent frames; chance hides no more
@@ -38,10 +39,12 @@ def allow_for_missed_tails(
         return replace(averages, sampling_centred=factor**2 * averages.sampling_centred)
     scaled = (variables[0] - variables.mean()) / variables.std()
     heat_kB = float(variables.var()) if is_heat else np.inf
-    expected = _estimate_variance_of_squares(scaled, n_independent, heat_kB)
+    skewness = _estimate_skewness(scaled, n_independent, heat_kB)
+    expected = 2 + 1.5 * skewness**2  # variance of the squares, for a Gamma distribution
     found = float(np.clip(np.var(scaled**2), expected / _MOST_SHORTFALL**2, expected))
     shortfall = (expected / found) ** 0.5
-    factor = shortfall * (1 + _OF_ERROR * expected / max(n_independent, _FEWEST_FRAMES))
+    margin = (_OF_ERROR + _OF_SKEWED_ERROR * skewness**2) / max(n_independent, _FEWEST_FRAMES)
+    factor = shortfall * (1 + margin)
     least = factor**2 * _measure_inefficiency_of_squares(scaled) * averages.uncorrelated
     return replace(
         averages,
@@ -61,13 +64,13 @@ def _measure_inefficiency_of_squares(values: Array) -> float:
     return float(np.mean(powers**2) / (2 * np.mean(powers) ** 2))
 
 
-def _estimate_variance_of_squares(scaled: Array, n_independent: float, heat_kB: float) -> float:
-    """Return the variance that the squares of a variable (n,) of mean 0 and variance 1 should have.
+def _estimate_skewness(scaled: Array, n_independent: float, heat_kB: float) -> float:
+    """Return the size of the skewness of a variable (n,) with the mean 0 and the variance 1.
 
-    A Gamma distribution with the skewness s gives 2 + 1.5 s². A harmonic energy with the heat
-    capacity C has s² = 4/C, which holds as far as chance can have hidden it.
+    A harmonic energy with the heat capacity C has the skewness 2/√C. That holds as far as chance
+    can have hidden it.
     """
     skewness = abs(float(np.mean(scaled**3)))
     most_hidden = _HIDDEN_SKEWNESS / n_independent**0.5
     skewness += float(np.clip(2 / heat_kB**0.5 - skewness, 0, most_hidden))
-    return 2 + 1.5 * min(skewness, _MOST_SKEWNESS) ** 2
+    return min(skewness, _MOST_SKEWNESS)
