@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import operator
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -21,6 +21,7 @@ from .._output.links import describe_refit
 from .._output.report import describe, list_box_warnings
 from .._planning.ranges import first_range
 from .._sampling.box import JobContext
+from .._sampling.checks import COLDEST_K
 from .._sampling.potential import read_potential
 from .._search.by_potential import search_with_potential
 from .._search.search import add_found_phases, kept_search
@@ -32,7 +33,7 @@ from .cost import describe_cost, estimate_cost
 from .runner import JobRunner, LammpsRunner
 
 Tell = Callable[[str], None]
-KnownFacts = dict[tuple[Path, float], dict[str, Any]]  # by folder and lowest temperature
+KnownFacts = dict[Path, dict[str, Any]]  # by folder
 
 
 def describe_input(path: str, world: Any) -> list[str]:
@@ -88,6 +89,7 @@ def checked(
 
     If there is no range yet, they get a first one.
     """
+    known = {} if known is None else known
     system = system_with(file, choices)
     potential = read_potential(system.file)
     with contextlib.chdir(file.root):
@@ -102,17 +104,15 @@ def check(
     system: System,
     potential: ForceField,
     world: Any,
-    known: KnownFacts | None = None,
+    known: KnownFacts,
 ) -> dict[str, dict[str, Any]]:
     """Try every phase in the folder of the run file; returns their facts by name.
 
     The ranks share the phases, and all of them raise `QuorumError`. `known` keeps the facts of one
     potential between calls.
     """
-    kept = {} if known is None else known
     alone = split_alone(world)
     stores = {phase.name: Store(system, phase) for phase in system.phases}
-    keys = {name: (store.path, system.temperatures_K[0]) for name, store in stores.items()}
 
     def check_phase(name: str) -> dict[str, Any]:
         return runner.check_phase(JobContext(system, potential, stores[name], alone))
@@ -120,10 +120,20 @@ def check(
     def lead() -> dict[str, dict[str, Any]]:
         for store in stores.values():
             store.facts(system.fixed(potential, store.phase))
-        new = [name for name, key in keys.items() if key not in kept]
+        new = [
+            name for name, store in stores.items() if not _is_tried(known.get(store.path), system)
+        ]
         for name, facts in zip(new, team.share(operator.call, new), strict=True):
-            kept[keys[name]] = facts
-        return {name: kept[key] for name, key in keys.items()}
+            known[stores[name].path] = facts
+        return {
+            name: {key: fact for key, fact in known[store.path].items() if key != COLDEST_K}
+            for name, store in stores.items()
+        }
 
     team = Team(world, check_phase)
     return team.lead(lead)
+
+
+def _is_tried(facts: Mapping[str, Any] | None, system: System) -> bool:
+    """Return whether the facts of a phase, if it has any, also hold in the present range."""
+    return facts is not None and facts.get(COLDEST_K, 0.0) <= system.temperatures_K[0]

@@ -17,7 +17,7 @@ from ...errors import QuorumError, warn
 from ...lammps._probe import describe_net_charge, read_charges_e, refuse_unless_begun
 from ...models._consistency import describe_wrong_size
 from ...structures._lengths import MOST_GROWTH
-from ...units import EV_A3_GPA, thermal_energy_eV
+from ...units import BOLTZMANN_EV_K, EV_A3_GPA, thermal_energy_eV
 from .._system.alloy.solution import NOT_COVERED
 from .._system.grid import State
 from .anchor_run import energy_at, scaled_box
@@ -28,6 +28,7 @@ from .probe import choose_trial_state, probe_potential
 from .scatter import scatter_eV
 from .start import ideal_frame, relax_volume
 
+COLDEST_K = "coldest_K"  # the fact down to which a range needs no new check; no folder keeps it
 _RATTLE = 0.04  # in ρ^(−1/3)
 _JUMP_KT = 0.01  # largest energy per atom that a shift at the cutoff may make
 # range of the logarithm of lengths over which work is measured, and numbers of boxes in it
@@ -60,7 +61,7 @@ def checked_facts(context: JobContext) -> dict[str, Any]:
         frame = frame._replace(scaled=frame.scaled + noise_A @ np.linalg.inv(frame.cell_A))
         if context.potential.is_indirect:
             _check_written_out(context, log, frame)
-        _check_scaling(context, log, frame, state)
+        facts[COLDEST_K] = _check_scaling(context, log, frame, state)
         _check_size(context, log, frame)
         label = f"the swaps of {phase.name}"
         if phase.is_solution:
@@ -169,32 +170,33 @@ def _check_charges(box: Box) -> None:
     raise QuorumError(f"{potential.name}: has Coulomb forces, but sets no charge; {advice}")
 
 
-def _check_work(box: Box) -> None:
+def _check_work(box: Box) -> float:
     """Compare the change of the energy with the work of the pressure, as the box is stretched.
 
-    They differ if the energy jumps, or if the forces are not its gradient.
+    They differ if the energy jumps, or if the forces are not its gradient. Returns the temperature
+    in K down to which their difference is harmless.
     """
     potential = box.context.potential
     # a kspace style is tuned anew for each box, and a tail correction stands for the jump
     if potential.has("kspace_style") or potential.has_tail:
-        return
+        return 0.0
     # a melt begins with surroundings that it never has later, so a crystal is the better test
     phases, is_melt = box.context.system.phases, box.context.store.phase.is_melt
     if is_melt and not all(phase.is_melt for phase in phases):
-        return
+        return 0.0
     # to one crystal, a jump that it never reaches is only another zero of energy
     strains = _STRAINS if is_melt or len(phases) > 1 else _THERMAL_STRAINS
     limit_eV = _WORK_KT * thermal_energy_eV(box.context.system.temperatures_K[1])
     for n_boxes in _N_BOXES:  # a bond-order potential switches steeply, and needs many
         if (miss_eV := _missed_work_eV(box, np.linspace(*strains, n_boxes))) < limit_eV:
-            return
+            return miss_eV / (_WORK_KT * BOLTZMANN_EV_K)
     fact = (
         f"its forces miss {1e3 * miss_eV:.2g} meV per atom of its energy, as when that jumps at "
         "the cutoff"
     )
     if not potential.table.script:
         _refuse_model(box.context, f"{fact}; take a model whose stress is the slope of its energy")
-        return
+        return 0.0  # the fault is a fact of the phase
     advice = "let each table end at 0, and take coul/dsf for coul/wolf"
     raise QuorumError(f"{potential.name}: {fact}; {advice}")
 
@@ -247,11 +249,14 @@ def _missed_work_eV(box: Box, strains: Array) -> float:
     return float(miss_eV / (3 * np.ptp(strains) * box.n_atoms))
 
 
-def _check_jump(box: Box, state: State) -> None:
-    """Compare the potential with its shifted form. A tail correction fixes the jump in a melt."""
+def _check_jump(box: Box, state: State) -> float:
+    """Compare the potential with its shifted form. A tail correction fixes the jump in a melt.
+
+    Returns the temperature in K down to which the jump is harmless.
+    """
     potential, is_melt = box.context.potential, box.context.store.phase.is_melt
     if potential.has_tail and is_melt:
-        return
+        return 0.0
     box.do("pair_modify tail no")
     energy_eV = box.set_up()
     box.do("pair_modify shift yes")
@@ -264,6 +269,7 @@ def _check_jump(box: Box, state: State) -> None:
             f"{potential.name}: the energy jumps at the cutoff by {1e3 * jump_eV:.2g} meV per "
             f"atom, which no force feels; {advice}"
         )
+    return jump_eV / (_JUMP_KT * BOLTZMANN_EV_K)
 
 
 def _check_written_out(context: JobContext, log: Path, frame: Frame) -> None:
@@ -279,15 +285,18 @@ def _check_written_out(context: JobContext, log: Path, frame: Frame) -> None:
         )
 
 
-def _check_scaling(context: JobContext, log: Path, frame: Frame, state: State) -> None:
-    """Compare the scaled potential with the user's, and the user's with its shifted form."""
+def _check_scaling(context: JobContext, log: Path, frame: Frame, state: State) -> float:
+    """Compare the scaled potential with the user's, and the user's with its shifted form.
+
+    Returns the temperature in K down to which all differences are harmless.
+    """
     name = context.potential.name
     with Box(context, name, log, frame) as box:
         energy_eV = box.set_up()
-        _check_jump(box, state)
+        coldest_K = _check_jump(box, state)
         if context.store.phase.molecule:  # its anchor scales the forces itself
-            return
-        _check_work(box)
+            return coldest_K
+        coldest_K = max(coldest_K, _check_work(box))
     with scaled_box(context, f"{name} under hybrid/scaled", log, frame, state.temperature_K) as box:
         if context.store.phase.is_melt:
             box.do("thermo_style custom step pe c_quorum_fluid")
@@ -303,3 +312,4 @@ def _check_scaling(context: JobContext, log: Path, frame: Frame, state: State) -
             f"{name}: has {energy_eV:.6g} eV, but {whole_eV:.6g} eV under hybrid/scaled, or "
             "does not scale with it; give pair_coeff once for every pair of types, without mixing"
         )
+    return coldest_K
