@@ -1,10 +1,12 @@
 #!/bin/bash
 # Free energies and a phase diagram: all jobs shared out among the ranks of one batch job.
 # Submit it again until it ends with code 0: finished jobs are skipped. Copy it beside phases.toml.
+# `quorum phases phases.toml --check` tells how many ranks are useful: about 12 for the melting
+# point of a classical potential, 32 for a binary, and a whole node for SNAP, ACE or POD.
 
 #SBATCH --job-name=phases            # as it is listed in the queue
 #SBATCH --nodes=1                    # machines
-#SBATCH --ntasks-per-node=6          # ranks: jobs at a time × ranks_per_job
+#SBATCH --ntasks-per-node=32         # ranks; see above
 #SBATCH --cpus-per-task=1            # cores of each rank
 #SBATCH --time=24:00:00              # [output] time_limit in phases.toml is some minutes less
 #SBATCH --signal=USR1@60             # a minute before the end: a clean stop (not with Open MPI)

@@ -4,7 +4,7 @@
 
 #SBATCH --job-name=pin               # as it is listed in the queue
 #SBATCH --nodes=1                    # machines
-#SBATCH --ntasks-per-node=6          # ranks: jobs at a time × ranks_per_job; 2 bulk runs per temperature
+#SBATCH --ntasks-per-node=6          # ranks: 2 per temperature; 16 times as many for SNAP, ACE or POD
 #SBATCH --cpus-per-task=1            # cores of each rank
 #SBATCH --time=24:00:00              # [output] time_limit in pin.toml is some minutes less
 #SBATCH --signal=USR1@60             # a minute before the end: a checkpoint (not with Open MPI)

@@ -8,7 +8,7 @@
 
 #SBATCH --job-name=pin-array         # as it is listed in the queue
 #SBATCH --nodes=1                    # machines of each job
-#SBATCH --ntasks-per-node=1          # its MPI ranks: as many as ranks_per_job of pin.toml, no more
+#SBATCH --ntasks-per-node=1          # its MPI ranks: ranks_per_job; with "auto" 16 for SNAP, ACE or POD
 #SBATCH --cpus-per-task=1            # cores of each rank
 #SBATCH --time=12:00:00              # time of each job
 #SBATCH --signal=USR1@60             # a minute before the end: a checkpoint (not with Open MPI)

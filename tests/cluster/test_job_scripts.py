@@ -1,6 +1,7 @@
 """Every script of inputs/slurm, submitted to a real Slurm."""
 
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -40,7 +41,7 @@ atoms = 108
 
 def copy_script(name, folder, launcher="mpiexec"):
     """A script for two ranks, with the first or the second of its launchers."""
-    text = (SCRIPTS / name).read_text().replace("--ntasks-per-node=6", TWO_RANKS)
+    text = re.sub(r"--ntasks-per-node=(6|32)\b", TWO_RANKS, (SCRIPTS / name).read_text())
     if launcher == "srun":
         assert '# launcher="srun --mpi=pmi2' in text
         text = text.replace("# launcher=", "launcher=")

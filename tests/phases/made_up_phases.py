@@ -187,7 +187,7 @@ def as_groups(monkeypatch, n_groups):
     rounds, deal = [], _workflow._Workflow._deal
 
     def dealt(workflow, *arguments):
-        workflow.n_groups = n_groups
+        workflow.group_counts = {1: n_groups}
         rounds.append(hands := deal(workflow, *arguments))
         return [[job for hand in hands for job in hand]]
 

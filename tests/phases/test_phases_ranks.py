@@ -1,13 +1,20 @@
 """Jobs that are cut for many groups of ranks: less waiting, and results that are as true."""
 
+import os
+from collections import Counter
+
 import numpy as np
 import pytest
-from made_up_phases import K, Model, as_groups, diagram_of, rms, use
+from made_up_phases import Alone, K, Model, as_groups, diagram_of, rms, use, write
 from test_phases_binary import use_in_memory
 
 from quorum_md._material.stability import FREEZES
-from quorum_md._processes.groups import dealt
+from quorum_md._processes import groups
+from quorum_md._processes.groups import choose_ranks_per_job, dealt, list_layouts
 from quorum_md.cli import main
+from quorum_md.phases import run
+from quorum_md.phases._execution import runner, workflow
+from quorum_md.phases._sampling.checks import COLDEST_K
 
 PHASES = 'fcc = { structure = "fcc", formula = "Cu" }\nmelt = { melt = "Cu" }'
 MODELS = {
@@ -59,3 +66,77 @@ def test_check_names_the_ranks_that_are_worth_it(monkeypatch, tmp_path, capsys):
     diagram_of(tmp_path, PHASES, RANGE, "[goal]\nerror_K = 50")
     assert main(["phases", str(tmp_path / "phases.toml"), "--check"]) == 0
     assert "up to 18 MPI ranks" in capsys.readouterr().out
+
+
+def test_no_group_spans_two_machines():
+    layouts = list_layouts([[0, 2, 4, 6, 7], [1, 3, 5]], most_ranks=16)
+    assert layouts[2] == [[0, 2], [4, 6], [1, 3]] and layouts[4] == [[0, 2, 4, 6]]
+    assert [*layouts] == [1, 2, 3, 4]
+
+
+@pytest.mark.parametrize(("n_jobs", "expected"), [(1, 16), (2, 16), (5, 6), (32, 1), (64, 1)])
+def test_equal_jobs_get_the_ranks_that_would_be_idle(n_jobs, expected):
+    assert choose_ranks_per_job(list_layouts([range(32)], 16), n_jobs) == expected
+
+
+def write_for_style(folder, style, keys="", more=""):
+    path = write(folder, PHASES, RANGE, f"[goal]\nerror_K = 8\n{more}")
+    (folder / "in.potential").write_text(f"pair_style {style}\npair_coeff * *\n")
+    text = (folder / "phases.toml").read_text()
+    (folder / "phases.toml").write_text(text.replace("[state]", f"{keys}\n[state]"))
+    return path
+
+
+@pytest.mark.parametrize(
+    ("style", "keys", "more", "most_ranks"),
+    [
+        ("snap", "", "", 16),
+        ("hybrid/overlay zbl 4 4.8 pace", "", "", 16),
+        ("pod", "", "[run]\natoms = 108", 8),
+        ("snap", "ranks_per_job = 1", "", 1),
+        ("mliap unified in.potential 0", "", "", 1),
+        ("eam/alloy", "", "", 1),
+    ],
+)
+def test_only_expensive_local_potentials_get_several_ranks(
+    monkeypatch, tmp_path, style, keys, more, most_ranks
+):
+    use_in_memory(monkeypatch, MODELS)
+    monkeypatch.setattr(groups, "list_machines", lambda _: [range(128)])
+    sizes = []
+
+    def run_round(flow, hands):
+        sizes.append(flow.ranks_per_job)
+        assert len(hands) == len(flow.layouts[flow.ranks_per_job])
+        return all(flow._run_job(job) for hand in hands for job in hand)
+
+    monkeypatch.setattr(workflow._Workflow, "_run_round", run_round)
+    assert run(write_for_style(tmp_path, style, keys, more), Alone()) == 0
+    assert max(sizes) == most_ranks
+
+
+def test_auto_starts_more_ranks_for_an_expensive_potential(monkeypatch, tmp_path, capsys):
+    use(monkeypatch, MODELS)
+    assert main(["phases", write_for_style(tmp_path, "snap"), "--check"]) == 0
+    assert f"up to {16 * 18} MPI ranks" in capsys.readouterr().out
+
+
+def test_a_folder_is_listed_once_for_each_of_its_jobs(monkeypatch, tmp_path):
+    use(monkeypatch, MODELS)
+    rounds = as_groups(monkeypatch, 1)
+    listed, listdir = Counter(), os.listdir
+    monkeypatch.setattr(os, "listdir", lambda x: listed.update([str(x)]) or listdir(x))
+    assert run(write(tmp_path, PHASES, RANGE, "[goal]\nerror_K = 4"), Alone()) == 0
+    n_jobs = sum(len(hands[0]) for hands in rounds)
+    assert len(rounds) > 8 and listed.total() == n_jobs + 2
+
+
+@pytest.mark.parametrize(("coldest_K", "n_checks"), [(10.0, 2), (2000.0, 4)])
+def test_a_new_range_repeats_only_the_checks_that_may_fail_there(
+    monkeypatch, tmp_path, coldest_K, n_checks
+):
+    use(monkeypatch, MODELS)
+    facts, tried = runner.checked_facts(None) | {COLDEST_K: coldest_K}, []
+    monkeypatch.setattr(runner, "checked_facts", lambda x: tried.append(x) or facts)
+    assert main(["phases", write(tmp_path, PHASES, ""), "--check"]) == 0
+    assert len(tried) == n_checks

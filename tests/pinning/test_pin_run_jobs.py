@@ -18,6 +18,7 @@ from pin_tools import BIN, EPSILON_EV, SIGMA_A, command, environment, pin, serie
 from quorum_md._io.files import read_json, write_json
 from quorum_md.pinning.jobs import COLUMNS, read_job
 from quorum_md.units import EV_A3_GPA, thermal_energy_eV
+from small_snap import SMALL_SNAP, write_small_snap
 from toy_models import LennardJones, export
 
 KELVIN = 100.0
@@ -128,6 +129,18 @@ def test_two_ranks_for_each_job(whole, tmp_path):
         assert job["volume_A3"].mean() == pytest.approx(alone["volume_A3"].mean(), rel=0.02)
     assert np.ptp(jobs[2]["lx_A"]) == 0
     assert "does not divide the 1 ranks" in pin(folder, "run", "run.toml", code=2)
+
+
+@pytest.mark.slow
+def test_a_snap_gets_the_ranks_that_would_be_idle(tmp_path):
+    """Two bulk runs have a rank each, and the pinned run has both."""
+    folder = small(tmp_path, run={"bulk_equilibration_steps": 600})
+    (folder / "in.lj").write_text(f"{SMALL_SNAP}mass 1 39.948\ntimestep 0.01\n")
+    write_small_snap(folder)
+    assert "on 2 rank(s) of a job" in pin(folder, "run", "run.toml", "--plan", ranks=2)
+    pin(folder, "run", "run.toml", ranks=2)
+    logs = (next((folder / "pin" / name).glob("log*")).read_text() for name in NAMES)
+    assert ["on 2 procs" in log for log in logs] == [False, False, True]
 
 
 @pytest.mark.slow

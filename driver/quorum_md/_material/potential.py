@@ -35,11 +35,17 @@ from ..models.potential import find_model
 from ..units import LAMMPS_UNITS
 
 DrivenBy = int | Literal["mean", "script"]
+RanksPerJob = int | Literal["auto"]
 ATOM_STYLES = ("atomic", "charge")
 VARIABLE_CHARGES = "is for variable charges, which quorum {} does not cover; take fixed charges"
 SKIN = "neighbor 1.0 bin"
 _KSPACE = "kspace_style pppm 1e-5"  # of a model with charges
 _MOST_FOR_EWALD = 500  # atoms, up to which the plain sum is quicker at the same accuracy
+# Expensive pair styles whose work belongs to single atoms, so that ghost atoms cost almost nothing
+_DIVISIBLE = re.compile(r"snap|pace(/extrapolation)?|pod|mliap|hdnnp|quip")
+_OF_PYTHON = "unified", "mliappy"  # kinds of mliap whose model runs in Python
+_MOST_RANKS_PER_JOB = 16
+_LEAST_ATOMS_PER_RANK = 12
 # commands that the workflows issue: for the box, the atoms and their motion
 _RESERVED = (
     *("run", "minimize", "rerun", "velocity", "displace_atoms", "create_atoms", "create_box"),
@@ -64,7 +70,8 @@ class PotentialTable:
     # atom style of LAMMPS: atomic, or charge if the script sets charges (set type 1 charge 1.0)
     atom_style: Annotated[str, either(ATOM_STYLES)] = "atomic"
     arguments: tuple[str, ...] = ()  # options of LAMMPS's command line, ["-sf", "opt"]
-    ranks_per_job: int = 1  # MPI ranks for each job
+    # MPI ranks for each job; "auto" gives up to 16 to an expensive local potential, such as SNAP
+    ranks_per_job: RanksPerJob = "auto"
     # what gives the forces: the "mean" of the members; a member, counted from 0; or the "script",
     # whose frames the model scores. Results are those of the committee in each case
     driven_by: DrivenBy = "mean"
@@ -76,7 +83,8 @@ class PotentialTable:
         one_of("atom_style", self.atom_style, ATOM_STYLES)
         good = bool(self.script) or len(self.elements) == len(set(self.elements))
         expect(good, "elements", self.elements, "different ones")
-        at_least("ranks_per_job", self.ranks_per_job)
+        if self.ranks_per_job != "auto":
+            at_least("ranks_per_job", self.ranks_per_job)
         good = all(0.1 <= mass <= 1e4 for mass in self.masses_Da)
         expect(good, "masses_Da", self.masses_Da, "0.1 to 10000 Da")
 
@@ -176,6 +184,18 @@ class ForceField:
         """True if the energy is that of pair_style quorum, and nothing else."""
         styles = [line.words[:2] for line in self.lines if line.words[0].endswith("_style")]
         return styles == [["pair_style", "quorum"]]
+
+    @property
+    def is_divisible(self) -> bool:
+        """True for an expensive local potential, which gains from ranks that share a small box."""
+        words = [x for line in self.lines if line.words[0] == "pair_style" for x in line.words]
+        is_python = any(word in _OF_PYTHON for word in words)
+        return any(map(_DIVISIBLE.fullmatch, words)) and not (is_python or self.has_model)
+
+    def count_most_ranks(self, n_atoms: int) -> int:
+        """Return the most ranks that ranks_per_job = "auto" gives to a box."""
+        n_ranks = min(n_atoms // _LEAST_ATOMS_PER_RANK, _MOST_RANKS_PER_JOB)
+        return max(n_ranks, 1) if self.is_divisible else 1
 
     @cached_property
     def scorer(self) -> Scorer | None:

@@ -197,7 +197,7 @@ class PotentialTable:
     extensions: FilePath = ""  # for i-PI, the folder of native code that the model needs
     timestep_fs: float = 0.0  # time step, unless the script has one
     arguments: tuple[str, ...] = ()  # options of LAMMPS's command line, ["-sf", "omp"]
-    ranks_per_job: int = 1  # MPI ranks for each job
+    ranks_per_job: shared.RanksPerJob = 1  # MPI ranks for each job
     # mass of each of the elements, for isotopes; by default the script's, or the natural one
     masses_Da: tuple[float, ...] = ()
     # what gives the forces: the "mean" of the members; a member, counted from 0; or the "script",
@@ -229,6 +229,14 @@ class PotentialTable:
         if self.masses_Da:
             atoms.set_masses([self.masses_Da[self.elements.index(x)] for x in atoms.symbols])
         return atoms
+
+
+@dataclass(frozen=True)
+class _PotentialOfFile(PotentialTable):
+    """The potential, and the program that moves the atoms."""
+
+    # MPI ranks for each job; "auto" gives up to 16 to an expensive local potential, such as SNAP
+    ranks_per_job: shared.RanksPerJob = "auto"
 
 
 @dataclass(frozen=True)
@@ -338,7 +346,7 @@ class PinInput:
 
     crystal: Crystal
     state: State
-    potential: PotentialTable
+    potential: _PotentialOfFile
     run: RunTable
     box: BoxTable = field(default_factory=BoxTable)
     order_parameter: OrderVariable = field(default_factory=OrderVariable)

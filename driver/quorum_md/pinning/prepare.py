@@ -23,6 +23,7 @@ from .._io.files import sha256_of
 from .._material.cells import nearest_distance
 from .._material.composition import Composition
 from .._material.symmetry import symmetry_of
+from .._processes.groups import choose_ranks_per_job, list_layouts, list_machines
 from ..arrays import Array
 from ..errors import QuorumError, QuorumWarning, warn
 from ..lammps.plugin import _renew, is_built
@@ -499,10 +500,21 @@ def list_jobs(file: PinFile) -> str:
     return "\n".join(lines) + "\n"
 
 
+def _count_most_ranks(ready: Ready) -> int:
+    """Return the most ranks that ranks_per_job = "auto" gives to a job."""
+    if ready.file.settings.potential.engine != "lammps":
+        return 1
+    return _force_field(ready.file).count_most_ranks(len(ready.box.atoms))
+
+
 def cost(ready: Ready, world: Any) -> str:
     """Estimate the run time from a few steps of the crystal; all ranks return the same text."""
     check_plugin(ready)
     ranks = ready.file.settings.potential.ranks_per_job
+    if ranks == "auto":
+        layouts = list_layouts(list_machines(world), _count_most_ranks(ready))
+        n_pinned = sum(job.kind == "pinned" for job in planned_jobs(ready.file))
+        ranks = choose_ranks_per_job(layouts, n_pinned)
     group = world.Split(world.rank // ranks, world.rank) if world.size > 1 else world
     per_step = world.bcast(_step_s(ready, group) if world.rank < ranks else 0.0)
     hours, n_groups = _n_steps(ready) * per_step / 3600, max(1, world.size // ranks)

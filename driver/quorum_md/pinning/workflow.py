@@ -19,7 +19,7 @@ from ase import Atoms
 from .._io.files import STOPPED, GrowingFile, write_atomically
 from .._messages.checks import nearest
 from .._processes.crashes import crash_as_error
-from .._processes.groups import Groups
+from .._processes.groups import Groups, choose_ranks_per_job
 from ..errors import QuorumError, progress
 from ._forecast import check_before_pinning, list_warnings
 from ._ipi_with_lammps import choose_engine
@@ -44,7 +44,16 @@ from .jobs import (
     temperatures,
 )
 from .melting import point
-from .prepare import HEAD, Ready, check_plugin, choose_bias, make_ready, stages, two_phases
+from .prepare import (
+    HEAD,
+    Ready,
+    _count_most_ranks,
+    check_plugin,
+    choose_bias,
+    make_ready,
+    stages,
+    two_phases,
+)
 
 PREPARED = "prepared.dat"
 _NEAR = 0.005  # default relative tolerance of "find"
@@ -221,7 +230,7 @@ class Workflow(Groups):
         self.file, self.settings = ready.file, ready.file.settings
         self._warnings: set[str] = set()  # those that have been reported
         check_plugin(ready)
-        super().__init__(ready.file, world, ready.files(), began)
+        super().__init__(ready.file, world, ready.files(), began, _count_most_ranks(ready))
 
     def run_job(self, job: Planned) -> bool:
         """Run a job, and repeat it while the analysis refuses it and attempts are left."""
@@ -331,8 +340,18 @@ class Workflow(Groups):
 
     def _phase(self, jobs: list[Planned]) -> bool:
         """Share jobs out and run them; False if a signal or the time limit came first."""
+        if len(self.layouts) > 1:
+            jobs, n_left = self.world.bcast(
+                self._sort_by_status(jobs) if self.world.rank == 0 else None
+            )
+            self._regroup(choose_ranks_per_job(self.layouts, n_left))
         # round robin: solids and liquids of one temperature go to different groups
         return self._share(jobs, self.run_job)
+
+    def _sort_by_status(self, jobs: list[Planned]) -> tuple[list[Planned], int]:
+        """Return jobs with the unfinished ones first, and the number of those; else of all."""
+        left = [job for job in jobs if JobFolder(self.file.folder, job).status() != "done"]
+        return [*left, *(job for job in jobs if job not in left)], len(left or jobs)
 
     def _choose(self, pinned: list[Planned], *, starts: bool) -> list[Planned]:
         """Write the table of biases; return the jobs of the first seed that cannot have one."""

@@ -30,6 +30,7 @@ from .._system.phase import Phase
 from .._system.system import System
 
 Block = Mapping[str, Any]  # arrays and numbers by name; "change" says how the phase was left, or ""
+Listing = Mapping[str, Sequence[str]]  # the names of blocks, by that of their folder
 _BLOCKS = "[0-9][0-9][0-9][0-9][0-9].npz"
 PAIR_TRIAL = "pairs"  # the kind of the block with the pair potential of a state
 CARRIED = "carried"  # that of a free energy from the runs of an earlier model
@@ -37,7 +38,12 @@ _PACKED_EDGE = 2**16  # an edge of the box, in the integers of kept frames
 
 
 class Store:
-    """The folder of a phase. It keeps the blocks that it has read, in `known` if that is given."""
+    """The folder of a phase. It keeps the blocks that it has read, in `known` if that is given.
+
+    It lists its folders once. The blocks that another store writes later appear after `relist`.
+    """
+
+    _listing: Listing | None = None
 
     def __init__(
         self, system: System, phase: Phase, known: dict[Path, Block] | None = None
@@ -47,6 +53,24 @@ class Store:
         self._folders: dict[tuple[str, State], Path] = {}
         self._read = {} if known is None else known
         self._system = system
+
+    @property
+    def listing(self) -> Listing:
+        """The blocks that this store knows of. Those of the first rank may be given to others."""
+        if self._listing is None:
+            jobs = [name for name in _list_folder(self.path) if "-" in name]
+            self._listing = {name: _list_blocks(self.path / name) for name in jobs}
+        return self._listing
+
+    @listing.setter
+    def listing(self, listing: Listing) -> None:
+        self._listing = listing
+
+    def relist(self, kind: str, state: State) -> None:
+        """Look for new blocks of a job."""
+        if self._listing is not None:
+            folder = self.folder(kind, state)
+            self._listing = {**self._listing, folder.name: _list_blocks(folder)}
 
     @property
     def has_blocks(self) -> bool:
@@ -87,7 +111,8 @@ class Store:
 
     def all_blocks(self, kind: str) -> list[Block]:
         """The blocks of one kind at all states."""
-        return [self._block(path) for path in sorted(self.path.glob(f"{kind}-*/{_BLOCKS}"))]
+        jobs = sorted(name for name in self.listing if name.startswith(f"{kind}-"))
+        return [self._block(self.path / job / name) for job in jobs for name in self.listing[job]]
 
     def next_number(self, kind: str, state: State) -> int:
         return max((int(path.stem) + 1 for path in self._paths(kind, state)), default=0)
@@ -96,8 +121,7 @@ class Store:
         if (kind, state) not in self._folders:
             self._folders[kind, state] = self.folder(kind, state)
         folder = self._folders[kind, state]
-        names = os.listdir(folder) if os.path.isdir(folder) else []
-        return [folder / name for name in sorted(fnmatch.filter(names, _BLOCKS))]
+        return [folder / name for name in self.listing.get(folder.name, ())]
 
     def _block(self, path: Path) -> Block:
         if path not in self._read or self._read[path].get("may_repeat"):
@@ -123,6 +147,7 @@ class Store:
         with files.writing(folder, files.CONTINUE):
             folder.mkdir(parents=True, exist_ok=True)
         files.write_atomically(folder / f"{number:05d}.npz", buffer.getvalue())
+        self.relist(kind, state)
 
     def lock(self) -> Any:
         """Create the folder and lock it against other runs, until the result is closed."""
@@ -167,6 +192,17 @@ class Store:
         others = (Store(self._system, phase).path for phase in self._system.phases)
         stored = next(filter(None, map(read_probed_frame, (self.path, *others))), None)
         return stored.probe.members if stored else Members()
+
+
+def _list_folder(folder: Path) -> list[str]:
+    try:
+        return os.listdir(folder)
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+
+
+def _list_blocks(folder: Path) -> list[str]:
+    return sorted(fnmatch.filter(_list_folder(folder), _BLOCKS))
 
 
 def is_by_pairs(block: Block) -> bool:

@@ -27,7 +27,8 @@ def choose_ranks(path: str, given: Ranks | None, tell: Callable[[str], None]) ->
         return useful_ranks(read_system(path))
 
     asked = given or settings.run.ranks
-    n_ranks = settle_ranks(asked, tell, count_useful, settings.potential.ranks_per_job)
+    per_job = settings.potential.ranks_per_job
+    n_ranks = settle_ranks(asked, tell, count_useful, 1 if per_job == "auto" else per_job)
     if n_ranks > 1:
         if plugin._describe_outdated() and _needs_plugin(path):  # none of the ranks would build it
             plugin._renew()

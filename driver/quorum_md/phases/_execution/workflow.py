@@ -16,7 +16,7 @@ from typing import Any
 from ..._io.files import STOPPED, OutOfTime, sha256_of
 from ..._material.potential import ForceField
 from ..._messages.checks import nearest
-from ..._processes.groups import Groups, dealt
+from ..._processes.groups import Groups, estimate_gain
 from ...diagram._output.files import write_csv, write_tables
 from ...errors import QuorumError
 from .._blocks.store import Block, Store
@@ -28,7 +28,7 @@ from .._planning.evidence import Evidence
 from .._planning.jobs import Job
 from .._planning.links import fails_check
 from .._planning.rules import Scope, Voice, decide, move_range_to_ends
-from .._planning.spread import cost_of, spread
+from .._planning.spread import deal_round
 from .._sampling.box import JobContext, StoppedError
 from .._sampling.link_run import LINK
 from .._system.choices import Choices, read_choices, write_choices
@@ -80,7 +80,13 @@ class _Workflow(Groups):
             phase.name: JobContext(system, potential, Store(system, phase, memory.blocks), None)
             for phase in (*system.phases, *system.untried)
         }
-        super().__init__(file, world, potential.files | own, began)
+        n_atoms = max(context.store.phase.n_atoms for context in self.contexts.values())
+        super().__init__(
+            file, world, potential.files | own, began, potential.count_most_ranks(n_atoms)
+        )
+        # the groups for each number of ranks that a job may get
+        self.group_counts = {size: len(groups) for size, groups in self.layouts.items()}
+        self.ranks_per_job = min(self.layouts)  # in the present round
         self._since, self._unseen = time.monotonic(), 0
         self._memory = memory
         self._runner = runner
@@ -88,7 +94,7 @@ class _Workflow(Groups):
         self._events = Events(system, tell)
         self._after_pass = after_pass
         self._fits: KnownFits = {}
-        self._changed: set[str] = set()  # the phases with jobs in the last round
+        self._last_jobs: list[Job] = []  # of the last round
         self._has_run = False
         self._awaits_plan = False  # a refit may follow, which would discard this group's next jobs
         self._has_news = False  # the last plan has found new results
@@ -129,18 +135,19 @@ class _Workflow(Groups):
     def _deal(self, all_runs: list[PhaseRuns], only: str | None) -> list[list[Job]]:
         """The jobs of the next round for each group."""
         self._has_news = False
+        for job in self._last_jobs:
+            self.contexts[job.phase].store.relist(job.kind, job.state)
         jobs = self._plan(all_runs, only)
-        self._changed = {job.phase for job in jobs}
         by_name = {runs.phase.name: runs for runs in (*all_runs, *self._candidates)}
-        jobs = spread(jobs, by_name, self.n_groups)
-        hands = dealt(jobs, lambda job: cost_of(job, by_name[job.phase]), self.n_groups)
+        self.ranks_per_job, hands = deal_round(jobs, by_name, self.potential, self.group_counts)
+        self._last_jobs = [job for hand in hands for job in hand]
         if self._has_news and (jobs or (self.choices and self._has_run)):
             self._after_pass(
                 FittedDiagram(self.system, self.potential, all_runs, False, self._fits)
             )
         if jobs:
             self._has_run = True
-            self._begin_progress(all_runs, by_name, jobs, hands[0])
+            self._begin_progress(all_runs, by_name, self._last_jobs, hands[0])
         return hands
 
     def _begin_progress(
@@ -161,11 +168,24 @@ class _Workflow(Groups):
         later = [work for runs in all_runs for work in list_later_work(runs, jobs)]
         later += list_later_links(self.system, [*by_name.values()], jobs, times_s)
         title = first_pass(all_runs) if self._memory.is_first_pass else "further runs"
-        self._progress.begin_round(title, hand, later, self.n_groups)
+        gain = estimate_gain(self.ranks_per_job)
+        hand = [work._replace(cost=work.cost / gain) for work in hand]
+        n_at_once = round(gain * self.group_counts[self.ranks_per_job])
+        self._progress.begin_round(title, hand, later, n_at_once)
 
     def _run_round(self, hands: list[list[Job]]) -> bool:
+        """Run this group's jobs. They see only the blocks that the plan has seen.
+
+        So no result depends on which job ends first.
+        """
+        names = {job.phase for job in self._last_jobs}
+        listings = {name: self.contexts[name].store.listing for name in names}
+        self.ranks_per_job, listings = self.world.bcast((self.ranks_per_job, listings))
+        for name, listing in listings.items():
+            self.contexts[name].store.listing = listing
+        self._regroup(self.ranks_per_job)
         self._awaits_plan = False
-        return self._run_own(hands[self.number], self._run_job)
+        return self._run_own([*hands, []][self.number], self._run_job)
 
     def _plan(self, all_runs: list[PhaseRuns], only: str | None) -> Sequence[Job]:
         """Return the jobs of the next round. Without any, the run ends or has other `choices`."""
@@ -198,11 +218,15 @@ class _Workflow(Groups):
             self._candidates = [PhaseRuns(self.system, runs.store) for runs in self._candidates]
             self._evidence.candidates = self._candidates
             return self._evidence
-        for runs in (runs for runs in all_runs if runs.phase.name in self._changed):
+        changed = {job.phase for job in self._last_jobs}
+        for runs in (runs for runs in all_runs if runs.phase.name in changed):
             runs.update()
             self._fits.pop(runs, None)
+        # an expensive potential gets many ranks for each job, before it gets many jobs at a time
+        sizes = self.group_counts
+        n_groups = sizes[min(sizes) if has_surrogate(self.system.file) else max(sizes)]
         self._evidence = Evidence(
-            self.system, self.potential, all_runs, self._fits, self.n_groups, bool(only)
+            self.system, self.potential, all_runs, self._fits, n_groups, bool(only)
         )
         return self._evidence
 
@@ -239,14 +263,16 @@ class _Workflow(Groups):
             return True
         context = replace(self.contexts[job.phase], comm=self.group, after_steps=self._after_steps)
         blocks = run_despite_crashes(self._runner, context, job, self.facts.get(job.phase, {}))
+        output = Store(self.system, context.store.phase)  # the one that jobs read stays as it is
         self._since = time.monotonic()
         try:
             for number, block in enumerate(blocks, job.number):
                 if self.root:
-                    context.store.write(job.kind, job.state, number, block)
+                    output.write(job.kind, job.state, number, block)
                     self._events.note(context.store.phase, job, block)
-                if job.kind == LINK and fails_check(context.store.phase, job.state, block):
-                    self._awaits_plan = True
+                if job.kind == LINK:
+                    has_failed = fails_check(output.phase, job.state, block)
+                    self._awaits_plan = self.group.bcast(has_failed)
                 if block["change"]:
                     break
                 self._since = time.monotonic()

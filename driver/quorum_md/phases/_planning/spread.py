@@ -1,4 +1,4 @@
-"""More and shorter jobs for a round whose groups of ranks would otherwise wait for a few."""
+"""More ranks for each job, or more and shorter jobs, where ranks would wait for a few jobs."""
 
 from __future__ import annotations
 
@@ -7,21 +7,60 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
 
+from ..._material.potential import ForceField
+from ..._processes.groups import dealt, estimate_gain
 from .._fit.phase_runs import PhaseRuns
+from .._sampling.link_run import LINK
+from .._sampling.potential import read_potential
 from .._sampling.start import HOTTER
 from .._sampling.state_run import settling_steps
 from .._system.grid import expect_n_states
+from .._system.input import has_surrogate
 from .._system.system import System
 from .job_kinds import cost_of_step
 from .jobs import Job, anchor_job, least_leg, least_steps, whole_steps
 
 _LEG_PART = 0.25  # of the longest leg so far; periods with much shorter ones would not count
 _STATES_OF_GROUP, _GROUPS_OF_PHASE = 2, 4  # where a run stops gaining; the latter for anchors
+_LINKS_OF_PHASE = 2  # in one round
 
 
 def cost_of(job: Job, runs: PhaseRuns) -> float:
     """A number that is proportional to the time of a job."""
     return job.steps * cost_of_step(runs, job.kind, job.state)
+
+
+def deal_round(
+    jobs: Sequence[Job],
+    all_runs: Mapping[str, PhaseRuns],
+    potential: ForceField,
+    n_groups: Mapping[int, int],
+) -> tuple[int, list[list[Job]]]:
+    """Return the ranks per job with which a round should end soonest, and each group's jobs.
+
+    Args:
+        n_groups: for each number of ranks that a job may get.
+    """
+
+    def cost(job: Job) -> float:
+        return cost_of(job, all_runs[job.phase])
+
+    limits = (_count_most_ranks(job, all_runs[job.phase], potential) for job in jobs)
+    most_ranks = max(min(limits, default=1), min(n_groups))
+    hands = {
+        size: dealt(spread(jobs, all_runs, n), cost, n)
+        for size, n in n_groups.items()
+        if size <= most_ranks
+    }
+    longest = {size: max(sum(map(cost, hand)) for hand in own) for size, own in hands.items()}
+    size = min(longest, key=lambda size: longest[size] / estimate_gain(size))
+    return size, hands[size]
+
+
+def _count_most_ranks(job: Job, runs: PhaseRuns, potential: ForceField) -> int:
+    """Return the most ranks that a job can use. A surrogate is too fast for more than one."""
+    is_by_surrogate = has_surrogate(runs.system.file) and job.kind != LINK
+    return 1 if is_by_surrogate else potential.count_most_ranks(runs.phase.n_atoms)
 
 
 def spread(jobs: Sequence[Job], all_runs: Mapping[str, PhaseRuns], n_groups: int) -> list[Job]:
@@ -85,4 +124,11 @@ def useful_ranks(system: System) -> int:
     """About the number of ranks beyond which a run hardly gets shorter."""
     n_states = sum(expect_n_states(phase, system) for phase in system.phases)
     n_groups = math.ceil(n_states / _STATES_OF_GROUP) + _GROUPS_OF_PHASE * len(system.phases)
-    return n_groups * system.file.settings.potential.ranks_per_job
+    given = system.file.settings.potential.ranks_per_job
+    if given != "auto":
+        return n_groups * given
+    n_atoms = min(phase.n_atoms for phase in system.phases)
+    most_ranks = read_potential(system.file).count_most_ranks(n_atoms)
+    if has_surrogate(system.file):
+        return max(n_groups, _LINKS_OF_PHASE * len(system.phases) * most_ranks)
+    return n_groups * most_ranks

@@ -7,6 +7,7 @@ apart from everything else.
 from __future__ import annotations
 
 import re
+import signal
 import zlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -21,6 +22,7 @@ from ..._material.potential import ForceField
 from ..._material.stability import Change
 from ..._parsing.elements import mass_Da
 from ..._parsing.lammps_words import words_of
+from ..._processes.groups import wait_for_all
 from ...arrays import Array, Integers
 from ...errors import QuorumError
 from ...lammps._members import Members
@@ -35,6 +37,7 @@ from .._system.system import System
 
 _FS = ATOMIC_TIME_FS / BOHR_A * (DALTON_ELECTRON_MASSES * HARTREE_EV) ** 0.5  # in √(Da Å²/eV)
 _FORCES = "quorum_forces"
+_LONE_ERROR_S = 20.0  # within which the other ranks of a job would have met the same error
 ROW_STEPS = 10  # between two rows of a state, two sets of swaps, and two tests for a collapse
 
 
@@ -115,6 +118,18 @@ class Box(FilledBox):
         self._find_members()
         self.do("thermo_style custom step pe vol pxx pyy pzz", "thermo_modify norm no", "thermo 0")
 
+    def _get(self, call: Callable[[], Any], where: str = "") -> Any:
+        """Turn an error of only some ranks into a crash, as the others would wait for ever."""
+        try:
+            return super()._get(call, where)
+        except _LammpsError as error:
+            from lammps import MPIAbortException
+
+            is_own = isinstance(error.__cause__, MPIAbortException)
+            if is_own and not wait_for_all(self.comm, _LONE_ERROR_S):
+                signal.raise_signal(signal.SIGABRT)
+            raise
+
     @property
     def potential_words(self) -> list[list[str]]:
         """The words of each command that has made the potential of this box."""
@@ -129,7 +144,7 @@ class Box(FilledBox):
             self.advance(n)
         except _LammpsError:  # LAMMPS has many words for a run that blows up
             self._guard.check_volume(self._volume_A3)
-            check_forces(self._local("f") * self.units.energy_eV)
+            check_forces(self._all(self._local("f")) * self.units.energy_eV)
             raise
         self._guard.check_volume(self._volume_A3)
         if self.step % GUARD_STEPS < n:

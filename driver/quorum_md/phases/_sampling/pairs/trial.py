@@ -90,8 +90,10 @@ class _Trial:
         self._start = start
         self._n_atoms = box.n_atoms
         self._kT_eV = thermal_energy_eV(float(start["state"][0]))
-        # the kernel does not share a box among ranks
-        self._kernel_cost = KERNEL_COST * math.sqrt(box.comm.size)
+        # The kernel does not share a box among ranks. An expensive potential on many ranks still
+        # takes as long as a cheap one on a single rank.
+        n_ranks = 1 if box.potential.is_divisible else box.comm.size
+        self._kernel_cost = KERNEL_COST * math.sqrt(n_ranks)
         self.measured: dict[str, Any] = {}  # kept also if the pairs are rejected
         frame = Frame.last_of(start)
         values = [box.evaluate(frame.cell_A, scaled @ frame.cell_A) for scaled in start["frames"]]

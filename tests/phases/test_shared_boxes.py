@@ -1,0 +1,113 @@
+"""Real runs on several ranks: their timing changes nothing, and shared boxes no result."""
+
+import sys
+from pathlib import Path
+
+import made_up_phases
+import numpy as np
+import pytest
+from mpi4py import MPI
+from test_phases_lammps import ARGON, FCC, write
+
+import forked
+from quorum_md.cli import main
+from quorum_md.phases import analyse, run
+from quorum_md.phases._execution.workflow import _Workflow
+from small_snap import SMALL_SNAP, write_small_snap
+
+MELT = 'melt = { melt = "Ar" }'
+NOTING_SIZES = """
+from pathlib import Path
+from quorum_md import cli
+from quorum_md.phases._sampling.box import Box
+
+fill = Box._fill
+Box._fill = lambda box: (Path(f"size-{box.comm.size}").touch(), fill(box))
+raise SystemExit(cli.main())
+"""
+LONE_ERROR = """
+from pathlib import Path
+import numpy as np
+from mpi4py import MPI
+from quorum_md._material.box import Frame
+from quorum_md._processes.crashes import crash_as_error
+from quorum_md.errors import QuorumError
+from quorum_md.phases._inner import prepare_search, read_phases
+from quorum_md.phases._sampling import box
+
+box._LONE_ERROR_S = 0.5
+context = prepare_search(read_phases("phases.toml"), MPI.COMM_WORLD)
+line = Frame(np.diag([90.0, 20, 20]), np.outer(np.arange(3, 9), [0.03, 0, 0]), np.ones(6, int))
+with crash_as_error(QuorumError("crash")), box.Box(context, "line", Path("log"), line) as own:
+    own.do("neigh_modify one 1")  # which only the rank with atoms exceeds
+    try:
+        own.set_up()
+    except QuorumError:
+        MPI.COMM_WORLD.Barrier()
+"""
+
+
+def run_on_ranks(n_ranks, folder, *words):
+    mpiexec = Path(sys.executable).with_name("mpiexec")
+    words = [mpiexec, "-n", str(n_ranks), sys.executable, *words]
+    return forked.run(words, cwd=folder, capture_output=True, text=True, timeout=600)
+
+
+def read_blocks(folder):
+    paths = sorted(folder.glob("phases/*/*/*.npz"))
+    return {str(path.relative_to(folder)): dict(np.load(path)) for path in paths}
+
+
+@pytest.mark.slow
+def test_the_order_in_which_jobs_end_changes_no_block(monkeypatch, tmp_path):
+    """A branch of a state began with its sibling's block, if that had ended."""
+    found = []
+    run_round = _Workflow._run_round
+    for order in 1, -1:
+
+        def run_until_branches(workflow, hands, order=order):
+            (jobs,) = hands
+            return run_round(workflow, [jobs[::order]]) and not any(job.is_branch for job in jobs)
+
+        with monkeypatch.context() as own:
+            made_up_phases.as_groups(own, 16)
+            own.setattr(_Workflow, "_run_round", run_until_branches)
+            state = "temperatures_K = [90, 130]\npressure_GPa = 0.1"
+            more = "[goal]\nerror_meV = 0.03\n[run]\natoms = 108"
+            assert run(write(tmp_path / str(order), ARGON, state, MELT, more), MPI.COMM_SELF) == 3
+        found.append(read_blocks(tmp_path / str(order)))
+    np.testing.assert_equal(*found)
+
+
+@pytest.mark.slow
+def test_ranks_share_the_box_of_a_snap_by_default(tmp_path):
+    """Three ranks make groups of one, two and three, so that one rank may be left over."""
+    energies_eV = []
+    for n_ranks in 1, 3:
+        folder = tmp_path / str(n_ranks)
+        write(folder, SMALL_SNAP, "temperatures_K = [40]", FCC, "[run]\natoms = 108")
+        write_small_snap(folder)
+        done = run_on_ranks(n_ranks, folder, "-c", NOTING_SIZES, "phases", "phases.toml")
+        assert done.returncode == 0, done.stderr
+        assert (folder / f"size-{n_ranks}").exists()
+        energies_eV.append(analyse(str(folder / "phases.toml")).free_energy("fcc", 40))
+    one, three = energies_eV
+    assert (
+        abs(one.mean - three.mean) < 3 * np.hypot(one.sampling_error, three.sampling_error) < 2e-3
+    )
+
+
+def test_an_error_of_one_rank_of_a_box_ends_all(tmp_path):
+    """The other rank would wait for it until the batch job ends."""
+    (tmp_path / "in.lj").write_text(ARGON)
+    (tmp_path / "phases.toml").write_text('[potential]\nscript = "in.lj"\n[search]\nformula = "Ar"')
+    done = run_on_ranks(2, tmp_path, "-c", LONE_ERROR)
+    assert done.returncode == 2 and "error: crash" in done.stderr, done.stderr
+
+
+def test_a_jump_is_refused_in_the_range_that_a_run_chooses(tmp_path, capsys):
+    """It is harmless at the 1000 K of the first check."""
+    script = "pair_style lj/cut 19\npair_coeff * * 0.0103 3.405\n"
+    path = write(tmp_path, script, "", f"{FCC}\n{MELT}", "[run]\natoms = 32")
+    assert main(["phases", path, "--check"]) == 2
+    assert "jumps at the cutoff by 0.5" in capsys.readouterr().err
