@@ -23,7 +23,8 @@ from quorum_md import Diagram
 
 STORED = HERE / "far_members.csv"
 WORK = HERE / "run" / "far-members"
-ALONE_ERROR_K = 4
+COPPER_ERROR_K = 4  # of a copper alone, as these lie closest; other members have the default goal
+MOST_STEPS = 40_000  # of a member alone
 MOST_MISS = 0.25  # of a right model error, relative to the true one
 # The pair style and the file of each member. A name begins with its element.
 EAMS = {
@@ -144,7 +145,8 @@ def write_input(job: str, work: Path) -> None:
     lines += ["[phases]", f'fcc = {{ structure = "fcc", formula = "{element}" }}']
     lines += [f'melt = {{ melt = "{element}" }}']
     if len(members) == 1:
-        lines += ["[goal]", f"error_K = {ALONE_ERROR_K}"]
+        lines += ["[goal]", f"most_steps = {MOST_STEPS}"]
+        lines += [f"error_K = {COPPER_ERROR_K}"] if element == "Cu" else []
     lines += ["[run]", f"seed = {int.from_bytes(hash_name(job)[:3])}", "ranks = 1"]
     (work / "phases.toml").write_text("\n".join([*lines, ""]))
 

@@ -24,10 +24,17 @@ from quorum_md.diagram._equilibria import Equilibria
 from quorum_md.phases._blocks.store import Store
 from quorum_md.phases._fit.members import advise_on_far_members
 from quorum_md.phases._output.report import numbers
+from quorum_md.phases._planning import rules
 from quorum_md.units import KJ_MOL_EV
 
 OFFSETS_EV = np.array([-0.006, 0.0, 0.006])
 UNIT_EV = K * 1300 * 1.5**0.5  # the spread of the gap of one atom that gives ε = 1 at 1300 K
+
+
+@pytest.fixture(autouse=True)
+def _only_reweight(monkeypatch):
+    """Let no member run by itself, as in a run that has ended before that."""
+    monkeypatch.setattr(rules, "plan_member_links", lambda _: [])
 
 
 def make_diagram(folder, monkeypatch, distances, melt=MELT, offsets_eV=OFFSETS_EV):
@@ -61,7 +68,7 @@ def test_near_members_have_their_distances_and_the_interval_of_three(tmp_path, m
         assert str(copy) == str(diagram)
 
 
-def test_a_far_member_is_named_and_costs_no_steps(tmp_path, monkeypatch):
+def test_a_far_member_is_named_and_leaves_the_mean_as_it_is(tmp_path, monkeypatch):
     near, far = (
         make_diagram(tmp_path / str(x), monkeypatch, [0.05, x, 0.05], offsets_eV=OFFSETS_EV + y)
         for x, y in ((0.05, 0), (0.45, np.array([0, 0.017, 0])))

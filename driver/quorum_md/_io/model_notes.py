@@ -12,6 +12,7 @@ from .files import sha256_of
 from .outputs import _SHIPPED_MODELS
 
 ALPHA_KEY, ALPHA_ERROR_KEY = "quorum:alpha", "quorum:alpha_error"  # the factor on the spread
+SOURCES_KEY = "quorum:sources"  # the name and the SHA-256 of each file in a committee
 FIT_KEY = "quorum:fit"  # in the metadata of a fitted model; its value is JSON
 TUNED_KEY, TUNED_FORMAT = "quorum:tuned", 1  # in the metadata; its value is JSON
 
@@ -56,6 +57,11 @@ def carried(*sources: Mapping[str, str]) -> dict[str, str]:
 def listed(targets: Iterable[Mapping[str, Any]]) -> str:
     """Targets as "volume at 300 K = 1281.5 Å³; …"."""
     return "; ".join(f"{x['name']} = {x['value']:.6g} {x['unit']}".rstrip() for x in targets)
+
+
+def count_sources(notes: Mapping[str, str]) -> int:
+    """Return the number of files that were joined in a model with this metadata; 0 if none."""
+    return len(json.loads(notes.get(SOURCES_KEY, "[]")))
 
 
 def is_calibrated(notes: Mapping[str, str]) -> bool | None:

@@ -6,6 +6,7 @@ from pathlib import Path
 import numpy as np
 
 from .._material.probe import read_probed_frame
+from ..averages._distance import name_members
 from ..phases._inner import (
     ANGLE_OF_PAIRS,
     ANGLE_OF_STATES,
@@ -93,6 +94,12 @@ def methods_of_diagram(diagram: FittedDiagram, potential: str = "") -> Iterator[
             "committee, whose free energies were obtained by free-energy perturbation in a "
             "cumulant expansion",
             [papers.PERTURBATION, papers.COMMITTEE],
+        )
+    if linked := diagram.linked_members:
+        yield Sentence(
+            f"For {name_members(linked)} (counted from 0), short runs at the member's own "
+            "temperature and volume took the place of that expansion, and were linked to the "
+            "sampled states by perturbation from both sides, up to the fourth cumulant"
         )
 
 

@@ -10,13 +10,13 @@ import numpy as np
 
 from .._messages.reasons import Kind, Reason, verdict_of
 from ..arrays import Array
-from ..averages._distance import judge_distances
+from ..averages._distance import find_far_members, judge_distances
 from ..averages._few_members import MOST_MEMBERS
 from ..averages._origin import Origin
 from ..averages._result import PlainResult, from_members
 from ..averages.verdict import SECOND_TO_FIRST_DOUBTFUL, SECOND_TO_FIRST_INVALID
 from ._correction import RUNS, Correction
-from ._distances import weigh_distances
+from ._distances import MemberLink, weigh_distances
 from ._free_energy import FreeEnergy
 from ._surface import FRACTION, TEMPERATURE, Stencil
 
@@ -154,24 +154,82 @@ class LinearCombination:
     @property
     def distances(self) -> Array | None:
         """(K,) the largest ε of each member at the states of the sums; None if it is not known."""
-        by_phase = [
-            phase.distances.interpolate(list_states(stencil), phase.domain).max(axis=0)
-            for phase, stencil in self.parts
-            if phase.distances and self.has_members
-        ]
+        return self._find_distances(counts_links=False)
+
+    def _find_distances(self, counts_links: bool) -> Array | None:
+        """Return the `distances`. If it `counts_links`, ε is 0 at the states that a link serves."""
+        by_phase = []
+        for phase, stencil in self.parts:
+            if phase.distances and self.has_members:
+                states = list_states(stencil)
+                values = phase.distances.interpolate(states, phase.domain)
+                are_linked = counts_links & phase.distances.mark_linked(states)
+                by_phase.append(np.where(are_linked, 0.0, values).max(axis=0))
         return np.max(by_phase, axis=0) if by_phase else None
 
-    def judge_members(self) -> list[Reason]:
-        """Return a reason against the model errors alone, if members are too far to reweight."""
+    @property
+    def distance_limit(self) -> float:
+        """The largest ε of a member that may be reweighted."""
+        limits = (phase.distances.limit for phase, _ in self.parts if phase.distances)
+        return max(limits, default=np.inf)
+
+    @property
+    def has_links(self) -> bool:
+        """True if a member has run by itself in one of the phases."""
+        return any(phase.distances and phase.distances.links for phase, _ in self.parts)
+
+    def list_links(self, member: int) -> list[tuple[FreeEnergy, list[MemberLink]]]:
+        """Return each phase with the links of a member near its states."""
+        return [
+            (phase, phase.distances.list_links(member, list_states(stencil)))
+            for phase, stencil in self.parts
+            if phase.distances
+        ]
+
+    def find_far_members(self, counts_links: bool = True) -> list[int]:
+        """Return the members that are too far to reweight, and that no link serves."""
+        limit = self.distance_limit
+        if np.isinf(limit) or (distances := self.distances) is None:
+            return []
+        unlinked = self._find_distances(counts_links)
+        assert unlinked is not None
+        if len(distances) > MOST_MEMBERS and weigh_distances(unlinked, distances) <= limit:
+            return []  # the largest of many is far by chance, and hardly moves their spread
+        return find_far_members(unlinked, limit)
+
+    def judge_members(self, counts_links: bool = True) -> list[Reason]:
+        """Return the reasons against the model errors alone, by members that are too far.
+
+        A result that has further reweighted terms must not count the links of such members.
+        """
         own = [phase.distances for phase, _ in self.parts if phase.distances]
         if not own:
             return judge_cumulants(self.sum_members()[0], *self.sum_members("third"))
-        limit = max(measured.limit for measured in own)
-        if np.isinf(limit) or (distances := self.distances) is None:
+        if not (far := self.find_far_members(counts_links)):
             return []
-        if len(distances) > MOST_MEMBERS and weigh_distances(distances) <= limit:
-            return []  # the largest of many is far by chance, and hardly moves their spread
-        return judge_distances(distances, own[0].advice, limit=limit)
+        distances = self.distances
+        assert distances is not None
+        faults = {k: fault for k in far if counts_links and (fault := self._find_fault(k))}
+        reasons = [
+            Reason(
+                Kind.FAR_MEMBERS,
+                f"member {k} is too far from the sampled potential for reweighting (ε = "
+                f"{distances[k]:.2f}), and its own run has failed {fault}",
+                own[0].advice,
+            )
+            for k, fault in faults.items()
+        ]
+        is_unlinked = [k in far and k not in faults for k in range(len(distances))]
+        return reasons + judge_distances(
+            distances * is_unlinked, own[0].advice, limit=self.distance_limit
+        )
+
+    def _find_fault(self, member: int) -> str:
+        """Return the first failure of a member in a phase in which it has no sound link, or ""."""
+        for phase, links in self.list_links(member):
+            if links and all(link.fault for link in links):
+                return f"in {phase.name} at {links[0].temperature_K:.0f} K: {links[0].fault}"
+        return ""
 
     def judge(self, unit: str) -> list[Reason]:
         """Return the reasons against any of the sums, which have this unit."""

@@ -357,6 +357,12 @@ class Equilibria:
         return tuple(phase.name for phase in self.free_energies)
 
     @property
+    def linked_members(self) -> list[int]:
+        """The members whose own runs take the place of reweighting in some phase."""
+        measured = (phase.distances for phase in self.free_energies if phase.distances)
+        return sorted({link.member for own in measured for link in own.links if not link.fault})
+
+    @property
     def hosts(self) -> dict[str, str]:
         """The phase that includes each solution which has no free energy of its own."""
         pairs = ((alias, x.name) for x in self.free_energies for alias, _ in x.aliases)

@@ -14,6 +14,7 @@ from ..arrays import Array
 from ..averages._result import PlainResult, from_members
 from ..units import KJ_MOL_EV
 from ._anchoring import MET_K, get_characteristic_place, is_melting, list_matches
+from ._boundaries.linked_members import find_sampled_steps
 from ._combination import LinearCombination
 from ._equilibria import Equilibria
 from ._free_energy import FreeEnergy
@@ -143,6 +144,8 @@ def _measure_latent_heat(point: Transition, factor: float, unit: str) -> PlainRe
         slope = above.plus(below.times(-1)).times(1 / (2 * step))
         members = heat.value + shifts[:, 0] + slope.value * moves
         if point.n_crossing == len(moves):
+            if heat.has_links:  # beyond the sampled states, a linked member keeps its latent heat
+                moves = moves.clip(*find_sampled_steps(heat, point._state, point._axis))
             own = combine(point._state + np.outer(moves, direction))
             members = own.value + own.sum_members()[0].diagonal()
         noise = np.hypot(noise, slope.sampling_error[0] * moves.std(ddof=1))

@@ -30,7 +30,7 @@ from ._anchoring import Anchoring
 from ._antisites import Antisites, AntisiteSeries
 from ._bases import Constant, Joined, Polynomials, Scaled, ThermalEnergy
 from ._correction import Correction, Term
-from ._distances import MemberDistances
+from ._distances import MemberDistances, MemberLink
 from ._domain import Domain, JudgedState, SampledRange
 from ._equilibria import DiagramData
 from ._free_energy import AnalyticPart, ElementFractions, FreeEnergy
@@ -77,6 +77,7 @@ _RECORDS: dict[str, Any] = {
     "measurement": Measurement,
     "melting range": MeltingRange,
     "member distances": MemberDistances,
+    "member link": MemberLink,
     "minimum": Minimum,
     "missing electrons": MissingElectrons,
     "origin": Origin,

@@ -46,7 +46,7 @@ class VacancyEnergy(Restorable):
         error_eV = np.sqrt(self.fit.variance(Stencil.at(flat)) + crystal.sampling_error**2)
         shifts_eV, noise_eV = _evaluate_members(self.shifts, flat)
         reasons = [x for pair in zip(flat, mean_eV, strict=True) for x in self._judge(*pair)]
-        far = crystal.judge_members() if self.crystal.distances else []
+        far = crystal.judge_members(counts_links=False) if self.crystal.distances else []
         reasons += far or judge_cumulants(shifts_eV, *_evaluate_members(self.third, flat))
         return from_members(
             mean_eV.reshape(shape)[()],

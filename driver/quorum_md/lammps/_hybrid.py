@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from itertools import combinations_with_replacement, pairwise
 from typing import NamedTuple
 
@@ -41,6 +41,15 @@ def list_parts(commands: Commands, n_types: int) -> list[Part]:
             pairs = frozenset(pair for words in own for pair in list_pairs(words, n_types))
             parts.append(Part(" ".join(name), factor, pairs))
     return parts
+
+
+def scale_parts(words: Sequence[str], names: Collection[str], factor: int) -> list[str]:
+    """Return a command `pair_style hybrid/scaled` in which some parts have a further factor."""
+    scaled = [*words]
+    for place, word in enumerate(words):
+        if word in names or f"{word} {words[: place + 1].count(word)}" in names:
+            scaled[place - 1] = f"$({factor}*({words[place - 1]}))"
+    return scaled
 
 
 def list_pairs(words: Sequence[str], n_types: int) -> list[tuple[int, int]]:

@@ -35,7 +35,7 @@ from metatensor.torch import Labels, TensorMap
 from torch import Tensor
 
 from .._io.files import write_atomically, writing
-from .._io.model_notes import carried
+from .._io.model_notes import SOURCES_KEY, carried
 from .._io.outputs import ModelFile
 from ..errors import QuorumError
 from ._built_in import REMAINDERS
@@ -272,7 +272,7 @@ def assemble(
         **old.extra,
         **carried(*(part.metadata.extra for part in parts)),
         "quorum:members": str(joined.n_members),
-        "quorum:sources": json.dumps([(p.path.name, p.digest) for p in parts]),
+        SOURCES_KEY: json.dumps([(p.path.name, p.digest) for p in parts]),
         ALPHA_KEY: repr(alpha * scaled),
         **(extra or {}),
     }

@@ -16,6 +16,7 @@ from .._io.files import sha256_of
 from .._physics.electric import DIPOLE, POLARISABILITY, names_model, shipped_names
 from ..arrays import Array
 from ..errors import QuorumError, warn
+from ._one_member import Member, OneMember
 from ._scaled import Calibrated, ScaledPotential
 from .calculators import AsePotential, JoinedPotential, mace_calculator, members_of_file
 from .compiled import open_file
@@ -62,6 +63,8 @@ def load_quietly(
         return source
     if isinstance(source, Calibrated):
         return ScaledPotential(load_quietly(source.source, device, dtype, extensions), source)
+    if isinstance(source, Member):
+        return OneMember(load_quietly(source.source, device, dtype, extensions), source.number)
     if isinstance(source, (str, Path)):
         source = several(source)
         if len(source) == 1:

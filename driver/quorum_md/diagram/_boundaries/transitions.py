@@ -20,6 +20,7 @@ from .._domain import UNITS, Domain
 from .._free_energy import FreeEnergy
 from .._results import Transition, TriplePoint
 from .._surface import PRESSURE, TEMPERATURE
+from .linked_members import continue_roots, judge_linked_roots
 from .rivals import settle_ties
 
 N_STEPS = 201  # along which a root is looked for
@@ -55,9 +56,13 @@ def make_transition(
     names = fields.get("labels") or fields["phases"]
     name = " → ".join(names) if len(names) == 2 else f"{fields['kind']} ({', '.join(names)})"
     origin = replace(origin, name=name, unit=UNITS[axis])
+    if gap.has_members and gap.has_links:
+        roots = continue_roots(gap, state, axis, roots)
     if not gap.has_members or _is_narrowed_in_storage(roots, response):
         roots = np.full_like(roots, np.nan)
     result = response.make_result(origin, state[axis], None if np.isnan(roots).any() else roots)
+    if gap.has_members and gap.has_links:
+        result = doubted(result, *judge_linked_roots(response, result, axis))
     if abs(slope) < LEAST_SLOPE * gap.differentiate(axis).sampling_error[0]:
         result = doubted(result, _UNRESOLVED)
     sign = np.sign(entropy_eV_K) if axis == TEMPERATURE else 1.0

@@ -62,11 +62,15 @@ class SurrogateRunner(LammpsRunner):
             context.after_steps,
             context.failure,
         )
-        if job.kind != LINK:
+        if job.kind != LINK and job.member is None:
             for block in super().run_job(surrogate, job, facts):
                 yield {**block, "gaps_eV": block["gaps_eV"][:, :0]} if "gaps_eV" in block else block
             return
         surrogate = replace(surrogate, after_steps=lambda _: context.after_steps(0))
         start = share_start(context, job, facts)
-        run_link = get_job_kind(LINK).choose_runner(context, job)
-        yield run_link(context, surrogate, job.state, job.number, job.lengths[0], start)
+        run_link = get_job_kind(job.kind).choose_runner(context, job)
+        arguments = job.state, job.number, job.lengths[0], start
+        if job.member is None:
+            yield run_link(context, surrogate, *arguments)
+        else:
+            yield run_link(context, *arguments, surrogate=surrogate)

@@ -19,6 +19,8 @@ from .phase_runs import PhaseRuns
 
 CENTRING = "centring"  # names among the terms of a free energy
 CENTRING_BIAS = "bias of the centring"
+_ZEROS = "zeros of energy"
+TERMS_OF_CENTRING = _ZEROS, CENTRING, CENTRING_BIAS
 
 
 def fit_centring(runs: PhaseRuns, antisites: TwoSublattices | None) -> dict[str, Surface]:
@@ -41,7 +43,7 @@ def fit_centring(runs: PhaseRuns, antisites: TwoSublattices | None) -> dict[str,
         surface = fit_values(states, values_eV, variances_eV2)
     bias_kT = np.mean(omitted_eV / [*map(thermal_energy_eV, states[:, 0])])
     bias = Surface(ThermalEnergy(), np.zeros(1), np.array([[bias_kT]]))
-    return {"zeros of energy": zeros, CENTRING: surface, CENTRING_BIAS: bias}
+    return {_ZEROS: zeros, CENTRING: surface, CENTRING_BIAS: bias}
 
 
 def _measure_zeros(runs: PhaseRuns) -> Surface:

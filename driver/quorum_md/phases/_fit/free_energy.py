@@ -29,6 +29,7 @@ from .._system.phase import Phase
 from .._system.system import wants_all_states
 from .alloy_terms import rounding_terms
 from .centring import fit_centring, judge_centring
+from .link.member_term import link_members
 from .link.term import Links
 from .measurements import Mean, error_of
 from .members import add_members, add_unknown_members
@@ -127,6 +128,7 @@ def complete_fit(free_energy: FreeEnergy, runs: PhaseRuns, sources: list[Source]
     links = Links(runs) if has_surrogate(runs.system.file) else None
     if links:
         free_energy = _link_to_potential(free_energy, links)
+    free_energy = link_members(free_energy, runs)
     return PhaseFit(free_energy, runs, sources, Nuclei(runs, masses_Da), links)
 
 

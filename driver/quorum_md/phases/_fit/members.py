@@ -16,6 +16,7 @@ from ...diagram._bases import Constant
 from ...diagram._distances import MemberDistances
 from ...diagram._free_energy import FreeEnergy
 from ...diagram._surface import Surface, fit_values
+from ...lammps.plugin import is_built
 from .._system.input import PhasesFile, has_surrogate
 from .measurements import Cumulant, MemberMeans, ThirdCumulants
 from .ordered import fit_ordered_values
@@ -48,6 +49,8 @@ def add_members(
         limit = LINKED_LIMIT if has_surrogate(file) else DISTANCE_LIMIT
         values = np.maximum(values, _imply_distances(states, thirds, n_rows))
     advice = advise_on_far_members(file.settings.potential)
+    if lacks_plugin(file.settings.potential):
+        advice = "this concerns only the model error; run `quorum lammps build`, and resume"
     return replace(
         phase,
         shifts=fit_shifts(states, known, phase.analytic.antisites, orders),
@@ -84,6 +87,11 @@ def add_unknown_members(phase: FreeEnergy, n_members: int) -> FreeEnergy:
             np.empty((0, 3)), np.empty((0, n_members)), np.empty(0), LINKED_LIMIT, ""
         ),
     )
+
+
+def lacks_plugin(table: PotentialTable) -> bool:
+    """Return whether a script drives, and LAMMPS cannot run the members that score its frames."""
+    return table.driven_by == "script" and not is_built()
 
 
 def advise_on_far_members(table: PotentialTable) -> str:

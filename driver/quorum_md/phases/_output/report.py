@@ -59,6 +59,7 @@ from .links import (
     describe_surrogate,
     suspect_surrogate,
 )
+from .member_links import collect_member_links, describe_member_links, describe_member_steps
 
 _ROOM = 0.5  # part of a goal that the box may take, and the time step too
 _MOST_NOTED = 5  # transitions that each get a note on their members
@@ -139,6 +140,7 @@ def status(diagram: FittedDiagram) -> list[str]:
     return [
         *aligned(rows),
         *added_status(diagram),
+        *(line for runs in diagram.all_runs for line in describe_member_steps(runs)),
         *describe_refit(diagram.system),
         "",
         f"{left}: {command}" if left else f"Nothing is left to run: {command} --analyse",
@@ -313,6 +315,7 @@ def notes_on(diagram: FittedDiagram) -> list[str]:
     system = diagram.system
     notes = notes_on_tuning(diagram.potential.models, diagram.potential.root)
     notes += describe_surrogate(diagram)
+    notes += describe_member_links(diagram)
     notes += read_warnings(fit.runs.store.path for fit in diagram.fits)
     stable = [point for point in diagram.transitions if point.is_stable]
     for point in stable if len(stable) <= _MOST_NOTED else ():
@@ -448,6 +451,7 @@ def _phase_numbers(diagram: FittedDiagram, runs: PhaseRuns) -> dict[str, Any]:
         ],
         **dict.fromkeys(("free_energy", "distances", "distance_limit")),
         **collect_links(diagram, runs.phase.name),
+        **collect_member_links(runs),
     }
 
 

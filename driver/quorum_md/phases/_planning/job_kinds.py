@@ -12,6 +12,7 @@ import numpy as np
 
 from ..._material.box import Frame
 from .._blocks.store import PAIR_TRIAL, Block
+from .._fit.link.member_term import count_member_cost
 from .._fit.nuclei.paths import KIND as PATHS
 from .._fit.nuclei.paths import MassIntegral
 from .._fit.nuclei.term import Nuclei
@@ -20,6 +21,7 @@ from .._sampling.anchor_run import anchor_start, run_anchor
 from .._sampling.box import JobContext
 from .._sampling.chemistry.held_sites import ORDER
 from .._sampling.link_run import LINK, run_link
+from .._sampling.member_run import MEMBER, read_member_start, run_member
 from .._sampling.molecular.anchor import molecular_start, run_molecular_anchor
 from .._sampling.pairs.cycle import run_pair_cycle
 from .._sampling.pairs.trial import KERNEL_COST, add_frames, make_trial_start, run_trial
@@ -98,10 +100,20 @@ def _estimate_anchor_cost(runs: PhaseRuns, state: State) -> float:
     return _MELT_COST if phase.is_melt else 1.0
 
 
+def _estimate_member_cost(runs: PhaseRuns, state: State) -> float:
+    has_swaps = runs.phase.needs_exchanges_at(state.fraction)
+    return count_member_cost(runs, 1, 0) * (SWAP_COSTS[False] if has_swaps else 1.0)
+
+
 def _choose_anchor_runner(context: JobContext, job: Job) -> RunBlock:
     if job.is_by_pairs:
         return run_pair_cycle
     return run_molecular_anchor if context.store.phase.molecule else run_anchor
+
+
+def _choose_member_runner(_: JobContext, job: Job) -> RunBlock:
+    assert job.member is not None
+    return partial(run_member, member=job.member, member_K=job.member_K)
 
 
 def _read_state_start(context: JobContext, job: Job, _: Facts) -> Block | None:
@@ -166,6 +178,11 @@ def _read_link_start(context: JobContext, job: Job, _: Facts) -> Block:
     of_state = context.store.blocks("state", job.state)[-1]
     last = [of_state, *context.store.blocks(LINK, job.state)][-1]
     return {**of_state, **Frame.last_of(last)._asdict()}
+
+
+def _read_member_start(context: JobContext, job: Job, _: Facts) -> Block:
+    assert job.member is not None
+    return read_member_start(context.store, job.state, job.member)
 
 
 _BASIC_JOBS = "states or thermodynamic integrations"
@@ -238,5 +255,12 @@ JOB_KINDS = {
         _estimate_state_cost,
         "links",
         "is unstable in the link to the potential",
+    ),
+    MEMBER: JobKind(
+        _read_member_start,
+        _choose_member_runner,  # `SurrogateRunner` adds its surrogate
+        _estimate_member_cost,
+        "runs of far members",
+        "is unstable with member {}, which began from the state",
     ),
 }

@@ -42,6 +42,8 @@ class Job:
     mu_eV: tuple[float, ...] = ()
     is_branch: bool = False  # it settles first, as another job begins with the same frame
     is_by_pairs: bool = False  # an anchor that goes by way of a pair potential
+    member: int | None = None  # one that runs by itself, at the temperature `member_K`
+    member_K: float = 0.0
 
 
 def least_steps(phase: Phase, kind: str) -> int:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
+from ...averages._distance import name_members
 from ...errors import few
 from .._fit.fitted_diagram import FittedDiagram
 from .._fit.link.term import Links
@@ -31,6 +32,7 @@ from .first_estimate import estimate_melting_K, needs_estimate, plan_estimate
 from .job_kinds import get_job_kind
 from .jobs import Job, first_jobs, first_state_job, slower_jobs
 from .links import find_fault_of_surrogate, plan_columns, plan_first_links, plan_further_links
+from .member_links import plan_member_links
 from .ranges import (
     Change,
     bound_low_meltings_K,
@@ -239,6 +241,17 @@ def replace_extrapolations(evidence: Evidence) -> Decision | None:
     return _run(jobs, f"{names} may be stable beyond the sampled states; adding states there")
 
 
+def link_far_members(evidence: Evidence) -> Decision | None:
+    """Run each member that is too far to reweight by itself, near its own transitions."""
+    jobs = plan_member_links(evidence.diagram)
+    members = sorted({job.member for job in jobs if job.member is not None})
+    if not members:
+        return None
+    verb, pronoun = ("are", "their") if members[1:] else ("is", "its")
+    fact = f"{name_members(members)} {verb} too far for reweighting"
+    return _run(jobs, f"{fact}; linking {pronoun} own short runs")
+
+
 def refine_links(evidence: Evidence) -> Decision | None:
     """Give more steps to the links of a surrogate, until they meet their share of each goal."""
     jobs = plan_further_links(evidence.diagram, evidence.targets)
@@ -296,6 +309,7 @@ RULES = (
     Rule(sample_partial_order, Scope.DIAGRAM, needs_budget=True),
     Rule(locate_ends_of_solutions, Scope.DIAGRAM, needs_budget=True),
     Rule(replace_extrapolations, Scope.DIAGRAM, needs_budget=True),
+    Rule(link_far_members, Scope.DIAGRAM, _NOT_RUN, needs_budget=True),
     # Reduce the noise last. The corrections come first, as the runs get what they leave of a goal.
     Rule(refine_links, Scope.DIAGRAM, needs_budget=True),
     Rule(refine_corrections, Scope.DIAGRAM, needs_budget=True),

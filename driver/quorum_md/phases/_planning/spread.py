@@ -59,7 +59,8 @@ def deal_round(
 
 def _count_most_ranks(job: Job, runs: PhaseRuns, potential: ForceField) -> int:
     """Return the most ranks that a job can use. A surrogate is too fast for more than one."""
-    is_by_surrogate = has_surrogate(runs.system.file) and job.kind != LINK
+    is_link = job.kind == LINK or job.member is not None
+    is_by_surrogate = has_surrogate(runs.system.file) and not is_link
     return 1 if is_by_surrogate else potential.count_most_ranks(runs.phase.n_atoms)
 
 
