@@ -20,7 +20,7 @@ from ..arrays import Array
 from ..errors import QuorumError
 from ..lammps._forces import read_forces, write_forces
 from ..lammps._snapshot import ScriptWatch
-from ..lammps.replica import Configuration, F, Replica, Sample, SystemFacts
+from ..lammps.replica import Configuration, F, Replica, Sample, SystemFacts, X
 from ..runs._exchange_swaps import LOG
 from ..units import thermal_energy_eV
 from ._probe import StateProbes
@@ -96,6 +96,7 @@ RESTART = "state-{:03d}.restart"  # LAMMPS's file of a state in a checkpoint
 _CHAIN = (1 << 60) - 1  # number in place of an attempt, for seeds that stay the same
 # largest difference due to rounding between the energies of a configuration in two instances
 _SAME_KT, _SAME_RELATIVE = 0.01, 1e-6
+_OFF_FACES = 1e-8  # of each cell vector; far more than a barostat adds up by rounding
 
 
 def _describe_crash(job: str) -> QuorumError:
@@ -122,6 +123,19 @@ def _find_swap_pairs(commands: list[list[str]]) -> dict[str, tuple[int, ...]]:
     if not all(word.isdecimal() for pair in pairs.values() for word in pair):
         return {}
     return {name: tuple(map(int, pair)) for name, pair in pairs.items()}
+
+
+def _shift_held_atoms(replica: Replica) -> None:
+    """Move the held atoms of a built instance off the faces of its box and of its neighbour bins.
+
+    On a face, rounding decides the side of an atom and that of its periodic image. If the two
+    disagree, LAMMPS's half neighbour lists lose pairs. A barostat keeps a held atom on its face.
+    """
+    system = observe(replica).system
+    if system.held.any():
+        configuration = replica.configuration()
+        configuration.rows[:, X] += _OFF_FACES * system.cell_A.sum(axis=1) * system.held
+        replica.place(configuration, 1.0, forces=False)
 
 
 class LammpsStates:
@@ -242,6 +256,8 @@ class LammpsStates:
             restart = checkpoint / RESTART.format(s)
             seed = seed_of(self.settings.exchange.seed, s, attempt)
             replica.build(restart, lammps.script, seed, read_forces(restart) if attempt else None)
+            if not attempt:
+                _shift_held_atoms(replica)
         if probes:
             probes.warn_of_failure()
             self._file_notes = probes.describe_files()
@@ -349,7 +365,8 @@ class LammpsStates:
                     "lammps",
                     f"script: a configuration has {before:.6f} eV in state {source}, but "
                     f"{now:.6f} eV in state {s}; all states need one potential, and `fix_modify … "
-                    "energy yes` must not add the work of a thermostat",
+                    "energy yes` must add neither the work of a thermostat nor an energy that "
+                    "jumps when an atom is wrapped into the box",
                 )
 
     def _everywhere(self, ask: Callable[[Replica], Any]) -> list[Any]:
