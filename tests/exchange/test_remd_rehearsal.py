@@ -2,6 +2,7 @@
 
 import json
 import sys
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -11,6 +12,8 @@ from quorum_md._io.files import read_json
 from quorum_md.errors import QuorumError
 from quorum_md.exchange._inner import check_scripts, read_remd, try_states
 from quorum_md.lammps import plugin
+from quorum_md.runs._ensemble_checks import check_ensemble
+from quorum_md.runs._sampling import Sampling
 from quorum_md.runs.read import read_records
 from remd_tools import box, change, environment, remd, rows, write_run
 
@@ -261,12 +264,49 @@ def test_a_stored_run_goes_on_with_its_doubts(tmp_path, name):
     *inputs, kind = STORED[name]
     write(tmp_path, *inputs)
     run_unchecked(tmp_path)
-    assert not kinds_of_doubts(tmp_path)
+    # the logs show the cells and the barostats, even before the run is resumed
+    assert kinds_of_doubts(tmp_path) == ({kind} if name in ("fixed edges", "stress") else set())
     for attempts in (20, 22, 24):  # it is finished; it is judged; its checkpoint has the judgement
         change(tmp_path, f"attempts = {max(attempts - 2, 20)}", f"attempts = {attempts}")
         assert ("this run goes on, but is" in remd(tmp_path, 1, "--resume")) == bool(kind)
         assert kinds_of_doubts(tmp_path) == {kind} - {""}
         assert len(rows(tmp_path)) == attempts
+
+
+def test_a_failed_start_in_the_log_of_a_stored_run_does_not_count(tmp_path):
+    failed, sound = tmp_path / "failed", tmp_path / "sound"
+    for folder, name in ((failed, "stress"), (sound, "sound cell")):
+        folder.mkdir()
+        write(folder, *STORED[name][:3])
+        run_unchecked(folder)
+    for log in sound.glob("remd/logs/*"):
+        earlier = (failed / "remd" / "logs" / log.name).read_text().partition("run 0 post no\n")
+        log.write_text("".join(earlier[:2]) + log.read_text())
+    assert not kinds_of_doubts(sound)
+
+
+@pytest.mark.parametrize(("name", "edge"), [("fixed edges", "x"), ("sound cell", "")])
+def test_columns_show_edges_that_travel_with_their_replicas(tmp_path, name, edge):
+    tables = {"output": {"columns": ["lx", "lz"]}, "exchange": {"attempts": 40}}
+    write(tmp_path, *STORED[name][:3], **tables)
+    run_unchecked(tmp_path)
+    for run in read_records(tmp_path / "remd" / "records.h5", discard=0):
+        doubts = check_ensemble(replace(run, doubts=(), _sampling=Sampling())).doubts
+        found = [x for x in doubts if "the replicas differ" in x]
+        assert [f"the edge {edge} of the cell (7.2864 to" in x for x in found] == [True] * len(edge)
+
+
+def test_held_atoms_on_the_faces_of_a_breathing_box_keep_their_neighbours(tmp_path):
+    """On a face, LAMMPS lost their pairs for one in seven sizes of the box."""
+    structure = ALLOY.partition("velocity")[0] + BOTTOM
+    script = f"fix move top nph x {P} y {P} ptemp 600\n{BATH.replace('all', 'top')}"
+    script += "compute held low group/group low\n"
+    tables = {"output": {"columns": ["c_held"]}, "exchange": {"attempts": 40, "steps": 3}}
+    write(tmp_path, structure, script, 0, **tables)
+    assert "warning" not in remd(tmp_path, 1)
+    found = rows(tmp_path)
+    assert (found["replicas"] != found["after"]).any(axis=1).sum() > 10
+    assert found["columns"][:, :, 0] == pytest.approx(16 * -0.35, rel=0.01)  # 16 bonds at rest
 
 
 def test_stored_charges_that_have_travelled_are_no_ladder(tmp_path):

@@ -176,6 +176,28 @@ def test_swaps_of_plain_ipi_ignore_a_bias(tmp_path):
     assert not load_runs(path)[0]._sampling.unsupported
 
 
+@pytest.mark.parametrize(
+    ("names", "is_named"), [("H, D", False), ("O, O18", False), ("Cu, Ni", True)]
+)
+def test_alchemy_of_ipi_is_for_isotopes(tmp_path, names, is_named):
+    motion = SWAPS.replace("atomswap", "alchemy").replace("H, D", names)
+    path = tmp_path / "input.xml"
+    path.write_text(re.sub("<motion.*</motion>", motion, ipi_like.INPUT, flags=re.S))
+    (system,) = read_ipi_input(path).systems
+    assert [x.name for x in system._sampling.unsupported] == ["alchemy"] * is_named
+
+
+@pytest.mark.parametrize(
+    ("n_beads", "factor", "is_cold"), [(4, 0, True), (4, 0.5, False), (1, 0, False)]
+)
+def test_ring_polymers_need_friction(tmp_path, n_beads, factor, is_cold):
+    bath = f"<thermostat mode='pile_l'><pile_lambda>{factor}</pile_lambda></thermostat>"
+    path = tmp_path / "input.xml"
+    text = ipi_like.INPUT.replace(BATH, bath)
+    path.write_text(text.replace(SYSTEM, f"<initialize nbeads='{n_beads}'/>{SYSTEM}"))
+    assert ("inside ring polymers" in read_ipi_input(path).systems[0].doubt) == is_cold
+
+
 def test_a_replay_needs_its_driving_potential(tmp_path):
     ipi_like.write_run(tmp_path, RUN, stride=1, committee_stride=1)
     path = tmp_path / "input.xml"

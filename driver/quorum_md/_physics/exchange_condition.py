@@ -181,19 +181,22 @@ def _compare_counts(first: Names, other: Names) -> str:
 def _compare_cells(first: LoadedSystem, other: LoadedSystem) -> Iterator[_Difference]:
     if first.cell_motion != other.cell_motion:
         yield _Difference(f"their barostat ({first.cell_motion}; {other.cell_motion})")
-    constants = _list_cell_constants(other)
-    for name, value in _list_cell_constants(first).items():
+    own, constants = (
+        list_cell_constants(x.cell_motion, x.cell_A, x.corner_A) for x in (first, other)
+    )
+    for name, value in own.items():
         if not math.isclose(value, constants[name], rel_tol=_ROUNDING, abs_tol=_ROUNDING):
             advice = "start all states from one cell, or let the barostat change this"
             yield _Difference(f"{name} ({value:.7g} and {constants[name]:.7g})", advice)
 
 
-def _list_cell_constants(system: LoadedSystem) -> dict[str, float]:
+def list_cell_constants(
+    motion: CellMotion, cell_A: Array, corners_A: Sequence[float] = (0.0, 0.0, 0.0)
+) -> dict[str, float]:
     """Return the functions of the cell that its barostat conserves, by names for messages."""
-    motion = system.cell_motion
-    lengths_A = {name: float(system.cell_A[place]) for name, place in (EDGES | TILTS).items()}
+    lengths_A = {name: float(cell_A[place]) for name, place in (EDGES | TILTS).items()}
     constants = {}
-    for edge, corner_A in zip(EDGES, system.corner_A, strict=True):
+    for edge, corner_A in zip(EDGES, corners_A, strict=True):
         if edge not in motion.free:
             constants[f"the edge {edge} of the cell in Å"] = lengths_A[edge]
             constants[f"the lower bound {edge} of the cell in Å"] = corner_A

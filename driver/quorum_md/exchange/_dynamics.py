@@ -8,7 +8,7 @@ from itertools import pairwise
 
 from .._messages.reasons import Kind, Reason
 from .._physics.exchange_condition import EDGES
-from ..lammps._loaded_system import list_pressures
+from ..runs.lammps._barostats import list_pressures
 from ..runs.lammps._fix_styles import Role
 from ..runs.lammps.script import _ON, Fix, Script
 

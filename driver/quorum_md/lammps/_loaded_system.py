@@ -9,22 +9,17 @@ from itertools import pairwise
 
 import numpy as np
 
-from .._physics.exchange_condition import EDGES, TILTS, CellMotion, LoadedSystem, Mask, Swaps
+from .._physics.exchange_condition import LoadedSystem, Mask, Swaps
 from ..arrays import Array
+from ..runs.lammps._barostats import describe_cell_motion
 from ..runs.lammps._fix_styles import UNKNOWN_STYLE, Role
 from ..runs.lammps._held import _find_held_axes
 from ..runs.lammps.log import _read_script_of_state
-from ..runs.lammps.script import _OF_TIME, _ON, Fix, Script, _values_of, number_of
+from ..runs.lammps.script import _OF_TIME, Fix, Script, _values_of, number_of
 from ._echo import read_echo
 from ._snapshot import convert_box
 from .replica import TYPE, Replica, V, X
 
-# keywords of barostats, with the components of the cell for which they set the pressure
-_COMPONENTS = {
-    **{name: (name,) for name in EDGES | TILTS},
-    **dict.fromkeys(("iso", "aniso", "tri"), (*EDGES,)),
-}
-_SCALED_WITH = {"xy": "y", "xz": "z", "yz": "z"}  # the edge that a fixed tilt follows by default
 _VALUE = "quorum_value"
 
 
@@ -42,17 +37,6 @@ def read_settings(replica: Replica) -> Script:
             if word in scales or math.isfinite(value):
                 variables[word] = value
     return replace(script, variables=variables)
-
-
-def list_pressures(fix: Fix, script: Script) -> dict[str, float]:
-    """Return the pressure that a barostat keeps on each component of the cell, in LAMMPS's unit."""
-    pressures: dict[str, float] = {}
-    for keyword, value in pairwise(fix.args if fix._has_role(Role.BAROSTAT) else ()):
-        pressure = number_of(value, script.variables)
-        if keyword in _COMPONENTS and pressure is not None:  # `couple xy` has no number
-            pressures |= dict.fromkeys(_COMPONENTS[keyword], pressure)
-            pressures |= dict.fromkeys(TILTS if keyword == "tri" else (), 0.0)
-    return pressures
 
 
 def describe_system(replica: Replica, script: Script) -> LoadedSystem:
@@ -74,28 +58,12 @@ def describe_system(replica: Replica, script: Script) -> LoadedSystem:
         masses_Da,
         configuration.rows[:, X] - configuration.box[:3],
         convert_box(configuration.box),
-        _describe_cell_motion(script),
+        describe_cell_motion(script),
         _find_held(script, selector, configuration.rows[:, V]),
         tuple(x for fix in script.fixes.values() for x in _list_swaps(fix, replica, selector)),
         replica._gather(replica._local("q")) if has_fixed_charges else None,
         tuple(configuration.box[:3].tolist()),
     )
-
-
-def _describe_cell_motion(script: Script) -> CellMotion:
-    free: set[str] = set()
-    coupled = ""
-    scaled_with = {}
-    for fix in (x for x in script.fixes.values() if x._has_role(Role.BAROSTAT)):
-        free |= {*list_pressures(fix, script)}
-        options = dict(pairwise(fix.args))
-        edges = options.get("couple", "xyz" if "iso" in fix.args else "none")
-        coupled = coupled if edges == "none" else edges
-        if fix._has_role(Role.INTEGRATOR) and not fix._has_role(Role.CONSTRAINT):
-            scaled = (x for x in TILTS if options.get(f"scale{x}", "yes") in _ON)
-            scaled_with = {tilt: _SCALED_WITH[tilt] for tilt in scaled}
-    is_additive = any(x.style == "press/langevin" for x in script.fixes.values())
-    return CellMotion(frozenset(free), coupled, scaled_with, is_additive=is_additive)
 
 
 class _Selector:

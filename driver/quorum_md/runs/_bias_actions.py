@@ -9,7 +9,7 @@ from dataclasses import replace
 from .._messages.reasons import Kind, Reason, as_reason, full_sentences
 from .._parsing.plumed_words import Action
 from ._bias import Bias, Source
-from ._plumed_actions import CONVERGING, GROWING, MOVING, look_up
+from ._plumed_actions import CONVERGING, GROWING, MOVING, OF_REPLICAS, look_up
 from ._plumed_input import TIMES_FS, PlumedFacts, is_frozen, read_number
 from ._support import Support, Unsupported
 from .run import Run
@@ -40,6 +40,8 @@ def _find_unsupported(facts: PlumedFacts) -> Iterator[Unsupported]:
             yield Unsupported(action.name, f"{where} {entry.meaning}")
         elif "DOSCORE" in action.keywords:
             yield Unsupported(action.name, f"{where} {look_up('METAINFERENCE').meaning}")
+        elif "FLYING_GAUSSIAN" in action.keywords:
+            yield Unsupported(action.name, f"FLYING_GAUSSIAN of {where} {OF_REPLICAS.meaning}")
 
 
 def _only_observes(bias: Bias, run: Run) -> bool:

@@ -50,8 +50,8 @@ _REASONS = {
     ),
     Trait.COLD_INNER_MODES: Reason(
         Kind.WRONG_ENSEMBLE,
-        "the thermostat svr leaves the modes inside ring polymers cold or hot",
-        "use pile_l",
+        "svr, or a pile_lambda of 0, leaves the modes inside ring polymers cold or hot",
+        "use pile_l with a pile_lambda above 0",
     ),
     Trait.MODE_TEMPERATURES: Reason(
         Kind.WRONG_ENSEMBLE,

@@ -3,6 +3,7 @@
 They read only a `Run` and its `Sampling`, and prefer what the data show to what the input states.
 """
 
+import math
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 
@@ -16,7 +17,7 @@ from ..averages.timeseries import variance_of_mean
 from ..errors import warn
 from ..units import EV_A3_BAR, ipi_unit, thermal_energy_eV
 from ._conditions import Trait
-from ._sampling import UNSORTED, find_fixed_edges
+from ._sampling import UNSORTED, find_edges, find_fixed_edges
 from ._support import Unsupported
 from .run import Run, volumes_A3
 
@@ -28,6 +29,8 @@ _UNKNOWN = 1.0, np.inf  # a ratio and its error, where columns for it are missin
 _NOTED = 0.03
 _DOUBTED_IF_GIVEN = 0.05
 _DOUBTED_IF_STATED = 0.2
+_DOUBTED_IF_HEATED = 0.01  # an excess that the run's own moves may have caused
+_SAME_SETTING = 1e-5  # relative difference of two lengths or pressures, from the digits printed
 # runs whose kinetic energy is meant to deviate, or deviates for a cause that has its own reason
 _NOT_THERMAL = {Trait.MODE_TEMPERATURES, Trait.FROZEN_CENTROIDS, Trait.INTEGRATED_TWICE}
 
@@ -37,6 +40,10 @@ def check_ensemble(run: Run) -> Run:
     if len(run.steps) >= _FEWEST_ROWS and not _NOT_THERMAL & run._traits:
         run = _check_baths(run)
     doubts = (*full_sentences(run, run.doubts), *_check_settings(run))
+    known = {*map(kind_of, doubts)}  # the rehearsal has its own words
+    doubts += tuple(
+        x for x in (_compare_cells(run), _compare_stresses(run)) if x and x.kind not in known
+    )
     return replace(run, doubts=tuple(dict.fromkeys(doubts)))
 
 
@@ -88,6 +95,42 @@ def _check_settings(run: Run) -> Iterator[Reason]:
         )
 
 
+def _compare_cells(run: Run) -> Reason | None:
+    """Find a property of the cell that no replica changes, but that differs between them."""
+    constants = {**run._sampling.cell_constants}
+    columns = {f"the edge {edge} of the cell": x for edge, x in find_edges(run.table).items()}
+    if volume := run.table.get(run.roles.volume):
+        columns["the volume"] = volume
+    replicas = run._replicas
+    numbers, first_rows, places = np.unique(replicas, return_index=True, return_inverse=True)
+    for name, column in columns.items() if len(replicas) >= _FEWEST_ROWS + len(numbers) else ():
+        of_replicas = column.values[first_rows]
+        if np.allclose(column.values, of_replicas[places], rtol=1e-9, atol=0):
+            constants.setdefault(name, of_replicas.tolist())
+    for name, values in constants.items():
+        least, most = min(values), max(values)
+        if not math.isclose(least, most, rel_tol=_SAME_SETTING, abs_tol=10 * _SAME_SETTING):
+            fact = (
+                f"the replicas differ in {name} ({least:.7g} to {most:.7g}), which no step "
+                "changes, so that exchanges mix different systems"
+            )
+            advice = "start all states anew from one cell, or let the barostat change this"
+            return Reason(Kind.UNEQUAL_REPLICAS, fact, advice, "invalid")
+    return None
+
+
+def _compare_stresses(run: Run) -> Reason | None:
+    """Find a barostat that disagrees with its state. Exchanges pass its error on to all states."""
+    for place, (kept_bar, expected_bar) in run._sampling.stresses_bar.items():
+        if not math.isclose(kept_bar, expected_bar, rel_tol=_SAME_SETTING, abs_tol=_SAME_SETTING):
+            fact = (
+                f"the barostat keeps {kept_bar:g} bar {place}, but exchanges assume "
+                f"{expected_bar:g} bar"
+            )
+            return Reason(Kind.WRONG_ENSEMBLE, fact, "run such states one by one", "invalid")
+    return None
+
+
 def _check_baths(run: Run) -> Run:
     """Compare the fluctuations and the kinetic temperature with the stated ensemble."""
     doubts = full_sentences(run, run.doubts)
@@ -109,6 +152,15 @@ def _check_temperature(run: Run, column: Column, ratio: float, uncertainty: floa
     # held atoms lower the column, unless they have kept their initial velocities
     expected_K = run.temperature_K * np.clip(mean_K / run.temperature_K, run._moving_part, 1)
     deviation = abs(mean_K - expected_K) / run.temperature_K
+    # a temperature may leave out the centre of mass although the thermostat moves it
+    most_K = run.temperature_K * (1 + _DOUBTED_IF_HEATED + 1 / max((run.n_atoms or 1) - 1, 1))
+    if (moves := run._sampling.heating_moves) and mean_K - 3 * error_K > most_K:
+        fact = (
+            f"{moves} changes masses, but not velocities, which heats the atoms from "
+            f"{run.temperature_K:g} to {mean_K:.0f} K"
+        )
+        doubt = Reason(Kind.WRONG_ENSEMBLE, fact, "run without `ke no`")
+        return replace(run, doubts=(doubt, *run.doubts))
     allowed = max(_NOTED, 5 * error_K / run.temperature_K)
     if deviation <= allowed or abs(ratio - 1) + 2 * uncertainty < deviation:
         return run  # fixed atoms lower the mean, but the fluctuations show the right T

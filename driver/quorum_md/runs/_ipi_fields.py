@@ -80,8 +80,8 @@ _ROWS = {
     "constrained_dynamics/ thermostat barostat timestep constraint": _READ,
     "constrained_dynamics/ @splitting nmts nsteps_o nsteps_geo csolver": _RATE,
     "thermostat= langevin svr pile_l pile_g gle nm_gle nm_gle_g cl ffl multi": _READ,
-    "thermostat/ tau C pile_centroid_t thermostat": _READ,
-    "thermostat/ pile_lambda A flip": _RATE,
+    "thermostat/ tau C pile_centroid_t pile_lambda thermostat": _READ,
+    "thermostat/ A flip": _RATE,
     "thermostat/ ethermo s": _STATE,
     "thermostat/ intau idtau apat": Entry(
         Support.UNSUPPORTED, "offsets a noise of the forces that the readers cannot check"

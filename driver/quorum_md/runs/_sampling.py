@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 
 from .._compat.pickles import Restorable
-from .._io.tables import Table, fluctuates
+from .._io.tables import Column, Table, fluctuates
 from .._messages.reasons import Reason
 from ..errors import QuorumError
 from ._support import Unsupported
@@ -37,6 +37,12 @@ class Sampling(Restorable):
     prefixes: tuple[str, ...] = ()
     # Monte Carlo moves that came between the energies of a row and its atoms: "fix mc (sgcmc)"
     moves_after_energies: str = ""
+    heating_moves: str = ""  # moves that add kinetic energy if masses differ: "fix mc (atom/swap)"
+    # What the barostat of an exchange conserves, by its name: a value for each replica.
+    cell_constants: Mapping[str, Sequence[float]] = field(default_factory=dict)
+    # The stress that the barostats of an exchange keep, and that which its decisions assume, by
+    # their place: "on x in state 1".
+    stresses_bar: Mapping[str, Sequence[float]] = field(default_factory=dict)
     unsupported: tuple[Unsupported, ...] = ()
     harmless: tuple[str, ...] = ()  # names of the settings for which the user vouches
 
@@ -65,17 +71,20 @@ class Sampling(Restorable):
         return cls(**fields)
 
 
+def find_edges(table: Table) -> dict[str, Column]:
+    """Return the lengths of the edges that a table has, by their names in `EDGES`."""
+    lengths = [table.get(f"L{edge}") or table.get(f"l{edge}") for edge in EDGES]
+    if cell := table.get("cell_h") or table.get("cell_abcABC"):
+        lengths = [replace(cell, values=values) for values in cell.values.T[:3]]
+    return {edge: column for edge, column in zip(EDGES, lengths, strict=False) if column}
+
+
 def find_fixed_edges(sampling: Sampling, table: Table, pressures: Collection[str]) -> str:
     """Return the edges that a run held fixed, by its description and by its columns.
 
     `pressures` are its `ColumnRoles.pressures`, which name the free edges in earlier records.
     """
-    lengths = [table.get(f"L{edge}") for edge in EDGES]
-    if cell := table.get("cell_h") or table.get("cell_abcABC"):
-        lengths = [replace(cell, values=values) for values in cell.values.T[:3]]
-    fixed = {
-        x for x, column in zip(EDGES, lengths, strict=False) if column and not fluctuates(column)
-    }
+    fixed = {edge for edge, column in find_edges(table).items() if not fluctuates(column)}
     if free := {edge for edge in EDGES if f"P{edge}{edge}" in pressures}:
         fixed |= {*EDGES} - free
     return "".join(edge for edge in EDGES if edge in fixed or edge in sampling.fixed_edges)

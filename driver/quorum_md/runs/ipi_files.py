@@ -16,6 +16,7 @@ from .._io import tables
 from .._io.files import read_digests
 from .._io.tables import Column, NumberRows, PathLike, Table
 from .._io.text import read_text
+from .._parsing.elements import atomic_number
 from ..arrays import Array, Integers
 from ..errors import QuorumError
 from ..units import ATOMIC_TIME_FS, ATOMIC_UNIT, IPI_UNITS, ipi_unit
@@ -281,6 +282,11 @@ def _describe_sampling(system: Element, modes: list[str], dynamics: list[Element
         if barostat in barostats and _list(_last(barostat, "hfix")) and _is_heated(barostat):
             fact = "with splitting='baoab', the thermostat of the barostat moves what <hfix> holds"
             unsupported.append(Unsupported("hfix", fact))
+    for motion in (x for x in system.iter("motion") if x.get("mode") == "alchemy"):
+        names = _list(_last(motion, "alchemy/names"))
+        if len({*map(atomic_number, names)} - {0}) > 1:
+            fact = f"alchemy exchanges only the masses of {', '.join(names)}, as of isotopes"
+            unsupported.append(Unsupported("alchemy", fact, "take atomswap for elements"))
     return Sampling(
         fixed_edges="".join(x for x in EDGES if held and all(2 * x in names for names in held)),
         has_momenta=bool(dynamics) or not {"atomswap", "alchemy", "replay"} & {*modes},
@@ -328,11 +334,19 @@ def _traits_of(dynamics: Element, n_beads: int) -> Iterator[Trait]:
     """The ways in which some dynamics do not keep all modes at the ensemble's temperature."""
     if dynamics.get("mode") == "nvt-cc":
         yield Trait.FROZEN_CENTROIDS
-    if n_beads > 1 and dynamics.find("thermostat[@mode='svr']") is not None:
+    baths = [inner for outer in dynamics.findall("thermostat") for inner in _flattened(outer)]
+    if n_beads > 1 and baths and all(map(_spares_inner_modes, baths)):
         yield Trait.COLD_INNER_MODES
-    for bath in (inner for outer in dynamics.findall("thermostat") for inner in _flattened(outer)):
+    for bath in baths:
         if any(_numbers(_last(bath, "C"))) or _quantity(bath, "pile_centroid_t", "temperature"):
             yield Trait.MODE_TEMPERATURES
+
+
+def _spares_inner_modes(bath: Element) -> bool:
+    """Return whether a <thermostat> has no friction on the modes inside ring polymers."""
+    if bath.get("mode") in ("pile_l", "pile_g"):
+        return tables.number(_text(_last(bath, "pile_lambda")) or "1") == 0
+    return bath.get("mode") == "svr"
 
 
 def _forces(element: Element, force_fields: dict[str, Element]) -> Iterator[Force]:

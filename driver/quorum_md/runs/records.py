@@ -50,7 +50,8 @@ VERSION = 1
 # fields of `ColumnRoles` that are stored as lists
 _LISTED_ROLES = (
     "positions with_driving with_members no_observable momenta forces energies pressures "
-    "accumulated _displacements _accepted_swaps _point_dipoles _wandering _inherited"
+    "accumulated _displacements _accepted_swaps _point_dipoles _wandering _inherited "
+    "_block_averages"
 )
 
 

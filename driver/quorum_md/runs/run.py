@@ -120,6 +120,7 @@ class ColumnRoles(Restorable):
     _point_dipoles: tuple[str, ...] = ()  # dipoles that have each charge on its atom
     _wandering: tuple[str, ...] = ()  # columns that may drift without harm to other averages
     _inherited: tuple[str, ...] = ()  # columns that have their roles from what they are made of
+    _block_averages: tuple[str, ...] = ()  # means over several steps up to that of their row
 
 
 @dataclass(frozen=True)
@@ -367,10 +368,16 @@ class Run(PlainText):
         has_members, dipoles = self.energies_eV.shape[1] > 1, self.roles._point_dipoles
         # a column is of all atoms, whatever the trajectory has
         traits = self._traits - {Trait.SOME_ATOMS} if self.table.has(name) else self._traits
-        return [
+        doubts = [
             *full_sentences(self, self.doubts),
             *broken_conditions(name, traits, dipoles, has_members),
         ]
+        is_weighted = has_members or self.weights is not None
+        if is_weighted and _is_one_of(name, self.roles._block_averages):
+            fact = f"{name} is a mean over several steps, but the weights are those of the last one"
+            advice = "print the quantity of each step, and average that"
+            doubts.append(Reason(Kind.NO_REWEIGHTING, fact, advice))
+        return doubts
 
     def _is_of_bulk(self, observable: Observable, *, energy: bool = True) -> bool:
         """True for a function of the cell and, with `energy`, of the total energy."""

@@ -4,6 +4,7 @@ import os
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,7 @@ from .._bias_actions import add_biases
 from .._conditions import Trait
 from .._stages import Stages
 from ..run import ALLOWED_KT, Run, positive_temperature
-from ._biases import find_biases
+from ._biases import find_biases, find_changing_colvars
 from ._damping import damping_time_fs, damps
 from ._description import describe_sampling
 from ._dumps import find_dump_steps, find_stages
@@ -40,7 +41,7 @@ from .members import (
     potential_energy,
     with_members,
 )
-from .script import ALIASES, DRIVING, Script, unit_of
+from .script import ALIASES, DRIVING, Script, number_of, unit_of
 from .selection import _LostColumns, select, table_groups
 
 
@@ -174,7 +175,9 @@ def _run_in(
     check_finite(log.path, log.steps, energies_eV)
     alone = not script.member_columns and not committee
     commands = [words for x in tables if x.number <= log.number for words in x.commands]
-    sampling = replace(describe_sampling(script), replica_files=contents.ladders.dumps)
+    sampling = describe_sampling(script, log.steps, log.names)
+    sampling = replace(sampling, replica_files=contents.ladders.dumps)
+    sampling = sampling.add_unsupported(find_changing_colvars(script, Path(log.path).parent))
     if committee:  # a rerun has the atoms of the dump
         sampling = replace(sampling, moves_after_energies="")
     run = Run(
@@ -227,13 +230,20 @@ def _run_in(
 
 
 def _barostat_doubts(tables: Sequence[ThermoTable], run: Run, script: Script) -> tuple[str, ...]:
-    """Check `fix nph` without ptemp, whose barostat keeps the temperature at which it started.
+    """Check the barostat of `fix nph`, which keeps its ptemp, or else the initial temperature.
 
     The first frame after the fix shows that temperature, even if a later run is averaged.
     """
     for fix in script.fixes.values():
-        if fix.style != "nph" or "ptemp" in fix.args or not run.n_atoms:
+        if fix.style != "nph" or not run.n_atoms:
             continue
+        options = dict(pairwise(fix.args))
+        if "ptemp" in options:
+            # without a thermostat of its own, it only sets the mass of the barostat
+            is_kept = options.get("pchain") != "0" and not run.exchange
+            stated_K = number_of(options["ptemp"], {}) if is_kept else None
+            doubt = barostat_doubt(stated_K / run.temperature_K, 0.0) if stated_K else ""
+            return (doubt,) if doubt else ()
         begun = [x for x in tables if any(w[:2] == ("fix", fix.identity) for w in x.commands)]
         if begun and "Temp" in begun[-1].names:
             start_K = float(begun[-1].values[0, begun[-1].names.index("Temp")])

@@ -1,19 +1,28 @@
 """The biases and walls that acted in a LAMMPS run."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from ..._io.text import read_text
+from ...errors import QuorumError
 from ...units import LAMMPS_UNITS
 from .._bias import STYLES, Bias, Source
 from .._plumed_input import PlumedFacts, read_facts
+from .._support import Unsupported
 from ..run import Run
 from .script import _HARD_WALL, Fix, Script
 
 # a word of a formula, other than a variable, a constant or a function of numbers
 _MAY_VARY = re.compile(r"\b(?!v_|(?:PI|sqrt|exp|ln|log|abs|sin|cos|tan)\b)[A-Za-z]")
 _INPUT_KEYWORDS = {"plumed": "plumedfile", "quorum/bias": "file"}
+# blocks and keywords of Colvars whose bias changes with time, or acts through further particles
+_CHANGING_COLVARS = re.compile(
+    r"(?:^|[{}])\s*(abf|abmd|alb|metadynamics|opes_metad|targetCenters|targetForceConstant|"
+    r"decoupling|extendedLagrangian|scriptedColvarForces)\b(?![ \t]+(?:off|no|false)\b)",
+    re.IGNORECASE | re.MULTILINE,
+)
 
 
 @dataclass(frozen=True)
@@ -38,6 +47,20 @@ def read_plumed_fixes(script: Script, log: str) -> Script:
                 facts = replace(facts, digest=f"{facts.digest} of {log}")
             fixes[identity] = _PlumedFix(**vars(replace(fix, args=args)), facts=facts)
     return script if fixes == script.fixes else replace(script, fixes=fixes)
+
+
+def find_changing_colvars(script: Script, folder: Path) -> Iterator[Unsupported]:
+    """Find each `fix colvars` that is not known to be static by its input, which is in `folder`."""
+    for fix in (x for x in script.fixes.values() if x.style == "colvars"):
+        name = "".join(fix.args[:1])
+        try:
+            text = read_text(folder / name, "an input of Colvars")
+        except QuorumError:
+            fact = f"{fix.name} may change with time, as its input {name} cannot be read"
+            yield Unsupported(fix.style, fact, "put that file beside the log")
+            continue
+        if match := _CHANGING_COLVARS.search(text):
+            yield Unsupported(fix.style, f"`{match[1]}` in {name} makes no static bias")
 
 
 def find_biases(script: Script, in_energies: Sequence[Fix]) -> tuple[Bias, ...]:

@@ -5,7 +5,8 @@ import re
 from .script import Fix, Script, Words
 
 _REFERENCE = re.compile(r"\b[cfv]_\w+")
-_COLLECTING = ("ave/correlate", "ave/correlate/long", "vector")  # fixes that keep earlier steps
+# fixes that keep earlier steps
+_COLLECTING = ("ave/correlate", "ave/correlate/long", "ave/moments", "vector")
 
 
 def accumulates(fix: Fix) -> bool:
@@ -18,6 +19,12 @@ def accumulates(fix: Fix) -> bool:
 def accumulated(script: Script) -> tuple[str, ...]:
     """Fixes that accumulate, and all fixes, computes and variables that use them: "f_mean"."""
     return users_of({f"f_{k}" for k, fix in script.fixes.items() if accumulates(fix)}, script)
+
+
+def list_block_averages(script: Script) -> tuple[str, ...]:
+    """Return the fixes that average over the steps of a block, and all that uses them."""
+    fixes = (x for x in script.fixes.values() if x.style.startswith("ave/") and not accumulates(x))
+    return users_of({f"f_{x.identity}" for x in fixes if x.args[1:2] != ("1",)}, script)
 
 
 def users_of(names: set[str], script: Script) -> tuple[str, ...]:

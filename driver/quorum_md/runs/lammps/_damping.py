@@ -13,7 +13,7 @@ def damps(fix: Fix) -> bool:
 
 def shares_kicks(fix: Fix) -> bool:
     """True for `fix langevin … zero yes`, which takes the mean random force off every atom."""
-    return fix.style.startswith(("langevin", "baoab")) and any(
+    return fix.style.startswith(("langevin", "baoab", "gld")) and any(
         key == "zero" and value in ("yes", "on", "true", "1") for key, value in pairwise(fix.args)
     )
 

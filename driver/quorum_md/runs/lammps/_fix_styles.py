@@ -1,6 +1,7 @@
 """The table of LAMMPS's fix styles: what each does, and whether the readers support it.
 
 The rows follow the manual of LAMMPS. A test compares them with the styles of `lmp -h`.
+`_combinations` has the cases that depend on other commands.
 """
 
 from collections.abc import Mapping
@@ -70,6 +71,11 @@ def _unless(style: FixStyle, **keywords: str) -> FixStyle:
     return style._replace(unsupported_keywords=keywords)
 
 
+def _withdraw(style: FixStyle, meaning: str) -> FixStyle:
+    """Return an unsupported style that is read like an understood one."""
+    return style._replace(support=Support.UNSUPPORTED, meaning=meaning, unsupported_keywords={})
+
+
 def _add_roles(style: FixStyle, roles: Role) -> FixStyle:
     return style._replace(roles=style.roles | roles)
 
@@ -89,13 +95,17 @@ _SWAP = _understood("swaps atoms", Role.MONTE_CARLO | Role.SWAPS, temperature=3)
 _BIAS = _understood("is a bias", Role.ENERGY | Role.BIAS)
 _TERM = _understood("is part of the force field", Role.ENERGY | Role.IN_ENERGY | Role.ISOLATED)
 _OBSERVER = _harmless("only measures or writes")
+_TWO_TEMPERATURES = "keeps cores and shells at two temperatures"
 _PATH_INTEGRAL = "is a path integral, whose beads are in other logs"
 
 _ROWS: dict[str, FixStyle] = {
     # integrators, thermostats and barostats
     "nve nve/eff": _NVE,
-    "nvt nvt/eff tgnvt/drude": _NVT,
-    "npt npt/eff npt/cauchy tgnpt/drude": _NPT,
+    "nvt nvt/eff": _NVT,
+    "npt npt/eff": _NPT,
+    "npt/cauchy": _withdraw(_NPT, "steers its stress, which changes the fluctuations of the cell"),
+    "tgnvt/drude": _withdraw(_NVT, _TWO_TEMPERATURES),
+    "tgnpt/drude": _withdraw(_NPT, _TWO_TEMPERATURES),
     "nph nph/eff": _NPH,
     "nve/sphere nve/asphere nve/body nve/line nve/tri nve/dot nve/bpm/sphere": _add_roles(
         _NVE, Role.SHAPED
@@ -123,10 +133,8 @@ _ROWS: dict[str, FixStyle] = {
     "mol/swap": _SWAP._replace(temperature=5, seed=4),
     "sgcmc": _add_roles(_SWAP, Role.BIAS)._replace(temperature=2),
     "hmc": _understood("accepts or rejects stretches of dynamics", Role.MONTE_CARLO, temperature=2),
-    "neighbor/swap": _SWAP._replace(
-        support=Support.UNSUPPORTED,
-        meaning="chooses its partners by rates, without detailed balance",
-        seed=2,
+    "neighbor/swap": _withdraw(
+        _SWAP._replace(seed=2), "chooses its partners by rates, without detailed balance"
     ),
     # constraints
     "shake rattle ilves enforce2d": _understood("is a constraint", Role.CONSTRAINT | Role.ISOLATED),
@@ -175,7 +183,7 @@ _ROWS: dict[str, FixStyle] = {
     "nvk": _unsupported("fixes the kinetic energy", Role.INTEGRATOR),
     "momentum/chunk": _unsupported("stops each chunk of atoms"),
     "dt/reset": _unsupported("varies the time step, and with it the weight of the rows", Role.IDLE),
-    "addtorque": _BIAS._replace(support=Support.UNSUPPORTED, meaning="drives a flow"),
+    "addtorque": _withdraw(_BIAS, "drives a flow"),
     "oneway propel/self viscosity wall/flow wall/piston": _unsupported("drives a flow"),
     "nvt/sllod/eff": _unsupported("drives a flow", Role.INTEGRATOR),
     "deform/pressure": _unsupported("deforms the box", Role.RESHAPING),
@@ -192,10 +200,8 @@ _ROWS: dict[str, FixStyle] = {
     "polarize/functional": _unsupported(
         "sets charges whose energy the readers do not follow", Role.CHARGES
     ),
-    "drude/transform/direct drude/transform/inverse": _unsupported(
-        "keeps cores and shells at two temperatures"
-    ),
-    "langevin/drude": _unsupported("keeps cores and shells at two temperatures", Role.FRICTION),
+    "drude/transform/direct drude/transform/inverse": _unsupported(_TWO_TEMPERATURES),
+    "langevin/drude": _unsupported(_TWO_TEMPERATURES, Role.FRICTION),
     "brownian brownian/asphere brownian/sphere": _unsupported(
         "moves atoms without momenta", Role.INTEGRATOR | Role.FRICTION
     ),

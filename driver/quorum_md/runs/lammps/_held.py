@@ -9,6 +9,8 @@ from __future__ import annotations
 import math
 import re
 from dataclasses import replace
+from functools import reduce
+from operator import or_
 from typing import NamedTuple
 
 from ..._messages.reasons import Kind, Reason
@@ -64,6 +66,25 @@ def judge_thermostats(script: Script) -> list[Reason]:
             reason = Reason(Kind.WRONG_ENSEMBLE, fact, advice)
             reasons.append(reason.but(level="invalid") if ratio > _HOTTER_INVALID else reason)
     return reasons
+
+
+def has_held_atoms(script: Script) -> bool:
+    """Return whether some atoms may be held, at least along one axis."""
+    every = _count(script, "", "all")
+    return bool(every and every.held[1])
+
+
+def is_integrated(holding: Fix, group: str, script: Script) -> bool:
+    """Return whether an integrator is known to move atoms that a fix holds, within a group."""
+    moved = [x.group for x in script.fixes.values() if x._has_role(Role.INTEGRATOR)]
+    names = [holding.group, group, *moved]
+    groups = script._groups.add_unknown(names)
+    if not {*names} <= groups.sets.keys():
+        return False
+    own = groups.sets[holding.group]
+    common = own & groups.sets[group] & reduce(or_, (groups.sets[x] for x in moved), 0)
+    fewest, most = groups.bound([common])
+    return fewest > 0.5 or (common == own and most > 0.5)
 
 
 def _find_held_axes(fix: Fix) -> list[int]:

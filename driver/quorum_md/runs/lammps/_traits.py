@@ -7,7 +7,7 @@ from itertools import pairwise
 
 from .._conditions import Trait
 from ..run import ColumnRoles
-from ._columns import accumulated, users_of
+from ._columns import accumulated, list_block_averages, users_of
 from ._damping import shares_kicks
 from ._fix_styles import Role, list_styles
 from ._inherited import inherit_roles
@@ -59,6 +59,7 @@ def roles_of(script: Script) -> ColumnRoles:
     return replace(
         inherit_roles(vocabulary(script), script),
         accumulated=accumulated(script),
+        _block_averages=list_block_averages(script),
         _displacements=tuple(displacements),
         _accepted_swaps=tuple(f"{name}[{_ACCEPTED[style]}]" for name, style in swaps.items()),
         _point_dipoles=users_of({name for name, x in computes.items() if x[0] == "dipole"}, script),

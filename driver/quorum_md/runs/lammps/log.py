@@ -10,7 +10,7 @@ from array import array
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from pathlib import Path
 
 import numpy as np
@@ -47,7 +47,7 @@ from .script import (
 _COMMANDS = frozenset(
     "units clear read_restart write_restart displace_atoms velocity group pair_style pair_coeff "
     "fix unfix fix_modify compute uncompute thermo thermo_style thermo_modify variable timestep "
-    "reset_timestep log boundary dump dump_modify undump shell compute_modify".split()
+    "reset_timestep log boundary dump dump_modify undump shell compute_modify region".split()
 ).union(_SYSTEM, _FORCE_FIELD)
 # commands that write a table
 _RUNS = set("run minimize rerun temper temper/npt temper/grem neb neb/spin prd tad hyper".split())
@@ -58,6 +58,10 @@ _MULTI = re.compile(r"-+ Step\s+(\d+) -+ CPU =\s*(\S+) \(sec\)")
 _YAML_ROW = re.compile(r"\s*- \[(.*)\]\s*$")  # thermo_modify line yaml: "  - [10, 300.1, …, ]"
 _LOOP = re.compile(r"Loop time of .* (\d{1,15}) steps with (\d+) atoms")
 _ATOMS = re.compile(r"(?:(?:\s+|Created )(?=\d+ atoms$)|Deleted \d+ atoms, new total = )(\d+)")
+_BOX = re.compile(
+    r"\s*(?:orthogonal|triclinic) box = \((.*)\) to \((.*?)\)(?: with tilt \((.*)\))?\s*$"
+)
+_FIRST_CHECKPOINT = re.compile(r"checkpoints/0+/")  # of `quorum remd`
 _SETUP = "Per MPI rank memory", "Memory usage per processor"  # stands before the header
 _INTEGRATED_TWICE = "WARNING: One or more atoms are time integrated more than once"
 # the start of LAMMPS may follow the unfinished row of a killed run
@@ -150,24 +154,43 @@ def read_logs(paths: Sequence[PathLike], notes: list[str]) -> list[list[ThermoTa
     return [_tables_of(reader) for reader in readers]
 
 
+def _count_starts(path: PathLike) -> int:
+    """How often a state of `quorum remd` was begun. Up to 0.6.0, its log kept the failed starts."""
+    restarts = (x for x in text_lines(path, "LAMMPS") if x.startswith('read_restart "'))
+    return sum(1 for _ in takewhile(_FIRST_CHECKPOINT.search, restarts))
+
+
 def _read_script_of_state(path: PathLike) -> Script:
-    """The settings of a state of `quorum remd`, from the start of its log."""
-    script = Script()
+    """The settings of a state of `quorum remd`, from the last start in its log."""
+    script, n_starts_left = Script(), _count_starts(path)
     for line in text_lines(path, "LAMMPS"):
         words = tuple(words_of(line)) or ("",)
-        if words == ("run", "0", "post", "no") and script.continues:
+        if words == ("run", "0", "post", "no") and script.continues and n_starts_left <= 0:
             break
         if words[0] == "read_restart":  # an earlier start may have failed
             script = replace(script, fixes={})
+            n_starts_left -= bool(_FIRST_CHECKPOINT.search(line))
         if words[1:2] == ("style:",):  # the report on a fix in a restart file is no command
             continue
         if match := SIZE_LINE.match(line):
             script = after(script, (SIZE, *match.groups()), seen_table=False)
         elif script.continues and (match := _ATOMS.match(line)):
             script = replace(script, _groups=script._groups.with_size("all", int(match[1])))
+        elif match := _BOX.match(line):
+            script = replace(script, _cell_A=_parse_cell_A(*match.groups("0 0 0")))
         elif words[0] in _COMMANDS and "$" not in "".join(words):
             script = after(script, words, seen_table=False)
     return script
+
+
+def _parse_cell_A(lower: str, upper: str, tilts: str) -> tuple[tuple[float, ...], ...]:
+    """Return the rows of a cell whose columns are its vectors; none for a damaged line."""
+    try:
+        x, y, z = (float(b) - float(a) for a, b in zip(lower.split(), upper.split(), strict=True))
+        xy, xz, yz = map(float, tilts.split())
+    except ValueError:
+        return ()
+    return ((x, xy, xz), (0.0, y, yz), (0.0, 0.0, z)) if min(x, y, z) > 0 else ()
 
 
 def _tables_of(reader: _Reader) -> list[ThermoTable]:

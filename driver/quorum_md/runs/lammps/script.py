@@ -35,6 +35,9 @@ _SWAP_KEYWORDS = frozenset(
 ACCELERATOR = re.compile(r"/(omp|kk|gpu|intel|opt)$")  # at the end of a style
 
 _PRESSURE_KEYWORDS = ("iso", "aniso", "tri", "x", "y", "z")  # of barostats
+# for each keyword of fix restrain, the places behind it of the first values of its ramps
+_RESTRAINT_RAMPS = {"bond": (3, 5), "lbound": (3, 5), "angle": (4,), "dihedral": (5,)}
+_SHEAR = "shear stress"
 # four views of the table of styles, under their released names
 DAMPING = list_styles(Role.FRICTION)
 NOISE = frozenset(x for x in list_styles(Role.THERMOSTAT) if FIX_STYLES[x].seed is not None)
@@ -164,6 +167,11 @@ class Script:
     _extra_dof: dict[str, float] = field(default_factory=dict)  # by the ID of the compute
     _cycle: int = 0  # the same for all runs whose swaps take turns; see `_turns`
     _follows_moves: bool = False  # rows have the members from after the moves of fix sgcmc
+    _barometers: dict[str, str] = field(default_factory=dict)  # as `_thermometers`, of pressures
+    _regions: dict[str, Words] = field(default_factory=dict)  # (style, *args) by ID
+    _atom_variables: frozenset[str] = frozenset()  # those of `variables` with a value for each atom
+    _velocities: dict[str, Words] = field(default_factory=dict)  # of `velocity … set`, by group
+    _cell_A: tuple[tuple[float, ...], ...] = ()  # (3, 3) with which a state of `quorum remd` began
 
     @property
     def factors(self) -> LammpsUnits:
@@ -222,6 +230,20 @@ class Script:
             names += [other for other in dict.fromkeys(used) if other not in names]
         return " ".join(str(self.variables.get(name, "unknown")) for name in names)
 
+    def _list_variables(self, fix: Fix) -> list[str]:
+        """The variables in the arguments of a fix; for a bias also in its formulas and regions."""
+        words = [*fix.args]
+        if fix.style.endswith("/lepton"):
+            words += re.findall(r"\bv_\w+", " ".join(fix.args))
+        regions = [name for keyword, name in pairwise(fix.args) if keyword == "region"]
+        regions += fix.args[:1] if fix.style.startswith("wall/region") else ()
+        for name in regions if fix.adds_energy else ():
+            own = self._regions.get(name, ())
+            words += own
+            is_compound = own[:1] in (("union",), ("intersect",))
+            regions += [x for x in own[2:] if is_compound and x not in regions]
+        return [word for word in words if re.fullmatch(r"v_\w+", word)]
+
     @property
     def one_seed(self) -> str:
         """A note if two fixes draw the same random numbers, which makes averages wrong; or ""."""
@@ -239,6 +261,7 @@ class Script:
         fixes, problems, notes = self.fixes.values(), list[str](), list[str]()
         notes += filter(None, [self.one_seed])
         temperatures, pressures = dict[str, float](), set[float]()
+        has_shear = False
         for fix in fixes:
             if fix.style in NOT_CANONICAL:
                 problems.append(f"{fix.name} {NOT_CANONICAL[fix.style]}")
@@ -248,8 +271,9 @@ class Script:
                     problems.append(f"{fix.name} ramps the {kind} from {start:g} to {stop:g}{unit}")
                 elif kind == "temperature":
                     temperatures[fix.name] = start
-                else:
+                elif kind == "pressure":
                     pressures.add(stop)
+                has_shear |= kind == _SHEAR and start != 0
         thermostat, kelvin = next(iter(temperatures.items()), ("", 0.0))
         for name, other in temperatures.items():
             if abs(other - kelvin) > 1e-6 * kelvin:
@@ -257,7 +281,7 @@ class Script:
         followed = {"the potential": self._scales()}
         for fix in fixes:
             if fix._has_role(Role.THERMOSTAT | Role.MONTE_CARLO) or fix.is_bias:
-                followed[fix.name] = [word for word in fix.args if word.startswith("v_")]
+                followed[fix.name] = self._list_variables(fix)
         for name, words in followed.items():
             for word in dict.fromkeys(words):
                 value = self.variables.get(word)
@@ -277,7 +301,7 @@ class Script:
             )
         return Ensemble(
             kelvin if temperatures else None,
-            pressures.pop() if len(pressures) == 1 else None,
+            pressures.pop() if len(pressures) == 1 and not has_shear else None,
             not any(fix._has_role(Role.BAROSTAT) for fix in fixes) if self.fixes else None,
             next(iter(problems), ""),
             tuple(notes),
@@ -288,7 +312,7 @@ def another_process(s: Script) -> Script:
     """Settings that a new process may restore from the restart file of an earlier one."""
     s = replace(s, process=s.process + 1, continues=False, echoed=False)
     s = replace(s, restarts={"": (s.units, s.timestep)})
-    return replace(s, fixes={}, computes={}, others=(), norm=None)
+    return replace(s, fixes={}, computes={}, others=(), norm=None, _velocities={})
 
 
 def after(s: Script, words: Words, seen_table: bool) -> Script:
@@ -309,7 +333,7 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
     if words[0] == SIZE:
         return replace(s, _groups=s._groups.follow(words))
     s = _with_box(replace(s, echoed=True, _groups=s._groups.follow(words)), words)
-    s = _with_thermometers(s, words)
+    s = _with_drives(_with_thermometers(s, words), words)
     match words:
         case ["clear", *_]:
             s = replace(s, units=None, pair=(), others=(), fixes={}, computes={}, norm=None)
@@ -348,7 +372,8 @@ def after(s: Script, words: Words, seen_table: bool) -> Script:
             return replace(s, computes=_without(s.computes, name))
         case ["fix", name, group, style, *args]:
             style = ACCELERATOR.sub("", style)
-            fix = Fix(name, style, tuple(args), POTENTIALS.get(style, False), group)
+            is_added = POTENTIALS.get(style, False) and ("add", "no") not in pairwise(args)
+            fix = Fix(name, style, tuple(args), is_added, group)
             timestep = None if style == "dt/reset" else s.timestep  # it varies
             return replace(s, fixes={**s.fixes, name: fix}, timestep=timestep)
         case ["unfix", name, *_]:
@@ -388,6 +413,28 @@ def _with_thermometers(s: Script, words: Words) -> Script:
     return s
 
 
+def _with_drives(s: Script, words: Words) -> Script:
+    """Settings with the regions, variables, velocities and pressures through which fixes act."""
+    match words:
+        case ["region", name, *args]:
+            return replace(s, _regions=s._regions | {name: tuple(args)})
+        case ["variable", name, "atom" | "atomfile", *_]:
+            return replace(s, _atom_variables=s._atom_variables | {f"v_{name}"})
+        case ["variable", name, "delete"]:
+            return replace(s, _atom_variables=s._atom_variables - {f"v_{name}"})
+        case ["velocity", group, "set", *args]:
+            earlier = s._velocities.get(group, 3 * ("0",))
+            own = tuple(y if x == "NULL" else x for x, y in zip(args, earlier, strict=False))
+            return replace(s, _velocities=({} if group == "all" else s._velocities) | {group: own})
+        case ["velocity", "all", "create", *_] | ["clear", *_]:
+            return replace(s, _velocities={})
+        case ["fix_modify", name, *args] if compute := dict(pairwise(args)).get("press"):
+            return replace(s, _barometers=s._barometers | {name: compute})
+        case ["fix", name, *_]:
+            return replace(s, _barometers=_without(s._barometers, name))
+    return s
+
+
 def _with_box(s: Script, words: Words) -> Script:
     """Settings with the boundaries and the number of atom types that a command states."""
     if words[0] in ("boundary", "change_box") and "boundary" in words:
@@ -402,7 +449,7 @@ def _without(known: dict[str, Any], name: str) -> dict[str, Any]:
 
 
 def _ranges(fix: Fix, variables: Mapping[str, object]) -> Iterator[tuple[str, float, float]]:
-    """Known set points of a fix: "temperature" or "pressure", its start and its end."""
+    """Known set points of a fix: a quantity such as "temperature", its start and its end."""
     args = fix.args
     place = len(args) if fix._row.temperature is None else fix._row.temperature
     if place == AFTER_TEMP:
@@ -416,6 +463,10 @@ def _ranges(fix: Fix, variables: Mapping[str, object]) -> Iterator[tuple[str, fl
     if fix._has_role(Role.BAROSTAT):
         places = [k for k, word in enumerate(args) if word in _PRESSURE_KEYWORDS]
         ranges += [("pressure", args[k + 1 : k + 3]) for k in places]
+        tilts = [k for k, word in enumerate(args) if word in ("xy", "xz", "yz")]
+        ranges += [(_SHEAR, args[k + 1 : k + 3]) for k in tilts]
+    for k, word in enumerate(args) if fix.style == "restrain" else ():
+        ranges += [("restraint", args[k + x : k + x + 2]) for x in _RESTRAINT_RAMPS.get(word, ())]
     for quantity, ends in ranges:
         known = [x for word in ends if (x := number_of(word, variables)) is not None]
         if len(known) == 2:
