@@ -85,3 +85,12 @@ def test_both_errors_hold_in_a_population_of_elements(tmp_path):
     assert len(scores) > 40 and np.abs(scores).max() < 3
     assert 0.5 < np.mean(scores**2) ** 0.5 < 1.2
     assert report.compute_model_ratios(rows, "points") == pytest.approx(1, abs=0.15)
+
+
+def test_the_observed_crystal_gets_its_melting_point_if_it_is_only_just_metastable(tmp_path):
+    """It lies 26 meV per atom above the ground state, and melts below the range of that one."""
+    element = make_element(40)
+    element.observed[0] = {"fcc"}
+    element._raise_observed(300.0, 0.8)
+    element.guess_K[0] = 1.05 * element.find_melting_K("fcc")
+    check_meltings(element, run_system(element, tmp_path), ["fcc", "hcp"])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from functools import cached_property
 from pathlib import Path
 
@@ -12,13 +11,15 @@ from ..._messages.reasons import Kind
 from ...averages._few_members import read_calibration
 from ...averages._origin import Origin
 from ...diagram import MeltingRange, Transition
+from ...diagram._boundaries.missed import Crossing, extrapolate_crossing
 from ...diagram._equilibria import DiagramData, Equilibria
 from ...errors import QuorumError
 from ...units import BOLTZMANN_EV_K
 from .._blocks.store import Store
 from .._sampling.potential import read_potential
 from .._search.search import read_system
-from .._system.observed import FALSE_MEV, has_observed_lattice
+from .._system.observed import AMBIENT_GPA, has_observed_lattice
+from .._system.selection import FOLDER as SEARCH_FOLDER
 from .._system.system import System
 from .composition import Expansion
 from .free_energy import PhaseFit, fit_phase
@@ -85,23 +86,50 @@ class FittedDiagram(Equilibria):
         return str(file.root.resolve() / Path(file.path).name)
 
     @cached_property
+    def observed_crystals(self) -> list[str]:
+        """The names of the crystals whose lattice an element has in nature at its one pressure."""
+        system = self.system
+        if system.axis or self.domain.is_plane or system.pressures_GPa[1] > AMBIENT_GPA:
+            return []
+        return [phase.name for phase in system.phases if has_observed_lattice(phase)]
+
+    @cached_property
+    def meltings(self) -> list[Transition]:
+        """The transitions from a crystal to a melt, whether they are stable or not."""
+        return [
+            point
+            for point in self.transitions
+            if [self.phase(name).is_melt for name in point.phases] == [False, True]
+        ]
+
+    @cached_property
+    def prefers_unobserved(self) -> bool:
+        """True if another crystal than the observed ones is stable where some crystal melts."""
+        stable = {point.phases[0] for point in self.meltings if point.is_stable}
+        others = {*self.phases} - {*self.observed_crystals}
+        has_other = any(not self.phase(name).is_melt for name in others)
+        is_found = bool(self.observed_crystals and self.meltings and has_other)
+        return is_found and stable.isdisjoint(self.observed_crystals)
+
+    @property
+    def seeks_observed_melting(self) -> bool:
+        """True if a search has brought up such a crystal, so that both melting points are due."""
+        file = self.system.file
+        folders = {file.place(phase.table.file).parent for phase in self.system.phases}
+        return file.folder / SEARCH_FOLDER in folders and self.prefers_unobserved
+
+    @cached_property
     def observed_melting(self) -> Transition | None:
-        """The melting point of the observed crystals, if a candidate lies far below them."""
-        crystals = [runs for runs in self.all_runs if not runs.phase.is_melt]
-        required = [crystal.phase for crystal in crystals if not crystal.phase.table.candidate]
-        if self.system.axis or self.domain.is_plane or not 0 < len(required) < len(crystals):
-            return None
-        at_rest_eV = {
-            crystal.phase.name: crystal.store.facts({}).get("enthalpy_at_rest_eV", math.inf)
-            for crystal in crystals
-        }
-        names = [phase.name for phase in required]
-        depth_meV = 1e3 * (min(at_rest_eV[name] for name in names) - min(at_rest_eV.values()))
-        if not (depth_meV > FALSE_MEV and all(map(has_observed_lattice, required))):
-            return None
-        own = (point for point in self.transitions if point.phases[0] in names)
-        points = (point for point in own if self.phase(point.phases[1]).is_melt)
-        return max(points, key=lambda point: point.temperature_K, default=None)
+        """The metastable melting point of the observed crystals, if another one is stable."""
+        points = (point for point in self.meltings if point.phases[0] in self.observed_crystals)
+        highest = max(points, key=lambda point: point.temperature_K, default=None)
+        return highest if self.prefers_unobserved else None
+
+    def extrapolate_observed_melting(self) -> Crossing | None:
+        """Return where the observed crystals should melt, beyond the states that were sampled."""
+        melts = {phase.name for phase in self.competing if phase.is_melt}
+        own = [phase for phase in self.competing if phase.name in {*melts, *self.observed_crystals}]
+        return extrapolate_crossing(self.domain, own, melts)
 
     def find_resolution_K(self, transition: Transition) -> float:
         """Return the error that `resolution_meV` allows a temperature; 0 if a melt takes part."""

@@ -68,7 +68,13 @@ def _describe_unobserved(runs: FittedDiagram, diagram: Equilibria) -> Iterator[s
 
 
 def _describe_observed_melting(runs: FittedDiagram, diagram: Equilibria) -> Iterator[str]:
-    """Yield a sentence on the melting point that a false ground state makes metastable."""
+    """Yield a sentence on the melting point of the observed crystal, if another one is stable."""
+    if runs.prefers_unobserved and not runs.observed_melting:
+        if crossing := runs.extrapolate_observed_melting():
+            yield (
+                f"the observed crystal melts beyond the states that were sampled, as "
+                f"{crossing.words}; for that point, give temperatures_K in [state] that include it"
+            )
     names = runs.observed_melting.phases if runs.observed_melting else ()
     for point in (
         point for point in diagram.transitions if point.phases == names and not point.is_stable

@@ -72,7 +72,7 @@ def list_error_targets(diagram: FittedDiagram) -> list[ErrorTarget]:
             bool(goal.error_K or (point.unit == "GPa" and goal.error_GPa)),
         )
         for point in diagram.transitions
-        if point.is_stable or point is diagram.observed_melting
+        if point.is_stable or (diagram.seeks_observed_melting and point is diagram.observed_melting)
         if point.kind != "critical" and not point.is_extrapolated and sought & {*point.phases}
         if not _is_beyond_steps(diagram, point._balance)
     ]

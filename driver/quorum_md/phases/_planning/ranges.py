@@ -260,6 +260,22 @@ def _going_on(choices: Choices, why: str) -> Change:
     return choices, "{}; continuing from {:g} to {:g} K".format(why, *choices.temperatures_K)
 
 
+def _locate_observed_melting(diagram: FittedDiagram) -> tuple[str, float] | None:
+    """Return the observed crystal and its melting point, if a search has found a more stable one.
+
+    A point outside the range is extrapolated, unless it is too far below that of the other crystal.
+    """
+    if not diagram.seeks_observed_melting:
+        return None
+    if point := diagram.observed_melting:
+        return point.phases[0], point.temperature_K
+    crossing = diagram.extrapolate_observed_melting()
+    highest_K = max(point.temperature_K for point in diagram.meltings)
+    if crossing is None or not 1 < highest_K / crossing.place < _FARTHEST**2:
+        return None
+    return next(x for x in crossing.names if x in diagram.observed_crystals), crossing.place
+
+
 def _wanted_K(diagram: FittedDiagram) -> tuple[list[float], str]:
     """The temperatures that the range should have, and the reason."""
     melts = {phase.name for phase in diagram.system.phases if phase.is_melt}
@@ -268,14 +284,13 @@ def _wanted_K(diagram: FittedDiagram) -> tuple[list[float], str]:
         for point in diagram.transitions
         if point.is_stable and (not melts or melts & {*point.phases})
     ]
-    if (observed := diagram.observed_melting) and not observed.is_stable:
+    if observed := _locate_observed_melting(diagram):
+        name, observed_K = observed
         crossing = extrapolate_crossing(diagram.domain, diagram.competing, melts)
         kelvins = [point.temperature_K for point in found] or ([crossing.place] if crossing else [])
-        near_K = [
-            kelvin for kelvin in kelvins if 1 < kelvin / observed.temperature_K < _FARTHEST**2
-        ]
-        why = f"the range should have the melting of {observed.phases[0]} and of the stable crystal"
-        return [observed.temperature_K, *near_K], why
+        near_K = [kelvin for kelvin in kelvins if 1 < kelvin / observed_K < _FARTHEST**2]
+        why = f"the range should have the melting of {name} and of the stable crystal"
+        return [observed_K, *near_K], why
     if found:
         ends = (
             end for partition in diagram.partitions for end in partition.ends if not end.is_vague
