@@ -38,6 +38,7 @@ from quorum_md._from_dft.sampling.cells import Cells
 from quorum_md._from_dft.state import ENDED, NEEDS_DATA, READY, DiagramRounds, Fit, Round
 from quorum_md._io.files import read_json, write_json
 from quorum_md._messages.reasons import Kind, Reason
+from quorum_md._processes.cores import Limit
 from quorum_md._report import phases_from_dft, training
 from quorum_md._report.search import describe_search, tabulate_search
 from quorum_md._report.training import calculator_of
@@ -712,3 +713,27 @@ def test_the_melting_point_is_that_of_the_teacher(prepare, capsys):
     (folder / "dft.py").write_text("raise SystemExit(1)")  # results need no DFT, but say so
     assert main(["phases", "phases.toml", "--analyse"]) == 1
     assert "dft.py: has changed since the DFT results" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("keys", "ranks", "source", "gpus", "n_parallel"),
+    [
+        ("", '"auto"', "", "", 16),
+        ("", "4", "", "", 4),
+        ("", "1", "", "", 1),
+        ("at_once = 2", '"auto"', "", "", 2),
+        ("at_once = 1", '"auto"', "", "", 1),
+        ("k_length_A = 20", '"auto"', "", "", 1),
+        ("", '"auto"', "command = 'mpirun pw.x'", "", 1),
+        ("", '"auto"', "", "0", 1),
+    ],
+)
+def test_the_ranks_share_the_calculations_of_a_model_on_the_cpu(
+    keys, ranks, source, gpus, n_parallel, prepare, monkeypatch
+):
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", gpus)
+    limit = Limit(128, "")
+    monkeypatch.setattr("quorum_md._active_learning.reference.find_rank_limit", lambda: limit)
+    prepare(f"{DFT}{keys}\n{COPPER}[run]\nranks = {ranks}\n", TEACHER + source)
+    reference = make_reference(read_diagram("phases.toml"))
+    assert reference.n_parallel == n_parallel and not reference.is_queued

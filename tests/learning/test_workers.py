@@ -90,3 +90,29 @@ def test_the_time_limit_ends_the_process(labeller):
         labeller.label(cells(5))
     with pytest.raises(ProcessLookupError):
         os.kill(*processes(labeller), 0)
+
+
+@pytest.mark.slow
+def test_several_processes_share_the_cores_and_keep_the_order_of_the_structures(
+    tmp_path, monkeypatch
+):
+    """The first calculation ends only after the last one has begun."""
+    (tmp_path / "dft.py").write_text(f"""import os, pathlib, time
+from ase.calculators.emt import EMT
+
+def calculator(atoms):
+    assert os.environ["OMP_NUM_THREADS"] == "3"
+    flag = pathlib.Path({str(tmp_path)!r}, "learn", "begun")
+    if len(atoms) == 4:
+        flag.touch()
+    while len(atoms) == 1 and not flag.exists():
+        time.sleep(0.05)
+    return EMT()
+""")
+    monkeypatch.delenv("OMP_NUM_THREADS", raising=False)
+    monkeypatch.setattr("quorum_md._dft.workers.n_cores", lambda: 6)
+    code = Code(tmp_path, calculator="dft.py:calculator", reuse_process=True)
+    labeller = Labeller(Reference(code, n_ranks=2), Store(tmp_path / "learn"), tell=lambda _: None)
+    labeller.label(cells(1, 2, 4))
+    labeller.close()
+    assert [*map(len, labeller.frames)] == [1, 2, 4]

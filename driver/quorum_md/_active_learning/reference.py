@@ -12,7 +12,11 @@ from .._dft.code import Code
 from .._dft.inputs import ELECTRONIC_TEMPERATURE, K_POINTS, MOMENTS, stated
 from .._dft.reference import LEAST_TRAINING_K, Reference
 from .._parsing.toml_input import InputFile
+from .._processes.cores import find_rank_limit
+from .._processes.mpi import has_gpu
 from .tables import Dft
+
+_MOST_RANKS = 16  # each loads the model, and a batch has only some dozens of structures
 
 
 def make_reference(file: InputFile[Any], executor: Executor | None = None) -> Reference:
@@ -25,13 +29,29 @@ def make_reference(file: InputFile[Any], executor: Executor | None = None) -> Re
         Code(file.root, dft.command, dft.calculator, dft.python, *options),
         ordered_below_K=dft.ordered_below_K,
         stress=dft.stress,
-        at_once=dft.at_once,
+        at_once=1 if dft.at_once == "auto" else dft.at_once,
         executor=executor,
     )
     if isinstance(dft, Dft):  # the cells of `learn` inherit k-points and moments from its crystal
         kelvin = max(LEAST_TRAINING_K, *file.settings.average.temperatures_K)
         return replace(reference, electronic_temperature_K=kelvin)
+    if dft.at_once == "auto":
+        reference = replace(reference, n_ranks=_count_ranks(reference, file.settings.run.ranks))
     return replace(reference, k_length_A=dft.k_length_A, magnetic_moments=dft.magnetic_moments)
+
+
+def _count_ranks(reference: Reference, ranks: int | str) -> int:
+    """Return the processes that share the calculations; 1 unless these are of a model on the CPU.
+
+    A code of DFT takes the cores itself, and several copies of a model may not fit on a GPU.
+    """
+    if ranks == 1 or not reference.code.reuse_process or reference.executor or has_gpu():
+        return 1
+    if reference.may_start_ranks:
+        return 1
+    return min(
+        find_rank_limit().number, _MOST_RANKS, _MOST_RANKS if ranks == "auto" else int(ranks)
+    )
 
 
 def describe_coverage(reference: Reference, cell: Atoms | None = None) -> list[str]:

@@ -73,7 +73,7 @@ def _run_portion(
     """Yield each job with its outcome. A refusal is raised last, so as to cancel no other job."""
     refusal = ""
     try:
-        with closing(side_by_side(jobs, reference.executor, reference.at_once, left_s)) as ended:
+        with closing(side_by_side(jobs, reference.executor, reference.n_parallel, left_s)) as ended:
             for job, outcome in ended:
                 if isinstance(outcome, Refused):
                     refusal = f"{job.folder}: Slurm has refused the job ({outcome})"

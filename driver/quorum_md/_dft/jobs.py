@@ -308,7 +308,8 @@ def side_by_side(
     """Run jobs, and yield each with its problem as it ends. Closing this stops the others.
 
     Without an executor, `at_once` threads run them. Raises TimeoutError after `left_s()` seconds.
-    That, and `Suspended`, leave batch jobs in the queue.
+    That, and `Suspended`, leave batch jobs in the queue. Jobs of `Workers` are yielded in their
+    own order, so that no fit depends on which of them was faster.
     """
     pool = executor or ThreadPoolExecutor(at_once)
     running: dict[Future[str], Job] = {}
@@ -318,8 +319,9 @@ def side_by_side(
             for name in (_STOP, _DETACH):
                 (job.folder / name).unlink(missing_ok=True)
             running[pool.submit(job.run)] = job
-        for future in as_completed(running, left_s()):
-            if error := future.exception():
+        is_in_order = all(job.workers for job in jobs)
+        for future in [*running] if is_in_order else as_completed(running, left_s()):
+            if error := future.exception(left_s() if is_in_order else None):
                 advice = "its executor needs quorum-md, and this folder to write to"
                 if executor is None:
                     advice = "see that this folder can be written to, and that its disk has room"

@@ -76,7 +76,9 @@ class Labeller:
         self._absurd: dict[str, str] = {}  # faults of results, by name
         self._screened: list[str] = []  # names of the results among which these were sought
         is_reused = self.code.reuse_process and self.reference.executor is None
-        self._workers = Workers(self.code._loader()) if is_reused else None
+        self._workers = (
+            Workers(self.code._loader(), self.reference.n_parallel) if is_reused else None
+        )
 
     def close(self) -> None:
         """End the processes that are kept for further calculations."""

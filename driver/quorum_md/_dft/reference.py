@@ -30,6 +30,9 @@ from .settings import read_settings
 # Least electronic temperature of training data. Colder electrons need more k-points.
 LEAST_TRAINING_K = 1000.0
 _MANY_AT_ONCE = 8
+_PARALLEL_CODES = re.compile(
+    rb"mpirun|mpiexec|srun|Profile\b|\b(Vasp|GPAW|Espresso|Aims|Abinit|Castep|CP2K|Siesta)\b"
+)
 FERROMAGNETS = {"Fe": 2.3, "Co": 1.2, "Ni": 0.6}  # with the moments in μB that ASE gives them
 PERFECT = ":perfect"  # ends the `config_type` of a perfect crystal
 
@@ -52,6 +55,7 @@ class Reference:
         ordered_below_K: temperature up to which the user expects the magnetic order to persist.
         stress: False if the stress is not to be used.
         at_once: number of calculations that run in parallel.
+        n_ranks: number of processes that share the calculations of a model, if that is more.
         executor: runs the calculations, in place of `at_once` threads.
         submits_only: submit batch jobs, and do not wait for them.
     """
@@ -66,6 +70,7 @@ class Reference:
     ordered_below_K: float = 0.0
     stress: bool = True
     at_once: int = 1
+    n_ranks: int = 1
     executor: Executor | None = None
     submits_only: bool = False
 
@@ -86,6 +91,16 @@ class Reference:
         """True if a further batch takes more time than a few further calculations in a batch."""
         uses_slurm = "sbatch" in map(os.path.basename, self.code.given_words)
         return uses_slurm or self.at_once >= _MANY_AT_ONCE
+
+    @property
+    def n_parallel(self) -> int:
+        """The number of calculations that run at the same time."""
+        return max(self.at_once, self.n_ranks)
+
+    @property
+    def may_start_ranks(self) -> bool:
+        """True if a script of the code names a launcher of MPI, or a code that usually has one."""
+        return bool(_PARALLEL_CODES.search(self._scripts))
 
     def reads(self, key: str) -> bool:
         """Return whether a script of the code names a key of `atoms.info`."""

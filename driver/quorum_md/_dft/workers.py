@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import select
 import subprocess
 import threading
@@ -10,7 +11,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from .._processes.programs import ProcessGroup
+from .._processes.programs import ProcessGroup, n_cores
 from .calculate import _SERVE
 
 _LOOK_S = 0.1
@@ -19,7 +20,9 @@ _LOOK_S = 0.1
 class Workers:
     """As many processes of `calculate.py` as calculations run at once. Threads may share it."""
 
-    def __init__(self, loader: Sequence[str]) -> None:
+    def __init__(self, loader: Sequence[str], n_parallel: int = 1) -> None:
+        # else each of several processes would take a thread for every core
+        self._threads = str(max(n_cores() // n_parallel, 1)) if n_parallel > 1 else ""
         self._words, self._lock = [*loader, _SERVE], threading.Lock()
         self._idle: list[tuple[str, ProcessGroup]] = []  # with the settings that each has loaded
         weakref.finalize(self, _end_all, self._idle)
@@ -56,7 +59,9 @@ class Workers:
                 if loaded == settings and process.poll() is None:
                     return process
                 _end(process)
-        return ProcessGroup(self._words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+        variables = {"OMP_NUM_THREADS": self._threads, **os.environ} if self._threads else None
+        pipes = dict.fromkeys(("stdin", "stdout"), subprocess.PIPE)
+        return ProcessGroup(self._words, env=variables, bufsize=0, **pipes)
 
     def close(self) -> None:
         """End the idle processes."""

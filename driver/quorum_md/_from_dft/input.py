@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from .._active_learning.phase_cells import USUAL_ATOMS
 from .._active_learning.tables import ChoosingCommitteeTable, Dft, StartTable
@@ -64,7 +64,8 @@ class TeacherTable:
     k_length_A: float = 0.0
     # initial moment of each magnetic element in μB, as in { Fe = 2.3 }; a file keeps its own
     magnetic_moments: dict[str, float] = field(default_factory=dict, hash=False)
-    at_once: int = 1  # calculations that run in parallel
+    # calculations that run in parallel; "auto" is 1, or as many as ranks for a model on the CPU
+    at_once: int | Literal["auto"] = "auto"
     # budget of calculations; by default 150 for each phase and 600 for a solution, and twice as
     # many for a range of pressures
     calculations: int | None = None
@@ -89,7 +90,7 @@ class TeacherTable:
         Dft(
             self.command,
             self.calculator,
-            at_once=self.at_once,
+            at_once=1 if self.at_once == "auto" else self.at_once,
             ordered_below_K=self.ordered_below_K,
         )
         for key in ("atoms", "check_atoms"):

@@ -65,6 +65,8 @@ def run_loop(
     for_search = read_file_moments(file).add_to(
         reference if start is file else make_reference(start)
     )
+    if (n_ranks := max(reference.n_ranks, for_search.n_ranks)) > 1:
+        tell(f"{n_ranks} processes share the calculations of the model; at_once in [dft] sets this")
     if sentence := describe_idle_cores(file):
         tell(sentence)
     with writing(file.folder, CONTINUE):

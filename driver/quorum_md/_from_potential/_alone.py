@@ -8,7 +8,7 @@ import warnings
 from typing import Any
 
 from .._io.files import STOPPED, OutOfTime
-from .._parsing.toml_input import _names_one_gpu
+from .._parsing.toml_input import _has_only_model, _names_one_gpu
 from .._processes.crashes import find_first_start
 from .._processes.mpi import run_on_all
 from ..errors import QuorumError
@@ -34,7 +34,13 @@ def _work(world: Any) -> int:
 if __name__ == "__main__":
     warnings.filterwarnings("ignore", category=FutureWarning, module="ase.parallel")
     try:
-        code = run_on_all("phases", False, _work, _keeps_gpus=_names_one_gpu(sys.argv[1]))
+        code = run_on_all(
+            "phases",
+            False,
+            _work,
+            _keeps_gpus=_names_one_gpu(sys.argv[1]),
+            _has_script=not _has_only_model(sys.argv[1]),
+        )
     except QuorumError as error:
         _tell(f"error: {error}")
         code = 2

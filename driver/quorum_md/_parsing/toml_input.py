@@ -153,6 +153,16 @@ def _names_one_gpu(path: str) -> bool:
     return isinstance(table, dict) and ":" in str(table.get(meant("device", table) or "", ""))
 
 
+def _has_only_model(path: str) -> bool:
+    """True if the table [potential] of a run file has a model, and no script."""
+    content = _read(path)[1]
+    table = content.get(meant("potential", content) or "")
+    if not isinstance(table, dict):
+        return False
+    model, script = (table.get(meant(key, table) or "") for key in ("model", "script"))
+    return bool(model) and not script
+
+
 def _command_of(path: str) -> str:
     """The command of a run file, by its tables; "" if it has none of them."""
     content = _read(path)[1]

@@ -6,7 +6,9 @@ import os
 import socket
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
+from importlib import metadata
 from pathlib import Path
 from typing import Any
 
@@ -23,10 +25,16 @@ _LOCAL_RANK = (
 )
 # The ranks that a command has started end with this in place of 1, the code of a failed mpiexec.
 MISSED_GOAL = 64
+_VISIBLE_GPUS = "CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES"
 
 
 def run_on_all(
-    command: str, debug: bool, work: Callable[[Any], int], *, _keeps_gpus: bool = False
+    command: str,
+    debug: bool,
+    work: Callable[[Any], int],
+    *,
+    _keeps_gpus: bool = False,
+    _has_script: bool = True,
 ) -> int:
     """Call `work(world)` on all ranks, with the MPI communicator of the job.
 
@@ -36,6 +44,7 @@ def run_on_all(
         command: name of the command, for errors.
         debug: print tracebacks.
         _keeps_gpus: every rank sees all GPUs, as the input names one of them by its number.
+        _has_script: LAMMPS may get commands of the user, which may need other packages' plugins.
 
     Returns:
         The exit code of `work`.
@@ -54,7 +63,8 @@ def run_on_all(
         import h5py  # noqa: F401 - before LAMMPS, whose HDF5 it would take for its own
         from mpi4py import MPI  # before LAMMPS, so that it uses the same library
 
-        import lammps  # noqa: F401
+        with nullcontext() if _has_script else _hide_other_plugins():
+            import lammps  # noqa: F401
     except (ImportError, RuntimeError) as error:  # the second if mpi4py finds no MPI library
         fact = str(error).partition("\n")[0]
         raise QuorumError(f"{command}: {fact}; {how_to_install_lammps()}") from error
@@ -89,6 +99,24 @@ def run_on_all(
         time.sleep(0.3)  # launchers lose output that is printed just before the end
         world.Abort(2)
         return 2
+
+
+@contextmanager
+def _hide_other_plugins() -> Iterator[None]:
+    """Let the import of pip's LAMMPS find only our plugin; that of DeePMD imports TensorFlow."""
+    find_all = metadata.entry_points
+
+    def find_own(**selection: Any) -> Any:
+        points = find_all(**selection)
+        if selection.get("group") != "lammps.plugins":
+            return points
+        return [point for point in points if point.value.startswith("quorum_md.")]
+
+    metadata.entry_points = find_own
+    try:
+        yield
+    finally:
+        metadata.entry_points = find_all
 
 
 def limit_threads() -> None:
@@ -137,15 +165,26 @@ def choose_gpu(rank: int) -> None:
 
     Nothing changes if the launcher has given every rank its own GPU.
     """
-    for name in ("CUDA_VISIBLE_DEVICES", "HIP_VISIBLE_DEVICES", "ROCR_VISIBLE_DEVICES"):
+    for name in _VISIBLE_GPUS:
         if name in os.environ:
             devices = [device for device in os.environ[name].split(",") if device.strip()]
             if len(devices) > 1:
                 os.environ[name] = devices[rank % len(devices)]
             return
-    count = len(list(Path("/dev").glob("nvidia[0-9]*")))
-    if count > 1:
+    if (count := _count_nvidia_gpus()) > 1:
         os.environ["CUDA_VISIBLE_DEVICES"] = str(rank % count)
+
+
+def has_gpu() -> bool:
+    """Return whether this process may see a GPU."""
+    given = [os.environ[name].strip() for name in _VISIBLE_GPUS if name in os.environ]
+    if given:
+        return any(devices not in ("", "-1") for devices in given)
+    return bool(_count_nvidia_gpus()) or Path("/dev/kfd").exists()
+
+
+def _count_nvidia_gpus() -> int:
+    return len(list(Path("/dev").glob("nvidia[0-9]*")))
 
 
 def same_files(world: Any, files: Mapping[str, str]) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 from .._from_potential._inner import run_with_potential
 from .._io import early_signal
 from .._io.files import STOPPED, OutOfTime
-from .._parsing.toml_input import _has_teacher, _names_one_gpu
+from .._parsing.toml_input import _has_only_model, _has_teacher, _names_one_gpu
 from .._processes.crashes import find_first_start
 from .._processes.launcher import launch_command
 from .._processes.mpi import has_launcher, run_on_all
@@ -101,7 +101,13 @@ def run_phases(args: argparse.Namespace) -> int:
         if not (ranks or args.only) and (sentence := describe_idle_cores(read_phases(path))):
             news(sentence)
     task = look if args.check else work
-    return run_on_all("phases", args.debug, task, _keeps_gpus=_names_one_gpu(path))
+    return run_on_all(
+        "phases",
+        args.debug,
+        task,
+        _keeps_gpus=_names_one_gpu(path),
+        _has_script=not _has_only_model(path),
+    )
 
 
 def _launch(args: argparse.Namespace, n_ranks: int) -> int:

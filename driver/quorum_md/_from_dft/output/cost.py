@@ -49,7 +49,7 @@ def estimate_cost(file: DiagramFile, tell: Callable[[str], None]) -> None:
         n_k_points = len(atoms.info[K_WEIGHTED])
         n_equivalent += n_finer * len(refine_mesh(atoms).info[K_WEIGHTED]) / n_k_points
     core_hours = float(f"{n_equivalent * cost.core_seconds / 3600:.2g}")
-    at_once = loop.reference.at_once
+    at_once = loop.reference.n_parallel
     duration = _duration_words(math.ceil(n_equivalent / at_once) * cost.seconds)
     tell(
         f"cost of DFT: about {core_hours:g} core-hours for the {n_small + n_finer} cells of "
