@@ -49,11 +49,18 @@ def test_the_turns_add_up_to_the_forces_and_the_virial_of_the_mean(n_members, n_
         assert np.mean(of_turns, axis=0) == pytest.approx(np.array(of_mean))
 
 
-def open_context(folder, name, key):
-    (folder / f"{name}.toml").write_text(INPUT.format(key))
+def open_context(folder, name, key, more=""):
+    (folder / f"{name}.toml").write_text(INPUT.format(key) + more)
     system = read_system(str(folder / f"{name}.toml"))
     store = Store(system, system.phases[0])
     return JobContext(system, read_potential(system.file), store, MPI.COMM_SELF)
+
+
+@pytest.mark.parametrize(("factor", "has_turns"), [(0.5, True), (1, True), (1.5, False)])
+def test_the_mean_makes_all_longer_time_steps(factor, has_turns, tmp_path):
+    (tmp_path / "in.mean").write_text(format_mean(ROWS))
+    context = open_context(tmp_path, "long", 'script = "in.mean"', f"timestep_factor = {factor}")
+    assert bool(link_run.list_turn_commands(context)) == has_turns
 
 
 def count_calls(folder):
@@ -72,8 +79,7 @@ def test_a_link_in_turns_is_that_of_the_mean_at_half_the_cost(tmp_path, monkeypa
     start = run_state(surrogate, STATE, 0, 100, None)
     blocks = {"turns": link_run.run_link(committee, surrogate, STATE, 0, 100, start)}
     n_in_turns = count_calls(tmp_path)
-    for command in ("IN_TURNS", "IN_TURNS_BUT_LAST"):
-        monkeypatch.setattr(link_run, command, "")
+    monkeypatch.setattr(link_run, "list_turn_commands", lambda *_: [])
     blocks["mean"] = link_run.run_link(committee, surrogate, STATE, 0, 100, start)
     assert n_in_turns < (count_calls(tmp_path) - n_in_turns) / 2
     turns, mean = (estimate_link(STATE, 108, [block]) for block in blocks.values())

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Protocol
 
-from ...lammps._members import IN_TURNS
 from .._blocks.store import Block
 from .._planning.job_kinds import get_job_kind
 from .._planning.jobs import Job
 from .._sampling.box import JobContext
 from .._sampling.checks import checked_facts
+from .._sampling.turns import list_turn_commands
 from .cost import STEP_S, TURN_S, time_step_s
 
 
@@ -39,7 +39,7 @@ class LammpsRunner:
             "is_eam": any(style.startswith("eam") for style in styles[-1:])
         }
         if context.potential.has_model and facts["n_members"] > 1:
-            facts[TURN_S] = time_step_s(context, facts, IN_TURNS)
+            facts[TURN_S] = time_step_s(context, facts, *list_turn_commands(context))
         return facts | {STEP_S: time_step_s(context, facts)}
 
     def run_job(self, context: JobContext, job: Job, facts: Mapping[str, Any]) -> Iterator[Block]:

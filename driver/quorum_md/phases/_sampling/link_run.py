@@ -19,7 +19,6 @@ from ..._material.stability import PhaseChanged, change_by
 from ..._messages.reasons import Kind, kind_of
 from ...arrays import Array
 from ...errors import QuorumError
-from ...lammps._members import IN_TURNS, IN_TURNS_BUT_LAST
 from ...neighbours import NeighborList
 from .._blocks.store import Block, has_fixed_fraction
 from .._system.grid import State
@@ -27,6 +26,7 @@ from .box import ROW_STEPS, Box, JobContext
 from .evaluator import Evaluator
 from .restraint import OrderRestraint
 from .state_run import _Run
+from .turns import list_turn_commands
 
 LINK = "link"  # the kind of these blocks
 FORWARD = "forward_"  # begins the keys of the rows that the surrogate has sampled
@@ -106,7 +106,7 @@ def _sample(run: _Run, n_frames: int, stride: int) -> tuple[list[Frame], Array]:
     energies_eV = []
     for number in range(-_SETTLING_ROWS, n_frames * stride):
         is_recorded = number >= 0 and (number + 1) % stride == 0
-        run.box.do(IN_TURNS_BUT_LAST if is_recorded else IN_TURNS)
+        run.box.do(*list_turn_commands(run.box.context, is_recorded))
         frame = run._row(number)[0]
         if is_recorded:
             frames.append(frame)

@@ -13,11 +13,11 @@ from ..._material.box import Frame
 from ..._material.npt import integrator
 from ..._material.stability import PhaseChanged
 from ...errors import QuorumError
-from ...lammps._members import IN_TURNS
 from .._system.grid import State
 from .box import Box, JobContext
 from .evaluator import make_upright_A
 from .start import ANGLE, relax_volume, square_forces, stiffness_of, warm_up
+from .turns import list_turn_commands
 
 _STRIDE = 20  # steps between two frames
 _VOLUMES = 0.6, 2.0  # over that of its start, between which a cell is still condensed matter
@@ -50,7 +50,7 @@ def run_cell(
     freedom = "edges" if phase.freedom == "all" else phase.freedom  # so small a cell shears away
     freedom = "fixed" if keeps_volume else freedom
     with Box(context, phase.name, log, frame) as box, suppress(PhaseChanged, QuorumError):
-        box.do(IN_TURNS)
+        box.do(*list_turn_commands(context))
         box.set_up()
         if not phase.is_melt:
             relax_volume(box, states[0])
