@@ -107,7 +107,7 @@ def _hide_other_plugins() -> Iterator[None]:
     find_all = metadata.entry_points
 
     def find_own(**selection: Any) -> Any:
-        points = find_all(**selection)
+        points: Any = find_all(**selection)
         if selection.get("group") != "lammps.plugins":
             return points
         return [point for point in points if point.value.startswith("quorum_md.")]
