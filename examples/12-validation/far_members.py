@@ -19,7 +19,8 @@ from binaries import run_phases
 from measure import HERE, QUORUM
 from survey import append_row, hash_name, read_rows
 
-from quorum_md import Diagram
+from quorum_md.phases import analyse
+from quorum_md.phases._fit.link.member_term import sum_member_costs
 
 STORED = HERE / "far_members.csv"
 WORK = HERE / "run" / "far-members"
@@ -151,13 +152,60 @@ def write_input(job: str, work: Path) -> None:
     (work / "phases.toml").write_text("\n".join([*lines, ""]))
 
 
+def read_result(job: str, work: Path) -> dict[str, Any]:
+    """Return the melting point in a folder, with its members and the cost of their own runs."""
+    diagram = analyse(str(work / "phases.toml"))
+    if not diagram.transitions:
+        return {"job": job, "verdict": "none"}
+    found = diagram.transitions[0]
+    row = {"job": job, "T_K": f"{found.mean:.1f}", "error_K": f"{found.sampling_error:.1f}"}
+    row |= {"verdict": found.verdict, "reasons": " ".join(found.reason_kinds)}
+    if not len(found.members):
+        return row
+    all_runs = diagram._fitted.all_runs
+    share = sum(map(sum_member_costs, all_runs)) / sum(runs.steps for runs in all_runs)
+    return row | {
+        "distance": f"{found._balance.distances.max():.2f}",
+        "members_K": " ".join(f"{kelvin:.0f}" for kelvin in found.members),
+        "model_error_K": f"{found.model_error_or_bound:.1f}",
+        "linked": " ".join(map(str, diagram._fitted.linked_members)),
+        "cost_of_links": f"{share:.2f}",
+    }
+
+
+def print_summary() -> None:
+    """Compare the model error of each committee with the spread of its members alone."""
+    rows = {row["job"]: row for row in read_rows(STORED)}
+    misses = []
+    for job in (job for job in COMMITTEES if job in rows):
+        row = rows[job]
+        kelvins = [float(rows.get(name, {}).get("T_K") or "nan") for name in list_members(job)]
+        true_K = np.std(kelvins, ddof=1)
+        miss = float(row["model_error_K"] or "nan") / true_K - 1
+        print(
+            f"{job:40} ε = {row['distance']:4}  {row['model_error_K']:>6} K for {true_K:5.1f} K  "
+            f"{miss:+5.0%}  {row['verdict']}"
+        )
+        misses += [miss] if row["verdict"] == "ok" else []
+    n_wrong = sum(not abs(miss) <= MOST_MISS for miss in misses)
+    print(f"{len(misses)} are ok, of which {n_wrong} miss by more than {MOST_MISS:.0%}")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("jobs", nargs="*", default=JOBS, help="by default all without a row")
     for job in parser.parse_args().jobs:
+        if job not in JOBS:
+            parser.error(f"got the job {job}, expected one of {', '.join(JOBS)}")
+        if any(row["job"] == job for row in read_rows(STORED)):
+            continue
         print(f"\n# {job}", flush=True)
         write_input(job, WORK / job)
-        print(run_phases(WORK / job, 1, "--json", "numbers.json"), flush=True)
+        code, seconds = run_phases(WORK / job, 1)
+        if code not in (0, 1):
+            raise SystemExit(f"{job} has not finished; repeat the command to resume it")
+        append_row(STORED, read_result(job, WORK / job) | {"seconds": seconds})
+    print_summary()
 
 
 if __name__ == "__main__":
