@@ -16,6 +16,7 @@ from pathlib import Path
 import binary_checks
 import binary_survey
 import default_boxes
+import far_members
 import large_boxes
 import ml_potentials
 import reference_fluid
@@ -24,7 +25,7 @@ from measure import BIN, HERE
 
 ROOT = HERE.parents[1]
 SCRIPTS = HERE.relative_to(ROOT)
-REPEATED = binary_checks, default_boxes, large_boxes, ml_potentials, reference_fluid
+REPEATED = binary_checks, default_boxes, far_members, large_boxes, ml_potentials, reference_fluid
 
 
 def make_copy(folder: Path) -> None:
@@ -74,6 +75,7 @@ def list_commands(root: Path) -> list[str]:
         f"python {SCRIPTS}/default_boxes.py 0 19 --seed 2",
         f"python {SCRIPTS}/ml_potentials.py {ml_jobs}",
         f"python {SCRIPTS}/ml_potentials.py {direct_jobs} --direct",
+        f"python {SCRIPTS}/far_members.py",
         f"python {SCRIPTS}/reference_fluid.py 250 120",
         f"python {SCRIPTS}/reference_fluid.py 1000 30",
         f"python {SCRIPTS}/binaries.py --store",

@@ -175,6 +175,8 @@ class Partition:
         far = [reason for phase, own, _ in parts for reason in _doubts_if_far(phase, kelvin, own)]
         doubts = [
             *of_kelvin.judge("K"),
+            # the chemical potentials of a member are reweighted, whatever its own runs give
+            *(of_kelvin.judge_members(counts_links=False) if of_kelvin.has_links else ()),
             *far,
             *_doubts(new),
             *_doubts(old),

@@ -323,8 +323,9 @@ def notes_on(diagram: FittedDiagram) -> list[str]:
             shift = float(np.mean(point.members)) - point.mean
             if abs(shift) < 0.5 * np.hypot(point.sampling_error, point.model_error_or_bound):
                 continue
+            shift = float(f"{shift:.2g}")
             notes.append(
-                f"{point.title}: the mean of the members is {shift:+.2g} {point.unit} from the "
+                f"{point.title}: the mean of the members is {shift:+g} {point.unit} from the "
                 "value above, which is that of their mean potential"
             )
     notes += [
