@@ -233,7 +233,7 @@ def test_an_antiferromagnet_keeps_its_order_and_is_not_known_to_melt(prepare):
     assert run_phases()[0] == 0
 
 
-def test_a_eutectic_and_its_liquidus(prepare):
+def test_a_eutectic_and_its_liquidus(prepare, capsys):
     models = {"Cu": regular(0.0), "Ag": regular(0.0), "melt": molten(0.05, 1350, 1230)}
     dft = MadeUpDft({"Ag": -0.002}, {"Cu": 0.2, "Ag": 0.3, "melt": 0.9})
     phases = "".join(f'{x} = {{ structure = "fcc", formula = "{x}" }}\n' for x in ("Cu", "Ag"))
@@ -250,6 +250,8 @@ def test_a_eutectic_and_its_liquidus(prepare):
 
     code, numbers = run_phases("--plot", "phases.png", "--report", "report.html")
     assert "mixing of melt at 950 K" in Path("report.html").read_text()
+    _, head, row, *_, last = capsys.readouterr().out.partition("Summary of")[2].splitlines()
+    assert "± total" in head and row.startswith("eutectic") and last == "figure: phases.png"
     (eutectic,) = (x["dft"] for x in numbers["transitions"])
     exact_K = brentq(lambda T: find_liquidus("Cu", T) - find_liquidus("Ag", T), 750, 950)
     assert code == 0 and Path("phases/free_energy.tdb").exists()

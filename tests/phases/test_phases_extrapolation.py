@@ -399,7 +399,7 @@ def test_an_ordered_phase_is_not_extrapolated_to_where_it_has_disordered(run, mo
 
 
 @pytest.mark.usefixtures("without_parents")
-@pytest.mark.parametrize("exact_K", [720, 765], ids=["before it disorders", "just beyond"])
+@pytest.mark.parametrize("exact_K", [720, 780], ids=["before it disorders", "just beyond"])
 def test_a_compound_that_disorders_into_a_solution_ends_at_its_transition(
     run, monkeypatch, exact_K
 ):

@@ -11,7 +11,7 @@ import numpy as np
 
 from .._compat.pickles import Restorable
 from .._messages.checks import nearest
-from .._messages.reasons import Kind, Reason, doubted
+from .._messages.reasons import Kind, Problem, Reason, doubted
 from ..arrays import Array
 from ..averages._origin import Origin
 from ..averages._result import Result
@@ -308,21 +308,26 @@ class Equilibria:
         return [field.publish() for field in self.grey_fields]
 
     @property
-    def range_notes(self) -> list[str]:
+    def range_notes(self) -> list[Problem]:
         """Sentences on the melting or ordering that the temperatures of a T–x diagram cut off."""
         cut = self.binary.find_cut_ends() if self.binary else {}
         low_K = self.domain.temperatures_K[0]
+        advice = "temperatures_K in the same folder keeps what has run"
         notes = [
-            f"{x.phase} is nearest to the hull at {low_K:g} K, and may order below the range; a "
-            "lower temperatures_K in the same folder keeps what has run"
+            Problem(
+                f"{x.phase} is nearest to the hull at {low_K:g} K, and may order below the range",
+                f"a lower {advice}",
+            )
             for x in self.metastable_phases
             if x.temperature_K == low_K
             and isinstance(self.phase(x.phase).analytic.antisites, Minimum)
         ]
         return notes + [
-            f"{name} is still stable at {self.domain.temperatures_K[end]:g} K, so that invariant "
-            f"points may lie {('below', 'above')[end]} the range; a wider temperatures_K in the "
-            "same folder keeps what has run"
+            Problem(
+                f"{name} is still stable at {self.domain.temperatures_K[end]:g} K, so that "
+                f"invariant points may lie {('below', 'above')[end]} the range",
+                f"a wider {advice}",
+            )
             for end, name in cut.items()
         ]
 

@@ -24,6 +24,7 @@ from .selection import list_orderings, list_table_temperatures_K
 
 _Key = tuple[Kind, str]  # with the name of the phase, or ""
 _BESIDE = 0.1  # in ln T plus x: a failure may be so much farther from a state than a sound run
+_WIDEN_RANGE = "widen temperatures_K in [state], which keeps what has run"
 _ADD_PHASE = "add the phase that {name} turns into there"
 _CHECK_POTENTIAL = "check the potential for {name} at that state"
 # by the change that ends a phase; any other asks for the phase that it turns into
@@ -75,7 +76,7 @@ def list_doubts(diagram: Equilibria, shortfalls: Sequence[str]) -> list[Doubt]:
     keys = sorted(groups, key=lambda key: _rank(groups[key]))
     doubts = [*map(_convert_sentence, others), *(_describe(diagram, x, groups[x]) for x in keys)]
     doubts += [_convert_sentence(x.sentence) for x in diagram.grey_fields if not x.needs]
-    doubts += map(_convert_sentence, diagram.range_notes)
+    doubts += (Doubt(note.fact, _WIDEN_RANGE) for note in diagram.range_notes)
     if unfinished is None:
         return doubts
     first = _describe(diagram, (Kind.UNFINISHED_RUN, ""), unfinished)
@@ -191,7 +192,7 @@ def _choose_action(
     """Return the one thing that helps a phase to be known at a state."""
     low_K, high_K = diagram.domain.temperatures_K
     if not low_K - 1e-6 < state[TEMPERATURE] < high_K + 1e-6:
-        return "widen temperatures_K in [state]"
+        return _WIDEN_RANGE
     end = find_passed_end(phase, state[FRACTION])
     if end is not None and np.isfinite(phase.sampled.limits_K[-end, 0]):
         return f"give {phase.name} wider fractions"

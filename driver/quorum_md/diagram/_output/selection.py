@@ -7,7 +7,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 
-from ..._messages.reasons import full_reasons
+from ..._messages.reasons import Problem, full_reasons
 from ...averages._result import Result, from_members
 from ...averages.verdict import worst
 from .._boundaries.transitions import evaluate_where_known
@@ -47,9 +47,9 @@ def list_orderings(diagram: Equilibria) -> list[Transition]:
     return [point for line in diagram.trace_orderings(_ORDERING_STEP) for point in line]
 
 
-def list_remarks(diagram: Equilibria) -> list[str]:
+def list_remarks(diagram: Equilibria) -> list[Problem]:
     """Return the sentences on what a T–x diagram leaves open."""
-    return [*(field.sentence for field in diagram.unknown_fields), *diagram.range_notes]
+    return [*(field.sentence for field in diagram.grey_fields), *diagram.range_notes]
 
 
 def name_melting_range(melting: MeltingRange) -> dict[str, Result]:

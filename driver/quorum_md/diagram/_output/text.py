@@ -91,9 +91,7 @@ def _format_tables(
         tables = [(rows, [[x for x in own if x != ANCHORED] for own in y]) for rows, y in tables]
         notes = [f"no anchored value is ok, as {ANCHORED}", *notes]
     tables = [*_drop_repeated_advice(tables, gives_advice)]
-    remarks = (
-        list_remarks(diagram) if gives_advice else [x.sentence.fact for x in diagram.grey_fields]
-    )
+    remarks = [remark if gives_advice else remark.fact for remark in list_remarks(diagram)]
     blocks = [aligned(rows, reasons) for rows, reasons in tables if reasons]
     wrapper = textwrap.TextWrapper(98, subsequent_indent="  ", break_on_hyphens=False)
     blocks.append([*map(wrapper.fill, [*remarks, *notes])])
