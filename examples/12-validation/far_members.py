@@ -42,6 +42,7 @@ EAMS = {
     "Ni-Angelo": ("eam/alloy", "NiAlH_jea.eam.alloy"),
     **{f"{x}-Foiles": ("eam", f"{x}_u3.eam") for x in ("Ag", "Au", "Pd", "Pt")},
 }
+LATTICES_A = {"Al-Jacobsen": 4.05}  # by itself, it would relax to a far denser crystal
 SEEDS = {"Cu-seed1": 12, "Cu-seed2": 8, "Cu-seed3": 8}  # frames, which Cu-Mishin labels
 FIT = "--members 4 --cutoff 4.5 --radial 6 --channels 6 --partners 4 --hidden 16 --alchemical 1"
 SURROGATE = "+surrogate"
@@ -118,7 +119,7 @@ def write_script(members: list[str]) -> str:
     arguments = []
     for name in members:
         if name in SEEDS:  # the mean of a fit is one member here
-            styles.append(f"quorum ../{fit_seed(name).name} members no")
+            styles.append(f"quorum ../{fit_seed(name).name}")
             arguments.append("Cu")
         else:
             style, file = EAMS[name]
@@ -143,7 +144,8 @@ def write_input(job: str, work: Path) -> None:
     lines = ["[potential]", 'script = "in.potential"', f'elements = ["{element}"]']
     if job.endswith(SURROGATE):
         lines += ["surrogate = true"]
-    lines += ["[phases]", f'fcc = {{ structure = "fcc", formula = "{element}" }}']
+    lattice = f", lattice_A = {LATTICES_A[job]}" if job in LATTICES_A else ""
+    lines += ["[phases]", f'fcc = {{ structure = "fcc", formula = "{element}"{lattice} }}']
     lines += [f'melt = {{ melt = "{element}" }}']
     if len(members) == 1:
         lines += ["[goal]", f"most_steps = {MOST_STEPS}"]

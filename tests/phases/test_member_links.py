@@ -137,6 +137,18 @@ def test_a_member_that_melts_beyond_the_range_is_run_there(tmp_path, monkeypatch
     assert measure_share(diagram) <= 0.25
 
 
+def test_a_member_without_the_transition_is_named(tmp_path, monkeypatch):
+    """Its melt has the entropy of its crystal, and first order would still give it a number."""
+
+    def compute_unseen_eV(T, P, x):
+        return np.array([0, 0, 0.012 + 1e-4 * (T - 1300)])
+
+    use(monkeypatch, make_models(unseen=compute_unseen_eV))
+    (found,) = diagram_of(tmp_path, TWO, RANGE).transitions
+    assert found.n_crossing == 2 and found.reason_kinds == ["far_members"]
+    assert "for member 2" in found.reasons[0]
+
+
 def test_a_member_is_linked_to_the_potential_that_drives(tmp_path, monkeypatch):
     use(monkeypatch, models := make_models())
     draw = job_kinds.run_state

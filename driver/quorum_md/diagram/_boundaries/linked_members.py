@@ -75,13 +75,18 @@ def estimate_noise(result: Result) -> float:
     return float(result.model_error_noise / np.sqrt(len(result.members) - 1))
 
 
-def judge_linked_roots(response: LinearCombination, result: Result, axis: int) -> list[Reason]:
+def judge_linked_roots(
+    response: LinearCombination, result: Result, axis: int, roots: Array
+) -> list[Reason]:
     """Return a reason against a model error that the links of its members do not determine."""
     far = response.find_far_members(counts_links=False)
     if not far or response.find_far_members():
         return []
     advice = next(phase.distances.advice for phase, _ in response.parts if phase.distances)
-    misses = measure_misses(response, result.members)
+    if lost := np.flatnonzero(np.isnan(roots)).tolist():  # all are then only of first order
+        fact = f"no such transition was found for {name_members(lost)}"
+        return [Reason(Kind.FAR_MEMBERS, fact, advice)]
+    misses = measure_misses(response, roots)
     if axis == TEMPERATURE and (strays := [k for k in far if misses[k] > LINK_REACH]):
         fact = (
             f"the result of {name_members(strays)} lies far from the temperatures of its own runs"

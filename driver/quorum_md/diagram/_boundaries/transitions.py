@@ -62,7 +62,7 @@ def make_transition(
         roots = np.full_like(roots, np.nan)
     result = response.make_result(origin, state[axis], None if np.isnan(roots).any() else roots)
     if gap.has_members and gap.has_links:
-        result = doubted(result, *judge_linked_roots(response, result, axis))
+        result = doubted(result, *judge_linked_roots(response, result, axis, roots))
     if abs(slope) < LEAST_SLOPE * gap.differentiate(axis).sampling_error[0]:
         result = doubted(result, _UNRESOLVED)
     sign = np.sign(entropy_eV_K) if axis == TEMPERATURE else 1.0
