@@ -24,6 +24,22 @@ def test_the_process_of_a_model_ends_quietly_when_lammps_is_killed(sent, tmp_pat
     assert process.communicate()[1] == b""
 
 
+def test_the_routine_lines_of_tensorflow_are_hidden_but_not_the_words_of_a_crash(tmp_path):
+    (tmp_path / "tensorflow.py").touch()
+    lines = [
+        "I0000 00:00:1.5 21462 port.cc:153] oneDNN custom operations are on.",
+        "DeePMD-kit: Cannot find libcudart.so.12",
+        "E0000 00:00:1.5 21462 op.cc:1] out of memory",
+    ]
+    program = "import os, sys; from quorum_md.lammps._chatter import hide_chatter; hide_chatter(); "
+    program += "os.write(2, sys.argv[1].encode()); os._exit(1)"
+    for gpus, shown in (("", lines[2:]), ("0", lines[1:])):
+        variables = os.environ | {"CUDA_VISIBLE_DEVICES": gpus}
+        words = [sys.executable, "-c", program, "\n".join(lines)]
+        done = subprocess.run(words, cwd=tmp_path, env=variables, capture_output=True, text=True)
+        assert done.stderr.splitlines() == shown
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("key", "is_loaded"), [("model", False), ("script", True)])
 def test_only_a_script_gets_the_lammps_plugins_of_other_packages(key, is_loaded, tmp_path):

@@ -32,6 +32,7 @@ from ..models._processor_time import process_s
 from ..models.calculators import _CopiesWarning
 from ..models.load import _list_files_behind
 from ..models.potential import Evaluation, Potential
+from ._chatter import hide_chatter
 
 _FILES = 4  # the message that asks whether the model's files are unchanged, and for `process_s`
 _IN_TURN = 5
@@ -150,6 +151,7 @@ def main(
     # these variables would make this process look like a rank of the MPI job
     for name in [name for name in os.environ if name.startswith(("PMI", "OMPI_", "MPI_LOCAL"))]:
         del os.environ[name]
+    hide_chatter()
     _show_warnings_plainly()
     warnings.simplefilter("ignore", _CopiesWarning)  # the probe and the analysis report copies
     try:
