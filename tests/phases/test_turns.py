@@ -82,6 +82,7 @@ def test_a_link_in_turns_is_that_of_the_mean_at_half_the_cost(tmp_path, monkeypa
     monkeypatch.setattr(link_run, "list_turn_commands", lambda *_: [])
     blocks["mean"] = link_run.run_link(committee, surrogate, STATE, 0, 100, start)
     assert n_in_turns < (count_calls(tmp_path) - n_in_turns) / 2
+    assert [block["has_turns"] for block in blocks.values()] == [True, False]
     turns, mean = (estimate_link(STATE, 108, [block]) for block in blocks.values())
     # the first member alone, at ε = 0.44, would miss the free energy by some 0.03 kT
     for key, tolerance in ("free_energy_kT", 5e-4), ("entropy_k", 0.01):

@@ -5,8 +5,12 @@ import re
 import numpy as np
 import pytest
 
+from quorum_md.diagram._output.experiment import tabulate_comparisons
+from quorum_md.phases._fit.fitted_diagram import read_fitted_diagram
+
 from . import report
 from .elements import make_element
+from .runner import do_without_frames
 from .survey import run_system
 
 
@@ -94,3 +98,7 @@ def test_the_observed_crystal_gets_its_melting_point_if_it_is_only_just_metastab
     element._raise_observed(300.0, 0.8)
     element.guess_K[0] = 1.05 * element.find_melting_K("fcc")
     check_meltings(element, run_system(element, tmp_path), ["fcc", "hcp"])
+    pytest.importorskip("chemicals")
+    with do_without_frames():
+        diagram = read_fitted_diagram(str(tmp_path / "phases.toml"))
+    assert "are of hcp, and the computed ones of fcc" in tabulate_comparisons(diagram)[1][-1]

@@ -129,6 +129,11 @@ def _describe_surrogate(diagram: FittedDiagram) -> Iterator[Sentence]:
         f"{count(n_steps, 'step')} of the potential",
         [papers.PERTURBATION],
     )
+    if any(links.has_turns for links in every):
+        yield Sentence(
+            "In these runs and in the small cells, the members gave the forces of successive steps "
+            "in turn, and all of them were evaluated on the recorded frames"
+        )
 
 
 def _references(all_runs: list[PhaseRuns], sampled: str) -> Iterator[Sentence]:

@@ -57,6 +57,9 @@ class DiagramData(Restorable):
     is_calibrated: bool | None = None  # the spread of the members; None if no file tells
     # least and largest x of the candidates that a stopped run has not tried yet
     untried_phases: Mapping[str, tuple[float, float]] = field(default_factory=dict)
+    observed_crystals: tuple[
+        str, ...
+    ] = ()  # whose lattice an element has in nature at its pressure
 
 
 class Equilibria:
@@ -72,6 +75,7 @@ class Equilibria:
         self._data = data
         self._is_rough = is_rough
         self.formula = data.formula
+        self.observed_crystals = data.observed_crystals
         self.domain = data.domain
         self.is_calibrated = data.is_calibrated
         self.corrections = data.corrections

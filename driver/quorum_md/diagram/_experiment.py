@@ -18,7 +18,7 @@ from ._boundaries.linked_members import find_sampled_steps
 from ._combination import LinearCombination
 from ._equilibria import Equilibria
 from ._free_energy import FreeEnergy
-from ._measurements import MELTING, Measurement, is_ambient, look_up
+from ._measurements import HANDBOOK, MELTING, Measurement, is_ambient, look_up
 from ._results import Comparison, Transition
 from ._surface import FRACTION, PRESSURE, TEMPERATURE, Stencil
 
@@ -60,6 +60,13 @@ def list_measurements(diagram: Equilibria) -> list[Measurement]:
         name = name if computed.domain.elements else computed.formula
         found.append(entry._replace(name=name, fraction=fraction, phase=crystal.name))
     return found
+
+
+def name_measured_crystal(diagram: Equilibria, measured: Measurement) -> str:
+    """Return the crystal that a handbook's values belong to, if another one melts here; else ""."""
+    observed = diagram.observed_crystals
+    is_other = measured.source.endswith(HANDBOOK) and measured.phase not in ("", *observed)
+    return " or ".join(observed) if is_other else ""
 
 
 def name_substance(fractions: dict[str, float]) -> str:

@@ -11,7 +11,12 @@ import numpy as np
 from ..._messages.text_table import aligned
 from ...averages._result import Result
 from .._equilibria import Equilibria
-from .._experiment import compare_with_experiment, list_lost_points
+from .._experiment import (
+    compare_with_experiment,
+    list_lost_points,
+    list_measurements,
+    name_measured_crystal,
+)
 from .._measurements import HANDBOOK, IN_HANDBOOK, MELTING
 from .._results import Comparison
 from .selection import collect_numbers
@@ -54,6 +59,11 @@ def tabulate_comparisons(diagram: Equilibria) -> tuple[list[list[str]], list[str
             sources = sources - {*entries} | {substances + IN_HANDBOOK}
         names = " and ".join(f"the {x}" if x == HANDBOOK else x for x in sorted(sources)[::-1])
         notes.append(f"measured values are from {names}; no error covers the distance from them")
+    for entry in list_measurements(diagram):
+        if crystal := name_measured_crystal(diagram, entry):
+            notes.append(
+                f"the measured values are of {crystal}, and the computed ones of {entry.phase}"
+            )
     if any(x.computed is None for x in comparisons):
         notes.append("a dash marks a point that a diagram lacks, or has twice without its fraction")
     if lost := list_lost_points(diagram):

@@ -14,7 +14,7 @@ from .._boundaries.missed import mark_open_edges
 from .._boundaries.transitions import evaluate_where_known
 from .._combination import LinearCombination
 from .._equilibria import Equilibria
-from .._experiment import list_measurements
+from .._experiment import list_measurements, name_measured_crystal
 from .._surface import PRESSURE, TEMPERATURE
 from .binary_figure import BinaryFigure, check_view
 from .marks import AXIS_LABELS, BANDS, Mark, draw_marks, name_bands, name_fields
@@ -139,7 +139,10 @@ def _write_transitions(ax: Axes, diagram: Equilibria) -> None:
         numbers = " ± ".join(cell for cell in format_result(result) if cell != "–")
         doubt = "" if result.verdict == "ok" else f", {result.verdict}"
         texts.append(f"{plain(title).replace('T₀', '$T_0$')}: {numbers} {result.unit}{doubt}")
-    texts += [f"measured: {x.temperature_K:.4g} K" for x in list_measurements(diagram) if x.source]
+    for measured in (x for x in list_measurements(diagram) if x.source):
+        crystal = name_measured_crystal(diagram, measured)
+        title = f"measured for {plain(crystal)}" if crystal else "measured"
+        texts.append(f"{title}: {measured.temperature_K:.4g} K")
     marks = [Mark(x.mean, 0.0, x.sampling_error, 0.0, x.verdict) for _, x in titled]
     draw_marks(ax, diagram, marks)
     if texts:

@@ -76,6 +76,7 @@ class FittedDiagram(Equilibria):
             missing_limits_K={runs.phase.name: runs.bound_stability_K() for runs in missing},
             is_calibrated=_find_calibration(potential, origin) if has_members else None,
             untried_phases={phase.name: phase.fractions for phase in system.untried},
+            observed_crystals=_list_observed(system),
         )
         super().__init__(data, is_rough)
 
@@ -84,14 +85,6 @@ class FittedDiagram(Equilibria):
         """The whole path of the diagram's phases.toml."""
         file = self.system.file
         return str(file.root.resolve() / Path(file.path).name)
-
-    @cached_property
-    def observed_crystals(self) -> list[str]:
-        """The names of the crystals whose lattice an element has in nature at its one pressure."""
-        system = self.system
-        if system.axis or self.domain.is_plane or system.pressures_GPa[1] > AMBIENT_GPA:
-            return []
-        return [phase.name for phase in system.phases if has_observed_lattice(phase)]
 
     @cached_property
     def meltings(self) -> list[Transition]:
@@ -109,7 +102,7 @@ class FittedDiagram(Equilibria):
         others = {*self.phases} - {*self.observed_crystals}
         has_other = any(not self.phase(name).is_melt for name in others)
         is_found = bool(self.observed_crystals and self.meltings and has_other)
-        return is_found and stable.isdisjoint(self.observed_crystals)
+        return is_found and not self.domain.is_plane and stable.isdisjoint(self.observed_crystals)
 
     @property
     def seeks_observed_melting(self) -> bool:
@@ -163,6 +156,13 @@ class FittedDiagram(Equilibria):
     @property
     def melting_ranges(self) -> list[MeltingRange]:
         return [partition.melting_range for partition in self.partitions if partition.melting_range]
+
+
+def _list_observed(system: System) -> tuple[str, ...]:
+    """Return the crystals whose lattice an element has in nature; none under pressure."""
+    if system.axis or system.pressures_GPa[1] > AMBIENT_GPA:
+        return ()
+    return tuple(phase.name for phase in system.phases if has_observed_lattice(phase))
 
 
 def _find_calibration(potential: ForceField, origin: Origin) -> bool | None:

@@ -12,7 +12,6 @@ from ...diagram._boundaries.transitions import evaluate_where_known
 from ...diagram._equilibria import Equilibria
 from .._fit.fitted_diagram import FittedDiagram
 from .._search.search import SAME_MEV
-from .._system.observed import AMBIENT_GPA, has_observed_lattice
 
 
 def describe_crystals(runs: FittedDiagram, diagram: Equilibria) -> list[str]:
@@ -57,14 +56,11 @@ def _describe_rivals(diagram: Equilibria) -> Iterator[str]:
 
 def _describe_unobserved(runs: FittedDiagram, diagram: Equilibria) -> Iterator[str]:
     """Yield a sentence if an element melts from a lattice that it does not have in nature."""
-    system = runs.system
-    if system.axis or system.pressures_GPa[1] > AMBIENT_GPA:
-        return
-    observed = [phase.name for phase in system.phases if has_observed_lattice(phase)]
+    observed = runs.observed_crystals
     names = " or ".join(observed)
     for first, second in (point.phases for point in diagram.transitions if point.is_stable):
         if observed and diagram.phase(second).is_melt and first not in observed:
-            yield f"{system.formula} melts from {first}, not from the observed {names}"
+            yield f"{runs.formula} melts from {first}, not from the observed {names}"
 
 
 def _describe_observed_melting(runs: FittedDiagram, diagram: Equilibria) -> Iterator[str]:

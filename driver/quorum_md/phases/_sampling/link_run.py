@@ -79,6 +79,7 @@ def run_link(
             run.begin(start)
             if start.get("is_restrained") and run.swaps:
                 run.restraint = OrderRestraint(box, run.swaps)
+            _settle(run)
             frames, sampled_eV = _sample(run, _count_forward_frames(n_steps), _FORWARD_STRIDE)
         block |= frames[-1]._asdict()
         energies_eV, block["gaps_eV"] = _evaluate(context, log, frames, counts_steps=True)
@@ -88,6 +89,9 @@ def run_link(
                 is_fixed = context.store.phase.has_swaps_at(state.fraction)
                 run = _Run(box, state, generator, start, is_fixed)
                 run.begin(start)
+                _settle(run)
+                gaps_eV = box.gaps_eV()  # in a turn, all members have the energy of one
+                block["has_turns"] = len(gaps_eV) > 1 and not np.ptp(gaps_eV)
                 frames, sampled_eV = _sample(run, n_steps // ROW_STEPS, 1)
                 block |= box.outside(box.step - n_steps)
             energies_eV = _evaluate(surrogate, log, frames, counts_steps=False)[0]
@@ -100,12 +104,18 @@ def run_link(
     return block
 
 
+def _settle(run: _Run) -> None:
+    run.box.do(*list_turn_commands(run.box.context))
+    for number in range(-_SETTLING_ROWS, 0):
+        run._row(number)
+
+
 def _sample(run: _Run, n_frames: int, stride: int) -> tuple[list[Frame], Array]:
     """Return frames that lie `stride` rows apart, and their energies in eV."""
     frames = []
     energies_eV = []
-    for number in range(-_SETTLING_ROWS, n_frames * stride):
-        is_recorded = number >= 0 and (number + 1) % stride == 0
+    for number in range(n_frames * stride):
+        is_recorded = (number + 1) % stride == 0
         run.box.do(*list_turn_commands(run.box.context, is_recorded))
         frame = run._row(number)[0]
         if is_recorded:

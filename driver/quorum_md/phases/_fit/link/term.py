@@ -58,6 +58,11 @@ class Links:
         """The number of evaluations of the potential in the links."""
         return sum(int(block["steps"]) for blocks in self.blocks.values() for block in blocks)
 
+    @property
+    def has_turns(self) -> bool:
+        """True if the members have taken turns at the steps of the potential."""
+        return any(block.get("has_turns") for blocks in self.blocks.values() for block in blocks)
+
     def count_members(self) -> int:
         """Return the number of the potential's members."""
         return int(self.runs.store.facts({}).get("n_members", 0))
