@@ -18,6 +18,7 @@ from quorum_md._from_dft._inner import diagram_report
 from quorum_md._io.model_notes import notes_in, targets_in
 from quorum_md.analysis._reports import as_json
 from quorum_md.averages import free_energy as melting
+from quorum_md.averages import reweighting
 from quorum_md.cli import main
 from quorum_md.diagram._boundaries import compositions
 from quorum_md.diagram._output.selection import collect_numbers
@@ -212,6 +213,7 @@ def analyse_as_0_6_0(monkeypatch):
 
     The first two cumulants of the members were fitted together, and the third decided the verdict
     in place of their distance. In a pinning, their slopes did not follow from their enthalpies.
+    A drift never widened an error, and the noise of a model error had no lower limit.
     """
 
     def measure_members(gaps_eV, first_eV, shifts_eV, kT_eV, n_atoms):
@@ -231,6 +233,8 @@ def analyse_as_0_6_0(monkeypatch):
     monkeypatch.setattr(estimate, "measure_members", measure_members)
     monkeypatch.setattr(free_energy, "add_members", add_members)
     monkeypatch.setattr(melting, "_fit_lines", lambda *_: None)
+    monkeypatch.setattr(reweighting, "_allow_for_drift", lambda _, drift: (0.0, drift))
+    monkeypatch.setattr(reweighting, "widen_skewed_noise", lambda _, noise, __: noise)
 
 
 def analyse_as_0_5_0(monkeypatch):
