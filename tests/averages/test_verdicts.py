@@ -30,6 +30,12 @@ def test_the_error_of_a_drift():
     assert 0.8 < np.sqrt(np.mean(calm)) < 1.2 and np.mean(np.array(calm) > 2.75**2) < 0.03
 
 
+def test_rare_large_values_near_the_start_are_no_drift():
+    squares = np.random.default_rng(0).normal(size=(300, 4000)) ** 4
+    change2, error2 = drift([squares])
+    assert np.sum(change2 > 3.75**2 * error2) <= 1
+
+
 def test_changes_of_several_runs_add():
     """Equal drifts show together, though not in any single run; opposite drifts cancel."""
     rng = np.random.default_rng(3)

@@ -19,6 +19,7 @@ from quorum_md.exchange.records import (
     state_run,
     write_exchange_records,
 )
+from quorum_md.runs._assembly import _transient
 from quorum_md.runs.extxyz import load_run as load_extxyz
 from quorum_md.runs.pool import pooled
 from quorum_md.runs.read import read_records
@@ -238,6 +239,16 @@ def test_refused(folder, tmp_path):
     (tmp_path / "half.h5").write_bytes(whole[: len(whole) // 2])
     with pytest.raises(QuorumError, match="cannot be read as a record"):
         read_exchange(tmp_path / "half.h5")
+
+
+@pytest.mark.parametrize("state", [0, 3])
+def test_an_early_outlier_of_any_replica_belongs_to_the_start(state):
+    header, (rows,) = carried_order(1, 400, 3)
+    rows["energy_eV"][8, state] += 20 * rows["energy_eV"][:, state].std()
+    run = state_run(NAME, header, rows, state)
+    result = run.reweight("heat_capacity")
+    assert "bad_start" in result.reason_kinds
+    assert 9 <= _transient(run) < 20
 
 
 def test_replicas_that_relax_together_drift():

@@ -394,3 +394,16 @@ def test_input_to_copy(folder, alloy_file):
     np.testing.assert_allclose(ratios, 2**0.2, rtol=1e-3)
     assert len(np.loadtxt(folder / "T689_simulation.swaps")) == 3
     run_input(folder, text.replace("<total_steps> 20", "<total_steps> 3"), ("i-pi",))
+
+
+def test_pistons_move_with_their_cells_and_keep_their_energy_in_kT(monkeypatch):
+    from types import SimpleNamespace
+
+    from quorum_md.ipi import exchange
+
+    cold = SimpleNamespace(p=np.array([2.0]), m=[4.0], temp=300.0)
+    hot = SimpleNamespace(p=np.array([-3.0]), m=[9.0], temp=400.0)
+    before = [x.p[0] / np.sqrt(x.m[0] * x.temp) for x in (cold, hot)]
+    monkeypatch.setattr(exchange, "barostat", lambda piston: piston)
+    exchange._move_pistons([(cold, hot), (hot, cold), (None, None)])
+    assert [x.p[0] / np.sqrt(x.m[0] * x.temp) for x in (hot, cold)] == pytest.approx(before)

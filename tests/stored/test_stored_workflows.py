@@ -30,6 +30,7 @@ from quorum_md.phases._blocks import reference
 from quorum_md.phases._fit import free_energy, measurements, members, phase_runs, phonons, shells
 from quorum_md.phases._fit.link import estimate
 from quorum_md.phases._inner import PhaseRuns
+from quorum_md.runs import _assembly
 from quorum_md.units import thermal_energy_eV
 from quorum_md.verification import _finite_size, _results, _shifts
 from quorum_md.verification._difference import Difference
@@ -213,7 +214,8 @@ def analyse_as_0_6_0(monkeypatch):
 
     The first two cumulants of the members were fitted together, and the third decided the verdict
     in place of their distance. In a pinning, their slopes did not follow from their enthalpies.
-    A drift never widened an error, and the noise of a model error had no lower limit.
+    A drift never widened an error, and the noise of a model error had no lower limit. Single
+    outlying frames near the start were kept.
     """
 
     def measure_members(gaps_eV, first_eV, shifts_eV, kT_eV, n_atoms):
@@ -233,6 +235,7 @@ def analyse_as_0_6_0(monkeypatch):
     monkeypatch.setattr(estimate, "measure_members", measure_members)
     monkeypatch.setattr(free_energy, "add_members", add_members)
     monkeypatch.setattr(melting, "_fit_lines", lambda *_: None)
+    monkeypatch.setattr(_assembly, "_count_outlying_start", lambda _: 0)
     monkeypatch.setattr(reweighting, "_allow_for_drift", lambda _, drift: (0.0, drift))
     monkeypatch.setattr(reweighting, "widen_skewed_noise", lambda _, noise, __: noise)
 

@@ -17,6 +17,8 @@ _RELAXATION = 1 / 3  # relaxation time of a drift, as a part of the run
 # what a relaxation adds to the average of a run, over its size at the start
 _MEAN_OF_RELAXATION = _RELAXATION * (1 - math.exp(-1 / _RELAXATION))
 _DIFFERENT = 4.0  # standard errors between the mean of a start and that of the rest, to drop it
+_OUTLYING = 1.5  # deviation of a frame near the start, over the largest one of the rest
+_FEWEST_FOR_OUTLIERS = 100  # frames
 
 
 def transient(series: ArrayLike) -> int:
@@ -68,6 +70,18 @@ def _different_start(series: Array, most: int) -> int:
     return 0
 
 
+def _count_outlying_start(series: Array) -> int:
+    """Return the frames up to the last one in the first tenth that lies far beyond all later ones.
+
+    A start that rings, or a replica that has not yet cooled, hardly moves the mean of the start.
+    """
+    if len(series) < _FEWEST_FOR_OUTLIERS:
+        return 0
+    start, rest = np.split(series, [len(series) // 10])
+    is_outlying = np.abs(start - rest.mean()) > _OUTLYING * np.abs(rest - rest.mean()).max()
+    return int(np.flatnonzero(is_outlying).max(initial=-1)) + 1
+
+
 def frames_to_discard(discard: str | float, *series: ArrayLike, n_frames: int) -> int:
     """Number of frames to leave out at the start of a run.
 
@@ -113,7 +127,10 @@ def drift(runs: Sequence[Array]) -> Array:
         size = shape @ blocks / (shape @ shape)
         rest = blocks - shape[:, None] * size
         change += n * size
-        error2 += n**3 * variance_of_sum(rest[:, None]).value / (shape @ shape)
+        # the fit rests on the start, where a few large values may also have raised the scatter
+        scatter = np.maximum(np.mean(rest**2, axis=0), 1e-300)
+        excess = np.maximum(np.average(rest**2, axis=0, weights=shape**2) / scatter, 1.0)
+        error2 += excess * n**3 * variance_of_sum(rest[:, None]).value / (shape @ shape)
     return np.array([change**2, error2])
 
 

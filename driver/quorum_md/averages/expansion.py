@@ -294,13 +294,14 @@ def _relaxations_of_runs(values: Array, run: CommitteeRun) -> float:
 
 def _stationarity(moments: Moments, mean_a: Array, mean_h: Array) -> dict[str, Array]:
     """`trend` and `heaviest` of `MemberAverages`; the replicas of an exchange drift together."""
-    of_mean, of_members, in_time = [], [], []
+    of_mean, of_members, in_time = list[Array](), list[Array](), list[Array]()
     for series in moments.series:
         w, linear, square, _ = series.blocks.h[:, :, :-1].swapaxes(0, 1)
         blocks = series.blocks.a[:, 1] - mean_a * series.blocks.w[:, None]
         spread2 = (square - 2 * mean_h * linear + mean_h**2 * w).sum(axis=1)
-        of_mean.append(blocks)
-        of_members.append(blocks * np.sqrt(np.maximum(spread2, 0.0))[:, None])
+        of_mean += np.split(blocks, series.n_replicas)
+        weighted = blocks * np.sqrt(np.maximum(spread2, 0.0))[:, None]
+        of_members += np.split(weighted, series.n_replicas)
         if (sampled := series.sampled) is not None:
             states = series.length * (sampled.a[:, 1] - mean_a * sampled.w[:, None])
             blocks = by_replica(series, blocks, states).sum(axis=1)

@@ -2,10 +2,11 @@
 
 i-PI's systems are the thermodynamic states. Configurations move between them, while conditions,
 thermostats, barostats, random numbers and files stay. Momenta are multiplied by √(T′/T), which is
-correct for every thermostat that samples the canonical distribution.
+correct for every thermostat that samples the canonical distribution. The momentum of a barostat
+moves with its cell.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from itertools import compress
 from typing import Annotated, Any
@@ -40,6 +41,20 @@ def barostat(system: Any) -> Any:
     """The barostat of *system* at constant pressure or stress; None if its cell is fixed."""
     dynamics = patches.motions(system.motion, "Dynamics")
     return next((motion.barostat for motion in dynamics if motion.enstype in ("npt", "nst")), None)
+
+
+def _move_pistons(moves: Iterable[tuple[Any, Any]]) -> None:
+    """Give each system the barostat's momentum of a source, scaled to its own mass and temperature.
+
+    A momentum that stayed with its state would damp the cells, and couple the replicas.
+    """
+    momenta = []
+    for piston, source in (map(barostat, pair) for pair in moves):
+        if hasattr(piston, "p") and type(piston) is type(source):
+            ratio = piston.m[0] * piston.temp / (source.m[0] * source.temp)
+            momenta.append((piston, dstrip(source.p) * np.sqrt(ratio)))
+    for piston, momentum in momenta:
+        piston.p = momentum
 
 
 class Energies:
@@ -361,6 +376,7 @@ class ExchangeRun:
             )
             for k, s in systems.items()
         }
+        _move_pistons((system, self._systems[source[k]]) for k, system in systems.items())
         for k, system in systems.items():
             _, forces, (cell, positions, momenta, masses) = before[source[k]]
             system.cell.h[:] = cell

@@ -11,7 +11,7 @@ import numpy as np
 from .._io.tables import fluctuates
 from .._messages.alarm_terms import EXTRAPOLATED
 from ..arrays import Array
-from ..averages.equilibration import frames_to_discard, transient
+from ..averages.equilibration import _count_outlying_start, frames_to_discard, transient
 from ..averages.timeseries import block_length
 from ..units import ipi_unit
 from ._bias_actions import judge_changes
@@ -184,5 +184,6 @@ def _transient(run: Run) -> int:
         return max(map(transient, series), default=0)
     mean = run.energies_eV.mean(axis=1)
     skip = max(transient(mean), *(transient(member - mean) for member in run.energies_eV.T))
+    skip = max(skip, _count_outlying_start(mean))
     volume = run.table.get(run.roles.volume)
     return max(skip, transient(volume.values)) if volume and fluctuates(volume) else skip
