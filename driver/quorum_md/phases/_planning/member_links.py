@@ -32,7 +32,7 @@ from .._system.grid import State
 from .._system.input import has_surrogate
 from .jobs import Job
 
-LARGEST_SHARE = 0.25  # cost of these runs, over that of the states and anchors without a surrogate
+_LARGEST_SHARE = 0.25  # cost of these runs, over that of all states and anchors by the potential
 _WIDEST_GUESS = 1.3  # factor from the mean's temperature to that of a member, by reweighting
 _WIDEST_RATIO = 1.8  # the same after a run of that member
 _RETREAT = 1.15  # factor from a temperature at which a member has left its phase to the next try
@@ -109,7 +109,7 @@ class _Plan:
         self._done = {fit.name: read_member_runs(fit.runs) for fit in diagram.fits}
         self._planned: dict[str, list[MemberLink]] = {name: [] for name in self._done}
         n_steps = sum(runs.steps for runs in diagram.all_runs)
-        self._cost_left = LARGEST_SHARE * n_steps - sum(map(sum_member_costs, diagram.all_runs))
+        self._cost_left = _LARGEST_SHARE * n_steps - sum(map(sum_member_costs, diagram.all_runs))
 
     def measure_distance_from_columns(self, point: Transition) -> float:
         """Return the distance in GPa of a point from the nearest sampled pressure."""
@@ -130,12 +130,11 @@ class _Plan:
                 if all(run.link.fault for run in self._list_near(name, member, state))
             ]
             is_first &= not any(self._list_near(name, member, state) for name, state in places)
-            ratio = self._recall_ratio(member, places[0][1]) if ratios is None else ratios[member]
             has_run = any(links for _, links in balance.list_links(member))
             widest = _WIDEST_RATIO if has_run or ratios is None else _WIDEST_GUESS
-            requests += [
-                _Request(*place, member, np.clip(ratio, 1 / widest, widest)) for place in places
-            ]
+            for name, state in places:
+                ratio = self._recall_ratio(member, state) if ratios is None else ratios[member]
+                requests.append(_Request(name, state, member, np.clip(ratio, 1 / widest, widest)))
         is_few = len(balance.sum_members()[0]) <= MOST_MEMBERS
         self._add(requests, is_free=is_needed and is_first and is_few)
 
@@ -145,7 +144,7 @@ class _Plan:
         if point.unit != "K" or not balance.has_links or balance.find_far_members():
             return
         ratios = np.clip(_predict_ratios(point), 1 / _WIDEST_RATIO, _WIDEST_RATIO)
-        misses = measure_misses(balance, point.members)
+        misses = measure_misses(balance, ratios * point.mean)
         for member in np.argsort(-misses).tolist():
             if misses[member] > LINK_REACH / 2:
                 self._add(
@@ -175,8 +174,12 @@ class _Plan:
                 self._add([request])
 
     def _list_near(self, name: str, member: int, state: Array) -> list[MemberRun]:
+        """Return the runs of a member that serve a state, or that were planned to."""
         return [
-            run for run in self._done[name] if run.link.member == member and run.link.reaches(state)
+            run
+            for run in self._done[name]
+            if run.link.member == member
+            if run.link.reaches(state) or run.link._replace(state=run.planned).reaches(state)
         ]
 
     def _recall_ratio(self, member: int, state: Array) -> float:
@@ -238,10 +241,8 @@ class _Plan:
         is_tried = any(
             abs(np.log(run.link.temperature_K / kelvin)) < _SAME_TEMPERATURE for run in failed
         )
-        # the composition of a run differs a little from the planned one
-        near = state + [0, 0, 0.02 * np.sign(state[2] - base.fraction)]
         is_planned = any(own[:2] == link[:2] for own in self._planned[runs.phase.name])
-        return link if link.reaches(near) and not (is_tried or is_planned) else None
+        return link if link.reaches(state) and not (is_tried or is_planned) else None
 
 
 def _list_places(balance: LinearCombination) -> list[tuple[str, Array]]:
