@@ -147,6 +147,7 @@ def test_a_member_without_the_transition_is_named(tmp_path, monkeypatch):
     (found,) = diagram_of(tmp_path, TWO, RANGE).transitions
     assert found.n_crossing == 2 and found.reason_kinds == ["far_members"]
     assert "for member 2" in found.reasons[0]
+    assert found.members[1] == pytest.approx(1300, abs=25)
 
 
 def test_a_member_is_linked_to_the_potential_that_drives(tmp_path, monkeypatch):
@@ -192,7 +193,7 @@ def test_a_crystal_that_melts_is_tried_colder(tmp_path, monkeypatch):
     ("keys", "words"),
     [
         ({"member_change": lambda member, _: DOES_NOT_FLOW if member == 2 else ""}, "not flow"),
-        ({"link_distance": 0.9}, "at its own temperature and volume (limit 0.7)"),
+        ({"link_distance": 0.9}, "temperature and volume (limit 0.7)"),
         ({"hidden_kT": 0.2}, "its frames and the sampled ones disagree"),
     ],
 )
@@ -203,7 +204,8 @@ def test_a_member_whose_link_fails_is_named(keys, words, tmp_path, monkeypatch):
     assert (found.verdict, {*found.reason_kinds}) == ("doubtful", {"far_members"})
     (reason,) = (x for x in found.reasons if x.startswith("member 2 is"))
     assert "failed in melt" in reason and words in reason
-    assert not diagram.shortfalls
+    assert 1100 < found.members[2] < 1500  # it stays reweighted
+    assert not diagram.shortfalls and 2 not in diagram._fitted.linked_members
     assert diagram.free_energy("fcc", 1300).verdict == "ok"
     assert list_jobs(tmp_path).count("melt 2") <= 3
 

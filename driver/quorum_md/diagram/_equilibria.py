@@ -367,9 +367,11 @@ class Equilibria:
 
     @property
     def linked_members(self) -> list[int]:
-        """The members whose own runs take the place of reweighting in some phase."""
-        measured = (phase.distances for phase in self.free_energies if phase.distances)
-        return sorted({link.member for own in measured for link in own.links if not link.fault})
+        """The members that have run by themselves, with success in each phase that was tried."""
+        links = [(x.name, y) for x in self.free_energies if x.distances for y in x.distances.links]
+        tried = {(name, link.member) for name, link in links}
+        sound = {(name, link.member) for name, link in links if not link.fault}
+        return sorted({member for _, member in sound} - {member for _, member in tried - sound})
 
     @property
     def hosts(self) -> dict[str, str]:

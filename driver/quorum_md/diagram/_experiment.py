@@ -150,9 +150,9 @@ def _measure_latent_heat(point: Transition, factor: float, unit: str) -> PlainRe
         above, below = (combine(point._state + x * direction) for x in (step, -step))
         slope = above.plus(below.times(-1)).times(1 / (2 * step))
         members = heat.value + shifts[:, 0] + slope.value * moves
-        if point.n_crossing == len(moves):
-            if heat.has_links:  # beyond the sampled states, a linked member keeps its latent heat
-                moves = moves.clip(*find_sampled_steps(heat, point._state, point._axis))
+        if heat.has_links:  # beyond the sampled states, a linked member keeps its latent heat
+            moves = moves.clip(*find_sampled_steps(heat, point._state, point._axis))
+        if heat.has_links or point.n_crossing == len(moves):
             own = combine(point._state + np.outer(moves, direction))
             members = own.value + own.sum_members()[0].diagonal()
         noise = np.hypot(noise, slope.sampling_error[0] * moves.std(ddof=1))

@@ -46,7 +46,7 @@ class Transition(PlainResult):
         size_error, timestep_error: the parts of `sampling_error` that are due to the finite box
             and to the time step. Further steps lower neither.
         n_crossing: number of members that have this transition within the range, or by their own
-            runs. Only if all have, `members` are their own transitions.
+            runs. Without such runs, `members` are their own transitions only if all have one.
         is_stable: no other phase is lower there.
         is_t0: a phase is an alloy of one composition. Then this is T₀, at which both have the same
             G; in equilibrium their compositions differ, and the transition spans a range.

@@ -83,7 +83,7 @@ def judge_linked_roots(
     if not far or response.find_far_members():
         return []
     advice = next(phase.distances.advice for phase, _ in response.parts if phase.distances)
-    if lost := np.flatnonzero(np.isnan(roots)).tolist():  # all are then only of first order
+    if lost := np.flatnonzero(np.isnan(roots)).tolist():
         fact = f"no such transition was found for {name_members(lost)}"
         return [Reason(Kind.FAR_MEMBERS, fact, advice)]
     misses = measure_misses(response, roots)

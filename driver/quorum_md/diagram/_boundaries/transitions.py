@@ -56,13 +56,15 @@ def make_transition(
     names = fields.get("labels") or fields["phases"]
     name = " → ".join(names) if len(names) == 2 else f"{fields['kind']} ({', '.join(names)})"
     origin = replace(origin, name=name, unit=UNITS[axis])
-    if gap.has_members and gap.has_links:
-        roots = continue_roots(gap, state, axis, roots)
     if not gap.has_members or _is_narrowed_in_storage(roots, response):
         roots = np.full_like(roots, np.nan)
-    result = response.make_result(origin, state[axis], None if np.isnan(roots).any() else roots)
     if gap.has_members and gap.has_links:
+        roots = continue_roots(gap, state, axis, roots)
+        members = np.where(np.isnan(roots), state[axis] + response.sum_members()[0][:, 0], roots)
+        result = response.make_result(origin, state[axis], members)
         result = doubted(result, *judge_linked_roots(response, result, axis, roots))
+    else:
+        result = response.make_result(origin, state[axis], None if np.isnan(roots).any() else roots)
     if abs(slope) < LEAST_SLOPE * gap.differentiate(axis).sampling_error[0]:
         result = doubted(result, _UNRESOLVED)
     sign = np.sign(entropy_eV_K) if axis == TEMPERATURE else 1.0

@@ -25,8 +25,10 @@ class Events:
 
     def note(self, phase: Phase, job: Job, block: Block) -> None:
         """Log a block that has left its phase or lost its swaps."""
-        where = job.state.words(phase, self._system)
-        if has_fixed_fraction(block) and not job.number:
+        is_member = job.member is not None
+        state = job.state._replace(temperature_K=job.member_K) if is_member else job.state
+        where = state.words(phase, self._system)
+        if has_fixed_fraction(block) and not (job.number or is_member):
             self.log(f"{phase.name} runs without swaps at {where}")
             fact = f"{' and '.join(phase.axis)} differ too much for swaps at {where}"
             self._tell_once(
@@ -37,7 +39,7 @@ class Events:
         kind = kind_of(block["change"])
         sentence = f"{phase.name} {describe_failure(job.kind)} at {where}: {block['change']}"
         self.log(sentence)
-        if kind == Kind.BOILS:
+        if kind == Kind.BOILS and not is_member:
             sentence += (
                 "; if the diagram needs such states, give pressure_GPa in [state] above the vapour "
                 f"pressure, such as {max(0.1, 3 * job.state.pressure_GPa):g}"

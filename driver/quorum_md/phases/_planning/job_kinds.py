@@ -261,6 +261,6 @@ JOB_KINDS = {
         _choose_member_runner,  # `SurrogateRunner` adds its surrogate
         _estimate_member_cost,
         "runs of far members",
-        "is unstable with member {}, which began from the state",
+        "is unstable with member {}",
     ),
 }

@@ -91,13 +91,11 @@ def _predict_ratios(point: Transition) -> Array:
 
 
 def _list_other_results(diagram: FittedDiagram) -> Iterator[LinearCombination]:
-    """Yield the tie lines of a T–x diagram; of other diagrams, the printed free energies."""
-    if not diagram.binary:
-        for phase in diagram.free_energies:
-            yield LinearCombination.at(phase, phase.find_middle_state())
-        return
+    """Yield the tie lines of a T–x diagram, and then the free energies that are printed."""
     for kelvin in np.linspace(*diagram.system.temperatures_K, _N_TIE_LINES)[::-1]:
         yield from (line._responses[0] for line in diagram.tie_lines(kelvin))
+    for phase in diagram.free_energies:
+        yield LinearCombination.at(phase, phase.find_middle_state())
 
 
 class _Plan:

@@ -42,8 +42,8 @@ class MemberEstimate(NamedTuple):
         """The words for a failed check, or ""."""
         if self.distance > _WIDEST_DISTANCE:
             return (
-                f"it keeps ε = {self.distance:.2f} at its own temperature and volume (limit "
-                f"{_WIDEST_DISTANCE:g})"
+                f"its frames lie at ε = {self.distance:.2f} from the sampled ones, even after the "
+                f"scaling of temperature and volume (limit {_WIDEST_DISTANCE:g})"
             )
         size = abs(self.mismatch.value)
         if size > max(_LEAST_MISMATCH_KT, _FAILING_ERRORS * self.mismatch.error):

@@ -116,7 +116,7 @@ def link_members(phase: FreeEnergy, runs: PhaseRuns) -> FreeEnergy:
         return phase
     distances = phase.distances._replace(links=tuple(run.link for run in every))
     phase = replace(phase, distances=distances)
-    measured = [run for run in every if run.estimate]
+    measured = [run for run in every if not run.link.fault]
     members = sorted({run.link.member for run in measured})
     if not members:
         return phase
@@ -153,16 +153,10 @@ def _add_terms(phase: FreeEnergy, terms: dict[int, Surface]) -> Surface:
 def _fit_term(
     phase: FreeEnergy, runs: PhaseRuns, basis: Polynomials, measured: list[MemberRun]
 ) -> Surface:
-    """Fit the term of one member. A run that fails its checks counts only where no other does."""
-    sound = [run.link for run in measured if not run.link.fault]
-    used = [
-        run
-        for run in measured
-        if not (run.link.fault and any(link.reaches(np.array(run.link.state)) for link in sound))
-    ]
-    data = [datum for run in used for datum in _list_data(phase, runs, run)]
+    """Fit the term of one member to its sound runs."""
+    data = [datum for run in measured for datum in _list_data(phase, runs, run)]
     n_linked = len(data)
-    data += _list_unlinked_data(phase, runs, [run.link for run in used])
+    data += _list_unlinked_data(phase, runs, [run.link for run in measured])
     stencils, values, errors = zip(*data, strict=True)
     noise = _model_noise(phase, measured[0].link.member)
     of_noise = apply_each(stencils, noise.basis) @ noise.root
