@@ -291,7 +291,7 @@ def test_a_binary_has_the_members_at_its_ends_and_at_its_eutectic(tmp_path, monk
         1350 + np.array([-0.008, 0.008]) / (1.1 * K),
     ]
     for point, exact_K in zip(diagram.transitions, exact, strict=True):
-        assert point.verdict == "ok"
+        assert not point.reasons
         assert point.members == pytest.approx(exact_K, abs=22)
     assert {end.verdict for line in diagram.tie_lines(1150) for end in line.fractions} == {"ok"}
     assert measure_share(diagram) <= 0.25

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import numpy as np
 
 from ..._messages.reasons import Kind, Reason
@@ -9,12 +11,12 @@ from ...arrays import Array
 from ...averages._distance import name_members
 from ...averages._result import Result
 from .._combination import LinearCombination, list_states
-from .._distances import LINK_REACH
+from .._distances import LINK_REACH, MemberLink
 from .._surface import PRESSURE, TEMPERATURE
 
 _N_ITERATIONS = 3
 _FARTHEST = 2.5  # factor between the transition temperatures of a member and of the mean
-MOST_NOISE = 0.15  # standard error of a model error, over that model error
+_MOST_NOISE = 0.15  # standard error of a model error, over that model error
 
 
 def find_sampled_steps(gap: LinearCombination, state: Array, axis: int) -> tuple[float, float]:
@@ -57,22 +59,30 @@ def continue_roots(gap: LinearCombination, state: Array, axis: int, roots: Array
     return roots
 
 
-def measure_misses(response: LinearCombination, kelvins: Array) -> Array:
-    """Return the distance (K,) in ln T of each member's result from its nearest sound link.
+def measure_miss(links: Sequence[MemberLink], kelvin: float) -> float:
+    """Return the distance in ln T of a temperature from the nearest sound link; 0 without any."""
+    ratios = (link.temperature_K / max(kelvin, 1e-9) for link in links if not link.fault)
+    return float(min((abs(np.log(ratio)) for ratio in ratios), default=0.0))
 
-    It is the largest among the phases, and 0 for a member without such links.
-    """
-    misses = np.zeros(len(kelvins))
-    for member, kelvin in enumerate(np.maximum(kelvins, 1e-9)):
-        for _, links in response.list_links(member):
-            own = (abs(np.log(link.temperature_K / kelvin)) for link in links if not link.fault)
-            misses[member] = max(misses[member], min(own, default=0.0))
-    return misses
+
+def measure_misses(response: LinearCombination, kelvins: Array) -> Array:
+    """Return the largest `measure_miss` (K,) of each member's result among the phases of a sum."""
+    return np.array(
+        [
+            max(measure_miss(links, kelvin) for _, links in response.list_links(member))
+            for member, kelvin in enumerate(kelvins)
+        ]
+    )
 
 
 def estimate_noise(result: Result) -> float:
     """Return the standard error that sampling gives to the model error of a number."""
     return float(result.model_error_noise / np.sqrt(len(result.members) - 1))
+
+
+def find_most_noise(result: Result) -> float:
+    """Return the `estimate_noise` beyond which a model error is in doubt."""
+    return float(max(_MOST_NOISE * result.members.std(ddof=1), result.sampling_error))
 
 
 def judge_linked_roots(
@@ -93,7 +103,7 @@ def judge_linked_roots(
         )
         return [Reason(Kind.FAR_MEMBERS, fact, advice)]
     noise = estimate_noise(result)
-    if noise <= max(MOST_NOISE * result.members.std(ddof=1), result.sampling_error):
+    if noise <= find_most_noise(result):
         return []
     fact = (
         f"the own runs of {name_members(far)} leave the model error uncertain by {noise:.2g} "

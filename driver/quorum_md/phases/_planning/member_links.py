@@ -11,7 +11,12 @@ from ..._messages.reasons import Kind, kind_of
 from ...arrays import Array
 from ...averages._few_members import MOST_MEMBERS
 from ...diagram import Transition
-from ...diagram._boundaries.linked_members import MOST_NOISE, estimate_noise, measure_misses
+from ...diagram._boundaries.linked_members import (
+    estimate_noise,
+    find_most_noise,
+    measure_miss,
+    measure_misses,
+)
 from ...diagram._combination import LinearCombination, list_states
 from ...diagram._distances import LINK_REACH, MemberLink
 from ...diagram._domain import RUNG
@@ -76,10 +81,12 @@ def plan_member_links(diagram: FittedDiagram) -> list[Job]:
         return plan.jobs
     for point in points:
         plan.move_links(point)
+    for point in () if plan.jobs else points:  # its doubt weighs more than that of a tie line
+        plan.refine(point, 1.0)
     for balance in () if plan.jobs else _list_other_results(diagram):
         plan.link(balance, None, is_needed=not points)
     for point in () if plan.jobs else points:
-        plan.refine(point)
+        plan.refine(point, 0.5)
     return plan.jobs
 
 
@@ -142,20 +149,20 @@ class _Plan:
         if point.unit != "K" or not balance.has_links or balance.find_far_members():
             return
         ratios = np.clip(_predict_ratios(point), 1 / _WIDEST_RATIO, _WIDEST_RATIO)
-        misses = measure_misses(balance, ratios * point.mean)
-        for member in np.argsort(-misses).tolist():
-            if misses[member] > LINK_REACH / 2:
-                self._add(
-                    [_Request(*place, member, ratios[member]) for place in _list_places(balance)]
-                )
+        for member in np.argsort(-measure_misses(balance, ratios * point.mean)).tolist():
+            requests = []
+            for name, state in _list_places(balance):
+                links = [run.link for run in self._list_near(name, member, state)]
+                if measure_miss(links, ratios[member] * point.mean) > LINK_REACH / 2:
+                    requests.append(_Request(name, state, member, ratios[member]))
+            self._add(requests)
 
-    def refine(self, point: Transition) -> None:
-        """Add the links with the largest errors, if the noise of a model error is large."""
+    def refine(self, point: Transition, part: float) -> None:
+        """Add links with large errors, if a model error has more than a part of its most noise."""
         balance = point._balance
         if not balance.has_links or balance.find_far_members():
             return
-        allowed = max(MOST_NOISE * point.members.std(ddof=1), point.sampling_error) / 2
-        if estimate_noise(point) <= allowed:
+        if estimate_noise(point) <= part * find_most_noise(point):
             return
         ratios = np.clip(_predict_ratios(point), 1 / _WIDEST_RATIO, _WIDEST_RATIO)
         variances = []

@@ -55,10 +55,10 @@ def estimate_member(block: Block, n_atoms: int) -> MemberEstimate:
     """Sum up the block of a member that has kept its phase."""
     sides = [_read_gaps(block, side, n_atoms) for side in (FORWARD, BACKWARD)]
     squares = [(gaps - gaps.mean()) ** 2 + variance_of_mean(gaps) for gaps in sides]
-    variance = np.mean([own.mean() for own in squares])
+    variance = float(np.mean([own.mean() for own in squares]))
     weight = sum(least / len(own) for least, own in zip(_LEAST_INEFFICIENCIES, sides, strict=True))
 
-    def combine(of_means: Array, of_variances: Array) -> Measured:
+    def combine(of_means: Array, of_variances: Array, variance: float) -> Measured:
         """Return a sum of both means and both variances, with at least the error of Gaussians."""
         terms = zip(of_means, sides, of_variances, squares, strict=True)
         rows = [a * gaps + b * own for a, gaps, b, own in terms]
@@ -66,8 +66,10 @@ def estimate_member(block: Block, n_atoms: int) -> MemberEstimate:
         error = np.sqrt(max(sum(map(variance_of_mean, rows)), least))
         return Measured(float(sum(map(np.mean, rows))) / n_atoms, float(error) / n_atoms + 1e-9)
 
-    difference = combine(np.array([1, 1]) / 2, np.array([-1, 1]) / 12)
-    mismatch = combine(np.array([1, -1]), np.array([-1, -1]) / 2)
+    difference = combine(np.array([1, 1]) / 2, np.array([-1, 1]) / 12, variance)
+    # a variance that is low by chance would give a mismatch, and too small an error for it
+    pooled = (variance + max(sides[0].mean() - sides[1].mean(), variance)) / 2
+    mismatch = combine(np.array([1, -1]), np.array([-1, -1]) / 2, pooled)
     excess = np.sqrt(max(mismatch.value**2 - (_MISMATCH_ERRORS * mismatch.error) ** 2, 0.0))
     return MemberEstimate(
         difference._replace(error=float(np.hypot(difference.error, excess / 2))),
