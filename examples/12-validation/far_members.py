@@ -203,10 +203,10 @@ def main() -> None:
             continue
         print(f"\n# {job}", flush=True)
         write_input(job, WORK / job)
-        code, seconds = run_phases(WORK / job, 1)
+        code, _ = run_phases(WORK / job, 1)
         if code not in (0, 1):
             raise SystemExit(f"{job} has not finished; repeat the command to resume it")
-        append_row(STORED, read_result(job, WORK / job) | {"seconds": seconds})
+        append_row(STORED, read_result(job, WORK / job))
     print_summary()
 
 
