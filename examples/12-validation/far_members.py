@@ -162,7 +162,7 @@ def read_result(job: str, work: Path) -> dict[str, Any]:
     found = diagram.transitions[0]
     row = {"job": job, "T_K": f"{found.mean:.1f}", "error_K": f"{found.sampling_error:.1f}"}
     row |= {"verdict": found.verdict, "reasons": " ".join(found.reason_kinds)}
-    if not len(found.members):
+    if job not in COMMITTEES or not len(found.members):
         return row
     all_runs = diagram._fitted.all_runs
     share = sum(map(sum_member_costs, all_runs)) / sum(runs.steps for runs in all_runs)
