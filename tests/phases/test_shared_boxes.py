@@ -1,5 +1,6 @@
 """Real runs on several ranks: their timing changes nothing, and shared boxes no result."""
 
+import pickle
 import sys
 from pathlib import Path
 
@@ -111,3 +112,24 @@ def test_a_jump_is_refused_in_the_range_that_a_run_chooses(tmp_path, capsys):
     path = write(tmp_path, script, "", f"{FCC}\n{MELT}", "[run]\natoms = 32")
     assert main(["phases", path, "--check"]) == 2
     assert "jumps at the cutoff by 0.5" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+def test_two_ranks_share_the_boxes_of_links(tmp_path):
+    """All energies are multiples of one, by the depths of the wells."""
+    script = "pair_style hybrid/scaled 0.5 lj/smooth/linear 5.5 0.5 lj/smooth/linear 5.5\n"
+    script += "pair_coeff * * lj/smooth/linear 1 0.008 3.405\n"
+    script += "pair_coeff * * lj/smooth/linear 2 0.012 3.405\n"
+    write(tmp_path, script, "temperatures_K = [40]", FCC, "[run]\natoms = 108")
+    done = run_on_ranks(2, tmp_path, Path(__file__).with_name("links_on_ranks.py"))
+    assert done.returncode == 0, done.stderr
+    first, second = (pickle.loads((tmp_path / f"{k}.pickle").read_bytes()) for k in (0, 1))
+    np.testing.assert_equal(first, second)
+    link, member = first
+    assert not (link["change"] or member["change"])
+    np.testing.assert_allclose(link["gaps_eV"][:, 1], 0.2 * link["forward_potential_eV"])
+    for side in "forward_", "backward_":
+        ratios = link[f"{side}potential_eV"] / link[f"{side}surrogate_eV"]
+        np.testing.assert_allclose(ratios, 0.01 / 0.0105)
+        ratios = member[f"{side}member_eV"] / member[f"{side}sampled_eV"]  # after a small strain
+        assert ratios.mean() == pytest.approx(0.012 / 0.0105, rel=0.01)
