@@ -55,7 +55,6 @@ def summarise_misses(code: str) -> tuple[int, int, int, int]:
 def format_row(row: dict[str, str]) -> list[str]:
     """Return the cells of the table that follow the measured values."""
     outcome = ENDS.get(row["exit_code"], row["verdict"])
-    outcome += f", attempt {row['attempt']}" * (row["attempt"] != "1")
     cells = [""] * 5
     if row["T_K"]:
         cells = [
@@ -69,7 +68,7 @@ def format_row(row: dict[str, str]) -> list[str]:
 
 
 def format_table() -> str:
-    """Return a table of all attempts, each formula after its measured values."""
+    """Return a table of the last attempts, each formula after its measured values."""
     heading = "| | source | crystal | T / K | miss / % | ΔH | ΔV / % | minutes | outcome |"
     lines = [heading, "|---" * 9 + "|"]
     for formula in FORMULAS:
@@ -77,9 +76,9 @@ def format_table() -> str:
         latent = measured.latent_eV * len(Formula(formula)) / KJ_MOL_EV
         cells = formula, "measured", "", f"{measured.temperature_K:.0f}", "", f"{latent:.1f}"
         lines.append(f"| {' | '.join([*cells, '', '', ''])} |")
-        own = [x for x in read_rows(STORED) if x["formula"] == formula]
-        for row in sorted(own, key=lambda x: (x["code"], x["attempt"])):
-            lines.append(f"| | {' | '.join(format_row(row))} |")
+        for results in map(read_results, METHODS):
+            if formula in results:
+                lines.append(f"| | {' | '.join(format_row(results[formula]))} |")
     return "\n".join(lines)
 
 
