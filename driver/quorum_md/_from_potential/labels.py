@@ -20,7 +20,7 @@ from ..verification._inner import with_volume
 from .cells import CellRunner, CrystalRun, Heating, Labels, MeltRun, MixedMelts, SinglePoint, Task
 
 # A melting point lies between these parts of a small cell's temperature by Lindemann's criterion.
-# Metals are near the upper end, and silicon is near the lower one.
+# Metals are near the upper end, and silicon is near the lower one. They bound the first guess.
 _MELTING_PARTS = 0.55, 0.87
 _BELOW = 0.9  # bottom of the range of the runs, over the lowest melting point
 _ABOVE = 1.15  # its top, over the highest temperature by that criterion

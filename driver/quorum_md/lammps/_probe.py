@@ -38,7 +38,8 @@ N_RATTLES = 3
 _RATTLE = 0.06  # largest displacement along an axis, in ρ^(−1/3)
 _MOST_RATTLE_A = 0.15
 _N_KEPT = 50  # least number of atoms whose forces are stored, if the frame has so many
-# Forces may change by this fraction, and energies by its work over `_MOST_RATTLE_A`.
+# Forces may change by this fraction of their root mean square, and energies per atom by the work of
+# that force over `_MOST_RATTLE_A`. This allows for other ranks and for single precision.
 _TOLERANCE = 5e-4
 _ENERGY_ROUNDING = 3e-6  # relative, of a sum in single precision
 _FORCE_ROUNDING = 1e-4

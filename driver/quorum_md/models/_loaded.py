@@ -12,6 +12,10 @@ from typing import Any
 from .load import load_quietly
 from .potential import Potential
 
+# One loaded model serves all boxes, states and checkpoints of a process. Only the built-in
+# potential, which is quick to load, has a copy for each state, and a native pair style reads its
+# files again for each box. For `members.py`, the watched files are those that Python reads for it
+# and those whose names it passes to a function.
 _MOST_KEPT = 8
 _OF_SYSTEM = tuple(f"{x}/" for x in ("/proc", "/sys", "/dev", os.path.dirname(os.__file__)))
 _loading: list[LoadedModel] = []

@@ -72,6 +72,7 @@ def judge_solubility(
 
 def _widen_relative_error(error_of_ln: float) -> float:
     """Return a relative error that covers the upper tail of a log-normal distribution."""
+    # With (exp 3s − 1)/3 in place of s, three errors reach three standard deviations of ln x.
     return float(np.expm1(min(_COVERED * error_of_ln, 700.0)) / _COVERED)
 
 
