@@ -47,6 +47,15 @@ VERIFIED_HEADER = (
 RUNS = {**measure.RUNS, **free_energies.RUNS, "committees": model_errors.committees}
 RUNS |= {"verified": verified.verified, "compound": verified.compound, "water": water.water}
 RUNS |= first_tries.RUNS | from_dft.RUNS
+GROUPS = {  # the headings in the figure, by the table of published.toml
+    "melting": "Interface pinning",
+    "phases": "Free energies",
+    "cluster": "Replica exchange",
+    "order": "Order and segregation",
+    "transport": "Transport",
+    "magnets": "Magnetism",
+    "water": "Water",
+}
 Measured = dict[str, dict[str, Any]]  # by run: "seconds" of the processor, and its results
 
 
@@ -328,17 +337,31 @@ def with_tables(page: str, measured: Measured) -> str:
 
 def draw(rows: list[Row], path: Path) -> None:
     """Draw our values against the published ones, in units of all their errors together."""
+    groups = {title: [x for x in rows if x.table == name] for name, title in GROUPS.items()}
+    groups = {title: group for title, group in groups.items() if group}
+    n_lines = len(rows) + len(groups)
     with figures.style():
-        figure = figures.new_figure(1.4 * figures.COLUMN_IN, 0.8 + 0.19 * len(rows))
+        figure = figures.new_figure(1.4 * figures.COLUMN_IN, 0.8 + 0.17 * n_lines)
         ax = figure.subplots()
-        for k, row in enumerate(rows):
-            ours, error = row.ours.over(row.error), row.theirs.sampling / row.error
-            ax.barh(k, 2 * error, 0.7, -error, color="0.85", label="± published")
-            numbers = [row.z], [k], [ours.sampling], [ours.model or math.nan]
-            draw_across(ax, *numbers, label="ours ± sampling", verdicts=[ours.verdict])
+        labels: list[str] = []
+        for title, group in groups.items():
+            versions = " and ".join(sorted({x.version.partition("+")[0] for x in group}))
+            place = {"transform": ax.get_yaxis_transform(), "ha": "right", "va": "center"}
+            ax.text(1, len(labels), f"version {versions}", size="small", color="0.4", **place)
+            ax.axhline(len(labels) - 0.5, color="0.7", lw=0.5)
+            labels.append(title)
+            for k, row in enumerate(group, len(labels)):
+                ours, error = row.ours.over(row.error), row.theirs.sampling / row.error
+                ax.barh(k, 2 * error, 0.7, -error, color="0.85", label="± published")
+                numbers = [row.z], [k], [ours.sampling], [ours.model or math.nan]
+                draw_across(ax, *numbers, label="ours ± sampling", verdicts=[ours.verdict])
+            labels += [row.label for row in group]
         ax.axvline(0, color=figures.DARK, lw=0.6)
-        ax.set(xlabel="z = (ours − published) / all errors", ylim=(len(rows) - 0.5, -0.5))
-        ax.set_yticks(range(len(rows)), [row.label for row in rows])
+        ax.set(xlabel="z = (ours − published) / all errors", ylim=(n_lines - 0.5, -0.5))
+        ax.set_yticks(range(n_lines), labels)
+        for label in ax.get_yticklabels():
+            if label.get_text() in groups:
+                label.set_fontweight("bold")
         ax.tick_params(left=False)
         figures.legend(figure, [ax])
     figures.save(figure, path)
