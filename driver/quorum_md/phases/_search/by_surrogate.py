@@ -28,7 +28,7 @@ FEWEST_CRYSTALS = 30  # that are worth a fit
 _NEIGHBOURS = 40  # within the cutoff
 _EPOCHS = 30
 _HIGHEST_EV = 1.5  # above the hull, of a cell that is fitted
-_FAR_EV = 2 * SCREENED_EV
+_FAR_EV = 2 * SCREENED_EV  # above the hull: the potential relaxes only what may come so near
 
 
 def screen_with_surrogate(
