@@ -95,8 +95,8 @@ class Kind(StrEnum):
     UNBOUND_VACANCY = auto()
     QUANTUM_ORDERS = auto()
     NOT_RUN = auto()
-    MISSING_PHASE = auto()
     UNFINISHED_RUN = auto()
+    MISSING_PHASE = auto()
     ANCHORED = auto()
     POOR_SURROGATE = auto()
     # verification by DFT

@@ -57,6 +57,8 @@ def _describe_rivals(diagram: Equilibria) -> Iterator[str]:
 def _describe_unobserved(runs: FittedDiagram, diagram: Equilibria) -> Iterator[str]:
     """Yield a sentence if an element melts from a lattice that it does not have in nature."""
     observed = runs.observed_crystals
+    if not observed:  # as in a T–x diagram, whose points may have three phases
+        return
     names = " or ".join(observed)
     for first, second in (point.phases for point in diagram.transitions if point.is_stable):
         if observed and diagram.phase(second).is_melt and first not in observed:
