@@ -362,7 +362,8 @@ def test_a_model_that_stays_open_is_that_of_its_file_and_keywords(tmp_path):
     scripts += [
         script_of(x, "Nb Mo Ta W", ["box"], "dtype float64") for x in ("nbmotaw", "nbmotaw2")
     ]
-    run = run_lammps("".join(scripts), tmp_path)
+    # the checksum of an older file is kept
+    run = run_lammps("".join(["shell sleep 5\n", *scripts]), tmp_path)
     _, single, double, replaced, first, second = (x["PotEng"][0] for x in run.tables())
     assert single == pytest.approx(double, rel=1e-6) and single != double == first
     assert replaced == second != first

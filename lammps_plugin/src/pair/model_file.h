@@ -6,12 +6,16 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <array>
 #include <cerrno>
 #include <cmath>
 #include <cstdint>
 #include <cstdlib>
+#include <ctime>
 #include <filesystem>
 #include <fstream>
+#include <map>
+#include <mutex>
 #include <string>
 
 namespace quorum {
@@ -72,6 +76,26 @@ inline std::string sha256_of(const std::string &name)
   for (const auto word : hash)
     for (int k = 28; k >= 0; k -= 4) digits += "0123456789abcdef"[word >> k & 15];
   return digits;
+}
+
+// The same, which reads a file only once while it stays as it is. Free energies open a box for
+// every few hundred steps, and would spend a tenth of their time here.
+inline std::string recall_sha256(const std::string &name)
+{
+  constexpr int SETTLED_S = 3;    // a younger file may change again within the same time stamp
+  static std::mutex mutex;
+  static std::map<std::array<int64_t, 5>, std::string> known;
+  struct stat status;
+  const int file = ::open(name.c_str(), O_RDONLY);    // this renews what NFS has cached
+  const bool is_settled =
+      file >= 0 && ::fstat(file, &status) == 0 && std::time(nullptr) - status.st_ctime > SETTLED_S;
+  if (file >= 0) ::close(file);
+  if (!is_settled) return sha256_of(name);
+  const std::array<int64_t, 5> key{int64_t(status.st_dev), int64_t(status.st_ino), status.st_size,
+                                   status.st_mtime, status.st_ctime};
+  const std::lock_guard guard(mutex);
+  if (!known.count(key)) known[key] = sha256_of(name);
+  return known[key];
 }
 
 // True if this user opens a file for the first time; for only one of several jobs or partitions. The

@@ -143,7 +143,7 @@ std::string PairQuorum::open_file(const quorum::Options &options,
       throw std::runtime_error(options.file + ": no such model file" +
                                quorum::hint_of_letters(options.file) +
                                "; give the path of a metatomic .pt file");
-    sha256 = quorum::sha256_of(options.file);
+    sha256 = quorum::recall_sha256(options.file);
   }, who);
   auto first = sha256;
   MPI_Bcast(first.data(), int(first.size()), MPI_CHAR, 0, world);
