@@ -1,5 +1,6 @@
 """Far members run by themselves: their links, their plan and their results, against exact ones."""
 
+from collections import Counter
 from dataclasses import replace
 
 import numpy as np
@@ -244,7 +245,9 @@ def test_a_stopped_run_resumes_with_the_links_that_it_lacks(tmp_path, monkeypatc
     assert analyse(path).transitions[0].members == pytest.approx(
         whole.transitions[0].members, abs=5
     )
-    assert list_jobs(tmp_path) == list_jobs(tmp_path / "whole")
+    # the new plan sees the links that have ended, and may need fewer further ones
+    resumed, all_jobs = (Counter(list_jobs(x)) for x in (tmp_path, tmp_path / "whole"))
+    assert resumed.keys() == all_jobs.keys() and resumed <= all_jobs
 
 
 def test_links_count_against_most_steps(tmp_path, monkeypatch):

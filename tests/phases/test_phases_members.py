@@ -16,7 +16,7 @@ from test_phases_estimates import FCC, MELT, RANGE, TWO
 
 from quorum_md import Diagram
 from quorum_md._material.potential import PotentialTable
-from quorum_md._material.stability import MELTS
+from quorum_md._material.stability import FREEZES
 from quorum_md.averages._linear_members import marked
 from quorum_md.diagram._distances import MemberDistances
 from quorum_md.diagram._domain import Domain
@@ -170,18 +170,18 @@ def test_links_have_a_lower_limit(surrogate, tmp_path):  # noqa: F811
 def test_a_phase_without_a_link_has_no_model_error(surrogate, tmp_path):  # noqa: F811
     members = np.array([-0.05, 0.05])
     path = write_linked(tmp_path)
-    diagram = run_linked(path, Gap(members=members, change=MELTS), Gap(members=members))
+    diagram = run_linked(path, Gap(members=members), Gap(members=members, change=FREEZES))
     (found,) = diagram.transitions
     assert np.isnan(found.model_error) and (found.n_crossing, len(found.members)) == (0, 0)
     assert np.isnan(get_latent_heat(diagram).model_error)
-    assert np.isnan(diagram.free_energy("fcc", 1000).model_error)
-    assert diagram.free_energy("melt", 1000).model_error > 0
+    assert np.isnan(diagram.free_energy("melt", 1000).model_error)
+    assert diagram.free_energy("fcc", 1000).model_error > 0
     assert " of 2" not in str(diagram) and "100%" not in str(diagram)
     diagram.to_csv(tmp_path / "a.csv")
     rows = csv.DictReader((tmp_path / "a.csv").read_text().splitlines())
     assert {(x["phase"], x["member_1_eV"] == "nan") for x in rows} == {
-        ("fcc", True),
-        ("melt", False),
+        ("fcc", False),
+        ("melt", True),
     }
 
 

@@ -17,8 +17,8 @@ from quorum_md import Diagram
 from quorum_md._from_dft._inner import diagram_report
 from quorum_md._io.model_notes import notes_in, targets_in
 from quorum_md.analysis._reports import as_json
+from quorum_md.averages import equilibration, reweighting
 from quorum_md.averages import free_energy as melting
-from quorum_md.averages import reweighting
 from quorum_md.cli import main
 from quorum_md.diagram._boundaries import compositions
 from quorum_md.diagram._output.selection import collect_numbers
@@ -236,6 +236,7 @@ def analyse_as_0_6_0(monkeypatch):
     monkeypatch.setattr(free_energy, "add_members", add_members)
     monkeypatch.setattr(melting, "_fit_lines", lambda *_: None)
     monkeypatch.setattr(_assembly, "_count_outlying_start", lambda _: 0)
+    monkeypatch.setattr(equilibration, "_measure_early_scatter", lambda *_: 1.0)
     monkeypatch.setattr(reweighting, "_allow_for_drift", lambda _, drift: (0.0, drift))
     monkeypatch.setattr(reweighting, "widen_skewed_noise", lambda _, noise, __: noise)
 

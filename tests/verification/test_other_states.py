@@ -10,7 +10,10 @@ from lammps_tools import run_lammps
 from quorum_md import load_runs, verify
 from quorum_md.verification._other_states import Ladder, _read_outcomes
 
-COLDER = "fix bath all langevin 40 40 0.5 2 zero yes\nrun ${steps}\n"
+COLDER = """fix move all nph iso 0 0 2.0 ptemp 40 pchain 1
+fix bath all langevin 40 40 0.5 2 zero yes
+run ${steps}
+"""
 NEAR = argon(1.002)
 FAR = argon(energy=2.0)
 

@@ -127,11 +127,18 @@ def drift(runs: Sequence[Array]) -> Array:
         size = shape @ blocks / (shape @ shape)
         rest = blocks - shape[:, None] * size
         change += n * size
-        # the fit rests on the start, where a few large values may also have raised the scatter
-        scatter = np.maximum(np.mean(rest**2, axis=0), 1e-300)
-        excess = np.maximum(np.average(rest**2, axis=0, weights=shape**2) / scatter, 1.0)
+        excess = _measure_early_scatter(rest, shape)
         error2 += excess * n**3 * variance_of_sum(rest[:, None]).value / (shape @ shape)
     return np.array([change**2, error2])
+
+
+def _measure_early_scatter(residuals: Array, shape: Array) -> Array:
+    """Return the variance of some residuals where a relaxation is large, over that of all; or 1.
+
+    The fit of a drift rests on the start, where a few large values may also raise the scatter.
+    """
+    scatter = np.maximum(np.mean(residuals**2, axis=0), 1e-300)
+    return np.asarray(np.maximum(np.average(residuals**2, axis=0, weights=shape**2) / scatter, 1))
 
 
 def heaviest(runs: Sequence[Array]) -> Array:
