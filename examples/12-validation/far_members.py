@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import subprocess
+from itertools import chain, combinations
 from pathlib import Path
 from typing import Any
 
@@ -46,7 +47,7 @@ LATTICES_A = {"Al-Jacobsen": 4.05}  # by itself, it would relax to a far denser 
 SEEDS = {"Cu-seed1": 12, "Cu-seed2": 8, "Cu-seed3": 8}  # frames, which Cu-Mishin labels
 FIT = "--members 4 --cutoff 4.5 --radial 6 --channels 6 --partners 4 --hidden 16 --alchemical 1"
 SURROGATE = "+surrogate"
-COMMITTEES = (
+CHOSEN = (  # these have served to develop the method
     "Cu-Mishin+Cu-Cai",
     "Cu-Mishin+Cu-Zhou",
     "Cu-Mendelev+Cu-Cai",
@@ -68,6 +69,28 @@ COMMITTEES = (
     "Al-Mendelev+Al-Zhou+Al-Angelo" + SURROGATE,
     "Au-Foiles+Pd-Foiles" + SURROGATE,
 )
+FAMILIES = (  # of members with about the same volume
+    [name for name in (*EAMS, *SEEDS) if name[:2] in ("Cu", "Ni")],
+    [name for name in EAMS if name[:2] == "Al"],
+    ["Al-Mendelev", *(f"{x}-Foiles" for x in ("Ag", "Au", "Pd", "Pt"))],
+)
+DISTANCES = 0.1, 0.8  # the range of ε of the drawn committees that count
+N_COUNTED = 20
+
+
+def draw_committees() -> list[str]:
+    """Return the pairs and triples of each family in turn, in the order of a hash."""
+    chosen = [{*job.removesuffix(SURROGATE).split("+")} for job in CHOSEN]
+    by_family = []
+    for family in FAMILIES:
+        groups = (*combinations(family, 2), *combinations(family, 3))
+        jobs = ("+".join(group) for group in groups if {*group} not in chosen)
+        by_family.append(sorted(jobs, key=hash_name))
+    return [*chain(*zip(*by_family, strict=False))]
+
+
+DRAWN = draw_committees()
+COMMITTEES = (*CHOSEN, *DRAWN)
 JOBS = (*EAMS, *SEEDS, *COMMITTEES)
 
 
@@ -175,11 +198,18 @@ def read_result(job: str, work: Path) -> dict[str, Any]:
     }
 
 
-def print_summary() -> None:
+def list_counted() -> list[str]:
+    """Return the drawn committees that have run, unless their distance is out of range."""
+    rows = (row for row in read_rows(STORED) if row["job"] in DRAWN)
+    low, high = DISTANCES
+    return [row["job"] for row in rows if low <= float(row["distance"] or low) <= high]
+
+
+def print_summary(jobs: list[str]) -> None:
     """Compare the model error of each committee with the spread of its members alone."""
     rows = {row["job"]: row for row in read_rows(STORED)}
     misses = []
-    for job in (job for job in COMMITTEES if job in rows):
+    for job in (job for job in jobs if job in rows):
         row = rows[job]
         kelvins = [float(rows.get(name, {}).get("T_K") or "nan") for name in list_members(job)]
         true_K = np.std(kelvins, ddof=1)
@@ -188,9 +218,11 @@ def print_summary() -> None:
             f"{job:40} ε = {row['distance']:4}  {row['model_error_K']:>6} K for {true_K:5.1f} K  "
             f"{miss:+5.0%}  {row['verdict']}"
         )
-        misses += [miss] if row["verdict"] == "ok" else []
+        misses += [miss] if row["verdict"] == "ok" and row["model_error_K"] else []
     n_wrong = sum(not abs(miss) <= MOST_MISS for miss in misses)
-    print(f"{len(misses)} are ok, of which {n_wrong} miss by more than {MOST_MISS:.0%}")
+    print(
+        f"{len(misses)} model errors are ok, of which {n_wrong} miss by more than {MOST_MISS:.0%}"
+    )
 
 
 def main() -> None:
@@ -199,7 +231,8 @@ def main() -> None:
     for job in parser.parse_args().jobs:
         if job not in JOBS:
             parser.error(f"got the job {job}, expected one of {', '.join(JOBS)}")
-        if any(row["job"] == job for row in read_rows(STORED)):
+        is_surplus = job in DRAWN and len(list_counted()) >= N_COUNTED
+        if is_surplus or any(row["job"] == job for row in read_rows(STORED)):
             continue
         print(f"\n# {job}", flush=True)
         write_input(job, WORK / job)
@@ -207,7 +240,8 @@ def main() -> None:
         if code not in (0, 1):
             raise SystemExit(f"{job} has not finished; repeat the command to resume it")
         append_row(STORED, read_result(job, WORK / job))
-    print_summary()
+    print_summary([*CHOSEN])
+    print_summary(list_counted())
 
 
 if __name__ == "__main__":
