@@ -77,35 +77,11 @@ def test_a_candidate_replaces_a_crystal_that_transforms(tmp_path, monkeypatch):
     assert not diagram.shortfalls
 
 
-@pytest.mark.parametrize(("coldest_K", "verdict"), [(1250, "ok"), (1150, "doubtful")])
-def test_a_candidate_that_holds_at_one_state_only_is_left_out(
-    tmp_path, monkeypatch, coldest_K, verdict
-):
-    """Its atoms leave their sites. If it holds at two states, it may be a real phase."""
-    keys = {"change": lambda T, P, x: "" if coldest_K < T < 1300 else GAINS_PEAKS}
-    use_in_memory(monkeypatch, make_models(20, strays=lambda *_: True, **keys))
-    first = diagram_of(tmp_path, CANDIDATE, "temperatures_K = [1280, 1500]")
-    assert [x.verdict for x in list_stable(first)] == ["doubtful"]
-    assert [x.verdict for x in list_stable(diagram_of(tmp_path, CANDIDATE, RANGE))] == [verdict]
-
-
-@pytest.mark.parametrize(
-    ("structure", "highest_on_sites_K", "is_left_out"),
-    [("diamond", 0, True), ("diamond", 1150, False), ("bcc", 0, False)],
-)
-def test_a_distorted_candidate_that_is_never_on_its_sites_is_left_out(
-    tmp_path, monkeypatch, structure, highest_on_sites_K, is_left_out
-):
-    """It is the stable crystal if it exists, and transforms only above the melting point of fcc."""
-    keys = {
-        "change": lambda T, P, x: GAINS_PEAKS if T > 1350 else "",
-        "strays": lambda T, P, x: T > highest_on_sites_K,
-    }
-    use_in_memory(monkeypatch, make_models(-1, **keys))
-    diagram = diagram_of(tmp_path, CANDIDATE.replace("bcc", structure), RANGE)
-    assert any(x.startswith("other is left out") for x in diagram.notes) == is_left_out
-    assert ("other" in diagram.phases) == bool(highest_on_sites_K)
-    assert bool(diagram.shortfalls) == (structure == "bcc")
+def test_a_candidate_that_lasts_with_mobile_atoms_casts_doubt(tmp_path, monkeypatch):
+    """It has kept its reflections, so it may be a real phase, but it has no free energy."""
+    use_in_memory(monkeypatch, make_models(20, strays=lambda *_: True))
+    diagram = diagram_of(tmp_path, CANDIDATE, RANGE)
+    assert [x.reason_kinds for x in list_stable(diagram)] == [["missing_phase"]]
 
 
 def turn_other_into_bcc(monkeypatch):

@@ -5,23 +5,34 @@ The noise is that of real jobs with an EAM for Cu–Ag, and rare swaps follow th
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 import numpy as np
+from ase import Atoms
 from scipy.signal import lfilter
 
 from quorum_md._material import stability
-from quorum_md._material.symmetry import FREEDOMS
+from quorum_md._material.symmetry import FREEDOMS, primitive_of
 from quorum_md.phases._blocks.reference import of_fluid_eV, of_springs_eV
 from quorum_md.phases._blocks.store import Block, has_fixed_fraction
 from quorum_md.phases._sampling.chemistry.swaps import KAPPA_KT, NO_SWAPS
+from quorum_md.phases._sampling.lengths import count_full_steps
 from quorum_md.phases._system.grid import State
 from quorum_md.phases._system.phase import Phase
+from quorum_md.phases._system.prototypes import PROTOTYPES
 from quorum_md.units import BOLTZMANN_EV_K
 
 from .material import COMPOUNDS, HAZARD_STEPS, Material, compute_mixing
 
 VOLUME_A3 = 12.0  # of an atom
+DISTORTED = "distorted-"  # begins the name of the cell that stands for a hidden compound
+_FORMULAS = {"Cu3Ag": "A3B", "Cu2Ag": "A2B", "CuAg": "AB", "CuAg2": "AB2", "CuAg3": "AB3"}
+_CELLS = {  # the prototypes of each compound and of its distortion
+    **dict.fromkeys(("A3B", "AB3"), ("L1_2", "D0_22")),
+    **dict.fromkeys(("A2B", "AB2"), ("C11_b", "C32")),
+    "AB": ("B2", "B8_1"),
+}
 _CHANGES = {
     "melts": stability.MELTS,
     "freezes": stability.FREEZES,
@@ -40,7 +51,13 @@ _GAP_NOISE_KT = {False: 0.3, True: 0.6}  # of a member's energy, in a crystal an
 
 def shorten_name(phase_name: str) -> str:
     """Return the material's name for a phase of the run file, such as fcc for Cu-fcc."""
-    return phase_name.rpartition("-")[2]
+    return _FORMULAS.get(phase_name.partition("-")[0], phase_name.rpartition("-")[2])
+
+
+def build_compound(name: str, elements: Sequence[str], is_distorted: bool = False) -> Atoms:
+    """Return the cell of a compound, or the one that a search finds in place of a hidden one."""
+    prototype = next(each for each in PROTOTYPES if each.name == _CELLS[name][is_distorted])
+    return prototype.built(elements[::-1] if COMPOUNDS[name] < 0.5 else elements)
 
 
 class BlockSource:
@@ -89,23 +106,31 @@ class BlockSource:
         phase = self._phase
         x = self._state.fraction
         has_swaps = phase.has_swaps_at(x) and not has_fixed_fraction(start or {})
-        preparation = 0 if start else (400 if phase.is_melt else 100)
-        settling = 0 if number else (500 if phase.is_melt else 300) + 150 * has_swaps + preparation
-        n_steps *= int(np.clip(np.ceil(500 * self._slowness / n_steps), 1, 6))
+        settling = 0 if number else self._count_settling_steps(has_swaps, start)
+        full_steps = max(n_steps, count_full_steps(phase))
+        flow_steps = (250 if phase.has_short_states else 500) * self._slowness
+        n_steps *= int(np.clip(np.ceil(flow_steps / n_steps), 1, 6 * full_steps // n_steps))
         block = {
             "change": "",
             "steps": settling + n_steps,
             "cost": "swaps" if has_swaps else "plain",
         }
+        if phase.name.startswith(DISTORTED):
+            return block | {"change": stability.LOSES_PEAKS} | self._describe_product()
         onset, change = self._draw_change()
         if onset + _UNSEEN_STEPS * (change in ("melts", "freezes")) < block["steps"]:
             steps = settling + 1000 if change == "glass" else int(min(onset + 400, block["steps"]))
             is_new_melt = phase.is_melt and not start
             block["steps"] = 2 * steps if is_new_melt else steps
             return block | {"change": _CHANGES[change], "may_repeat": is_new_melt}
-        n_rows = n_steps // _ROW_STEPS
         rate = self._material.compute_swap_rate(self._name, self._kelvin, x, phase.n_atoms)
-        has_too_few = has_swaps and self._generator.poisson(1.2 * rate * n_rows) < 5
+        n_changes = self._generator.poisson(1.2 * rate * n_steps / _ROW_STEPS) if has_swaps else 5
+        if n_changes < 5 and n_steps < full_steps:  # a short block goes on
+            n_changes += self._generator.poisson(1.2 * rate * (full_steps - n_steps) / _ROW_STEPS)
+            block["steps"] += full_steps - n_steps
+            n_steps = full_steps
+        n_rows = n_steps // _ROW_STEPS
+        has_too_few = n_changes < 5
         if has_too_few and not (phase.is_melt and number):
             block["steps"] += 0 if number else 1650  # all attempts to tune the chemical potential
             if not phase.is_melt:
@@ -119,6 +144,27 @@ class BlockSource:
             block["fixed_fraction"] = x
         progress = (settling + _ROW_STEPS * np.arange(n_rows) - onset) / _UNSEEN_STEPS
         return block | self._draw_rows(x, progress.clip(0, 1)) | {"recorded_steps": n_steps}
+
+    def _count_settling_steps(self, has_swaps: bool, start: Block | None) -> int:
+        """Return the steps before the first row of a state, as real runs take them."""
+        is_melt = self._phase.is_melt
+        if not self._phase.has_short_states:
+            preparation = 0 if start else (400 if is_melt else 100)
+            return (500 if is_melt else 300) + 150 * has_swaps + preparation
+        preparation = 350 if is_melt and not start else 50
+        flow_steps = round(min(300 * self._slowness, 1000), -1)
+        return int(flow_steps if is_melt else 100) + 80 * has_swaps + preparation
+
+    def _describe_product(self) -> dict[str, Any]:
+        """Return the mean sites of the hidden compound, with the noise of a short run."""
+        cell = primitive_of(build_compound(self._name, self._phase.axis))
+        cell.rattle(0.02, rng=self._generator)
+        is_second = cell.symbols == self._phase.axis[1]
+        return {
+            "product_cell_A": cell.cell.array * self._generator.normal(1, 0.003, 3),
+            "product_scaled": cell.get_scaled_positions(),
+            "product_occupancies": np.abs(is_second - self._generator.uniform(0, 0.1, len(cell))),
+        }
 
     def _draw_swaps(self, n_rows: int, rate: float) -> dict[str, Any]:
         """Return the compositions and Bennett's sums of variance-constrained swaps."""

@@ -94,6 +94,7 @@ class Material:
         self.seed = seed
         self.is_brass = is_brass
         self.n_members = n_members
+        self.hidden = ""  # a compound that the search misses, and that only its runs reveal
         self._member: int | None = None  # None for the mean of the committee
         self.compounds: dict[str, tuple[float, float]] = {}  # enthalpy in K, and entropy in k
         generator = np.random.default_rng(seed)
@@ -183,6 +184,10 @@ class Material:
         """True for a nearly ideal mixture of elements that are never bcc."""
         return abs(self._series[MELT][0]) < 1.5 and not any("bcc" in x for x in self.observed)
 
+    def hide_compound(self) -> None:
+        """Let the search find a distortion in place of the first compound that melts, if any."""
+        self.hidden = next((name for name, *_ in self.melting_ends if name in self.compounds), "")
+
     def _stabilise_bcc(self) -> None:
         """Let disordered bcc be stable by 0.05 kT at the solidus of x = 0.5, as in Cu–Zn."""
         for kelvin in self.scale_K * np.geomspace(1.6, 0.3, 60):
@@ -264,7 +269,7 @@ class Material:
 
     def compute_swap_rate(self, name: str, kelvin: float, x: float, n_atoms: int) -> float:
         """Return Bennett's sum of one frame."""
-        acceptance = np.exp(-self.compute_swap_loss_kT(name, kelvin))
+        acceptance = np.exp(-self.compute_swap_loss_kT(name, kelvin)) * (name not in COMPOUNDS)
         return 0.7 * n_atoms * (x * (1 - x)) ** 0.7 * acceptance
 
     def list_hazards(self, name: str, kelvin: float, x: float) -> dict[str, float]:

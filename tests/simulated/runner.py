@@ -27,10 +27,9 @@ from quorum_md.phases._system.prototypes import PROTOTYPES
 from quorum_md.phases._system.selection import Relaxed, Search
 from quorum_md.units import BOLTZMANN_EV_K
 
-from .blocks import VOLUME_A3, BlockSource
+from .blocks import DISTORTED, VOLUME_A3, BlockSource, build_compound
 from .material import COMPOUNDS, LATTICES, Material, interpolate
 
-_CELLS = {"A3B": "L1_2", "A2B": "C11_b", "AB": "B2", "AB2": "C11_b", "AB3": "L1_2"}
 _ONE_RANK = SimpleNamespace(size=1, rank=0, bcast=lambda x: x, allreduce=lambda x: x)
 # measured with an EAM: the time of a plain step for one atom, and the factors of other steps
 _STEP_S = 5e-6
@@ -101,6 +100,8 @@ class SimulatedRunner:
             raise StoppedError
         store = context.store
         start = store.blocks("state", job.start)[-1] if job.start else None
+        if job.start and job.start.fraction != job.state.fraction:
+            start = {"is_borrowed": True}
         for number, length in enumerate(job.lengths, job.number):
             began_s = time.process_time()
             generator = context.generator(job.kind, job.state, number)
@@ -160,10 +161,10 @@ def _list_crystals(material: Material, folder: Path) -> list[Relaxed]:
         ase.io.write(folder / f"{prototype.name}.extxyz", prototype.built(elements))
     for name, (enthalpy_K, _) in material.compounds.items():
         x = COMPOUNDS[name]
-        prototype = next(each for each in PROTOTYPES if each.name == _CELLS[name])
-        cell = prototype.built(elements[::-1] if x < 0.5 else elements)
-        ase.io.write(folder / f"{name}.extxyz", cell)
-        found.append(Relaxed(name, "", name, x, enthalpy_eV=BOLTZMANN_EV_K * enthalpy_K))
+        is_hidden = name == material.hidden
+        listed = f"{DISTORTED}{name}" if is_hidden else name
+        ase.io.write(folder / f"{listed}.extxyz", build_compound(name, elements, is_hidden))
+        found.append(Relaxed(listed, "", name, x, enthalpy_eV=BOLTZMANN_EV_K * enthalpy_K))
     heights_eV = measure_above_hull_eV([x.fraction for x in found], [x.enthalpy_eV for x in found])
     for crystal, height_eV in zip(found, heights_eV, strict=True):
         crystal.above_hull_meV = 1e3 * height_eV

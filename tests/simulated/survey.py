@@ -54,6 +54,7 @@ def main() -> None:
     add_kind = parser.add_mutually_exclusive_group().add_argument
     add_kind("--brass", action="store_true", help="make bcc stable only between the elements")
     add_kind("--elements", action="store_true", help="take single elements in place of binaries")
+    add_kind("--hidden", action="store_true", help="let the search miss a compound that melts")
     add("--members", type=int, default=0, metavar="K", help="simulate a committee of K members")
     add("--reserved", action="store_true", help="take the quarter that developers must not run")
     options = parser.parse_args()
@@ -64,6 +65,8 @@ def main() -> None:
             material = make_element(number, options.members, options.reserved)
         else:
             material = make_material(number, options.brass, options.members, options.reserved)
+        if options.hidden:
+            material.hide_compound()
         row = {"number": number, "obstacles": material.list_obstacles()}
         with options.output.open("a") as stream, tempfile.TemporaryDirectory() as folder:
             try:

@@ -69,6 +69,16 @@ def test_a_column_whose_failures_rule_out_the_wanted_states_is_tried_beside_them
     assert report.is_ok(run_system(make_material(4), tmp_path))
 
 
+@pytest.mark.parametrize("number", [17])
+def test_a_compound_that_the_search_has_missed_is_adopted(number, tmp_path):
+    material = make_material(number)
+    material.hide_compound()
+    row = run_system(material, tmp_path)
+    assert "adopt_products" in row["rules"] and not row["missed_crystals_kT"]
+    assert report.is_ok(row) and report.is_right(row) and not report.count_wrong([row])
+    assert np.abs(report.compute_z_scores([row], "points")).max() < 3
+
+
 @pytest.mark.slow
 def test_the_errors_hold_in_a_population(tmp_path):
     rows = [run_system(make_material(number), tmp_path / str(number)) for number in range(3, 11)]
@@ -86,7 +96,7 @@ def test_a_stopped_run_has_its_database_and_resumes_with_the_same_jobs(tmp_path,
     fit_phase = _fitted.fit_phase
 
     def count_fit(runs, masses_Da):
-        fits[runs, len(runs.store.all_blocks("*"))] += 1
+        fits[runs, sum(map(len, runs.store.listing.values()))] += 1
         return fit_phase(runs, masses_Da)
 
     monkeypatch.setattr(_fitted, "fit_phase", count_fit)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -71,6 +72,29 @@ def primitive_of(unit: Atoms) -> Atoms:
     return Atoms(given[2], scaled_positions=given[1], cell=given[0], pbc=True)
 
 
+def idealise(cell: Atoms, tolerance_A: float) -> Atoms:
+    """Return the conventional cell with the exact symmetry that a crystal nearly has."""
+    import spglib
+
+    given: Any = cell.cell.array, cell.get_scaled_positions(), cell.numbers
+    with _quiet_spglib():
+        given = spglib.standardize_cell(given, symprec=tolerance_A) or given
+    return Atoms(given[2], scaled_positions=given[1], cell=given[0], pbc=True)
+
+
+def list_orbits(unit: Atoms) -> list[tuple[int, str]]:
+    """Return the element and the site symmetry of the atoms of a primitive cell, sorted."""
+    import spglib
+
+    cell = primitive_of(idealise(unit, _TOLERANCE_A))
+    given: Any = cell.cell.array, cell.get_scaled_positions(), cell.numbers
+    symbols = ["1"] * len(cell)
+    with _quiet_spglib():
+        if data := spglib.get_symmetry_dataset(given, _TOLERANCE_A):
+            symbols = ["".join(sorted(symbol)) for symbol in data.site_symmetry_symbols]
+    return sorted(zip(cell.numbers.tolist(), symbols, strict=True))
+
+
 def find_equivalent_sites(unit: Atoms) -> Integers:
     """Return a number for each atom of a cell, which is the same for atoms that symmetry joins."""
     import spglib
@@ -87,6 +111,7 @@ def _quiet_spglib() -> Iterator[None]:
     """spglib returns None on failure, and warns that later releases will raise an error instead."""
     import spglib
 
+    os.environ.setdefault("SPGLIB_WARNING", "OFF")  # its C library would print every failed attempt
     with warnings.catch_warnings(), suppress(spglib.SpglibError):
         warnings.simplefilter("ignore", DeprecationWarning)
         yield

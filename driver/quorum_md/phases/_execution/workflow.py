@@ -31,6 +31,7 @@ from .._planning.rules import Scope, Voice, decide, move_range_to_ends
 from .._planning.spread import deal_round
 from .._sampling.box import JobContext, StoppedError
 from .._sampling.link_run import LINK
+from .._system.adopted import write_adopted
 from .._system.choices import Choices, read_choices, write_choices
 from .._system.facts import FACTS
 from .._system.input import has_surrogate, read_phases
@@ -204,6 +205,8 @@ class _Workflow(Groups):
         elif rule.voice is Voice.LOG:
             self._events.log(decision.message)
         self.choices = decision.choices
+        if self.choices:  # all ranks read these files when they begin again
+            write_adopted(self.system.file.folder, self.choices.adopted)
         jobs = decision.jobs
         if decision.opens_candidates:
             self._open_candidates()

@@ -48,6 +48,7 @@ _SKEW_BIAS = 0.5  # part of the dissipation beyond `QUICK_LOSS_KT` that is a fur
 _GAS_BIAS = 0.2
 _LEAST_RATE = 20.0  # summed over the rows; below it, a few atoms decide Bennett's ratio
 _BATCH_ROWS = 25
+_FEW_INDEPENDENT = 4.0  # rows, at which a short state shows half of its variance
 
 
 class Mean(NamedTuple):
@@ -159,6 +160,15 @@ def _mean_of_melt(kind: str, stencil: Stencil, series: Array) -> Mean:
     return mean._replace(inefficiency=max(mean.inefficiency, least), is_slow=True)
 
 
+def allow_for_shortness(mean: Mean) -> Mean:
+    """Return a mean with the inefficiency that a longer run would be expected to show.
+
+    A run of a few correlation times misses the slow part of its own fluctuations.
+    """
+    factor = 1 + (_FEW_INDEPENDENT * mean.inefficiency / mean.n_rows) ** 2
+    return mean._replace(inefficiency=min(factor * mean.inefficiency, 2.0 * mean.n_rows))
+
+
 def error_of(mean: Mean, every: list[Mean]) -> float:
     """The error of a mean. A short run's inefficiency leans on those of the phase's other runs."""
     others = [other.inefficiency for other in every if other.kind == mean.kind]
@@ -223,6 +233,9 @@ def state_means(
     if of_volume.is_slow:  # its ringing hides the slow part even better than the enthalpy does
         factor = 1 + 2 * means[-1].inefficiency / of_volume.n_rows
         of_volume = of_volume._replace(inefficiency=factor * of_volume.inefficiency)
+    if phase.has_short_states:
+        means = [*map(allow_for_shortness, means)]
+        held = held and held._replace(slopes=[*map(allow_for_shortness, held.slopes)])
     is_restrained = any(block.get("is_restrained") for block in blocks)
     symmetry = None if has_strays else find_new_symmetry(phase, blocks)
     return StateMeans(planned, state, steps, float(volumes_A3.mean()), means, members,

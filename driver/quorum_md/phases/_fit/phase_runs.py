@@ -11,7 +11,7 @@ from typing import Any
 
 import numpy as np
 
-from ..._material.stability import LEAVES_SITES
+from ..._material.stability import LEAVES_SITES, Change
 from ..._messages.reasons import Kind, Reason, kind_of
 from ...arrays import Array
 from ...diagram._domain import RUNG, SampledRange
@@ -27,13 +27,15 @@ from .._blocks.reference import (
 from .._blocks.store import (
     CARRIED,
     PAIR_TRIAL,
+    Block,
     Store,
     has_fixed_fraction,
     has_frames,
     unpack_frames,
 )
 from .._sampling.chemistry.held_sites import ORDER_KINDS
-from .._sampling.sites import find_layers
+from .._sampling.lengths import count_full_steps
+from .._sampling.sites import find_layers, find_new_symmetry
 from .._system.grid import State, first_columns, list_end_fractions, list_rungs_K, temperatures
 from .._system.system import System
 from .columns import ODD, TOO_HOT, Column
@@ -219,6 +221,7 @@ class PhaseRuns:
         for state in reversed(column.states):
             blocks = self.store.blocks("state", state)
             change: Any = next((block["change"] for block in blocks if block["change"]), "")
+            change = change or self._judge_succession(blocks)
             # a melt that has failed from its lattice may hold if it is cooled
             if blocks and rows[-1] and blocks[0].get("may_repeat"):
                 blocks, change = [], ""
@@ -247,6 +250,13 @@ class PhaseRuns:
             kelvin = self.rungs_K[-1 if self.phase.is_melt else 0]
             column.lacking.append((State(kelvin, pressure_GPa, fraction), None))
         return column
+
+    def _judge_succession(self, blocks: Sequence[Block]) -> Change:
+        """Return a change if the mean sites of a state are those of the phase's successor."""
+        successor = self.system.choices.successors.get(self.phase.name)
+        if successor and blocks and find_new_symmetry(self.phase, blocks):
+            return Reason(Kind.TRANSFORMS, f"it turns into {successor}", level="invalid")
+        return ""
 
     def find_column(self, fraction: float) -> Column:
         """Return the column that is nearest to a fraction."""
@@ -471,9 +481,8 @@ class PhaseRuns:
         A melt that needed further steps to flow would make slow switches, so it comes last. One
         that is still on its way down to the range gets no further anchor.
         """
-        states = sorted(
-            states, key=lambda state: self.store.blocks("state", state)[0]["recorded_steps"]
-        )
+        steps = {state: self.store.blocks("state", state)[0]["recorded_steps"] for state in states}
+        states = sorted(states, key=lambda state: max(steps[state], count_full_steps(self.phase)))
         is_on_way = self.phase.is_melt and all(state[0] > self.rungs_K[-1] for state in states)
         near = (
             state

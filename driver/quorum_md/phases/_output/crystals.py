@@ -25,6 +25,10 @@ def describe_crystals(runs: FittedDiagram, diagram: Equilibria) -> list[str]:
         *(system.search.scope if system.search else ()),
         *(system.search.remarks if system.search else ()),
         *_describe_observed_melting(runs, diagram),
+        *(
+            f"{name} has been tried because {crystal.source} turns into it"
+            for name, crystal in system.choices.adopted.items()
+        ),
         *(f"{name} is left out, as {system.choices.estimates[name].reason}" for name in dropped),
     ]
 

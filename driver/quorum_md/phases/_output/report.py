@@ -419,6 +419,8 @@ def numbers(diagram: FittedDiagram) -> dict[str, Any]:
         for phase in diagram.system.candidates
         if phase.name in estimates
     }
+    adopted = diagram.system.choices.adopted
+    of_runs["adopted"] = {name: crystal.source for name, crystal in adopted.items()}
     of_runs["candidates"] = diagram.system.search.numbers() if diagram.system.search else []
     return content | {"phases": phases} | of_runs | collect_experiment(diagram)
 

@@ -18,16 +18,14 @@ from .._fit.phase_runs import PhaseRuns
 from .._fit.smooth import Datum
 from .._fit.solutes import find_lacking_tests
 from .._fit.vacancy import Vacancy, good_blocks, wanted_states
+from .._sampling.lengths import FULL_STEPS, count_settling_steps
 from .._sampling.path_run import SETTLING_STEPS
-from .._sampling.state_run import (
-    settling_steps,
-)
 from .._sampling.vacancy_run import COUPLINGS, steps_of_block
 from .._sampling.vacancy_run import KIND as VACANCY
 from .._system.grid import State
 from .allocation import GROWTH, allocate_factors
 from .goals import ErrorTarget
-from .jobs import BLOCK_STEPS, STATE_STEPS, Job
+from .jobs import BLOCK_STEPS, Job
 
 _PATH_STEPS, _STAGE_STEPS = 600, 200  # of the first block of a node; of a stage of a vacancy's
 _MOST_EVALUATIONS = 20_000  # of a block
@@ -50,9 +48,9 @@ def first_additions(nuclei: Nuclei) -> list[Job]:
         number = runs.store.next_number(VACANCY, state)
         numbers = [k for k in (number, number + 1) if k % 2 not in has_run]
         jobs += [_vacancy_job(runs, state, k, _STAGE_STEPS) for k in numbers]
-    steps = STATE_STEPS + settling_steps(runs.phase)
+    steps = FULL_STEPS + count_settling_steps(runs.phase)
     for kind, state in find_lacking_tests(runs):
-        jobs.append(Job(runs.phase.name, kind, state, 0, (STATE_STEPS,), steps))
+        jobs.append(Job(runs.phase.name, kind, state, 0, (FULL_STEPS,), steps))
     return jobs
 
 

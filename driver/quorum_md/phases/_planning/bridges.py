@@ -11,7 +11,7 @@ from ...diagram._parent import Minimum
 from ...diagram._surface import make_states
 from .._fit.free_energy import PhaseFit
 from .._sampling.chemistry.held_sites import ORDER_KINDS
-from .._sampling.state_run import settling_steps
+from .._sampling.lengths import count_settling_steps
 from .._system.grid import State
 from .jobs import Job, least_steps
 
@@ -27,7 +27,7 @@ def plan_bridges(fit: PhaseFit) -> Iterator[Job]:
         return
     begun = runs.list_bridge_jobs()
     steps = least_steps(runs.phase, "state")
-    in_all = steps + settling_steps(runs.phase)
+    in_all = steps + count_settling_steps(runs.phase)
     for column in (column for column in runs.columns.values() if 0 < column.fraction < 1):
         states = [state for _, state in begun if state.fraction == column.fraction]
         held = (state for state in column.states if column.holds_at(state.temperature_K))

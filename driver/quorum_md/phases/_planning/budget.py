@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from .._fit.phase_runs import PhaseRuns
 from .job_kinds import JOB_KINDS
 
+_PASSES = {False: 2, True: 4}  # all steps over those of the first pass, by `has_short_states`
+
 
 def count_added_steps(runs: PhaseRuns) -> int:
     """Return the steps of a phase that `PhaseRuns.steps` lacks; one of P beads counts P times."""
@@ -29,14 +31,15 @@ def count_steps_for_goals(all_runs: Sequence[PhaseRuns]) -> int:
     """Return the steps that are left for further blocks of states and anchors.
 
     A boundary between similar phases of a T–x diagram can take any number, so its default goals
-    get only as many again as the first pass has taken.
+    get only a multiple of the first pass.
     """
     system = all_runs[0].system
     goal = system.file.settings.goal
     n_left = count_steps_left(all_runs)
     if goal.error_K or goal.error_meV or not system.is_near_hull:
         return n_left
-    return min(n_left, sum(2 * runs.first_steps - runs.steps for runs in all_runs))
+    factor = _PASSES[system.choices.has_short_states]
+    return min(n_left, sum(factor * runs.first_steps - runs.steps for runs in all_runs))
 
 
 def has_spent_default(all_runs: Sequence[PhaseRuns]) -> bool:

@@ -37,13 +37,18 @@ from .ranges import Change, other_range
 _N_POINTS = 15  # temperatures of a comparison, and fractions of a solution in the hull
 _TIE_KT = 0.02  # a candidate that may lie farther below the hull is no tie
 _BCC = 229  # its space group
-_SIMPLE = 194, 225, _BCC  # the space groups of hcp, fcc and bcc
 _MOST_STATES = 4  # of one composition
 _HEAT_CAPACITY_ERROR = 0.1  # relative difference between two crystals
 
 
 def is_time_for_candidates(diagram: FittedDiagram) -> bool:
-    """Return whether the range is found, or all crystals so far turn into something else."""
+    """Return whether the range is found, or all crystals so far turn into something else.
+
+    A successor cannot wait either, as the hull lacks the compound that it replaces.
+    """
+    choices = diagram.system.choices
+    if choices.successors.keys() - choices.estimates.keys():
+        return True
     crystals = [runs for runs in diagram.all_runs if not runs.phase.is_melt]
     kinds = {
         change.kind
@@ -69,10 +74,8 @@ def plan_candidate(diagram: FittedDiagram, runs: PhaseRuns) -> list[Job]:
     if runs.anchors:
         return _plan_states(diagram, runs, columns) or _plan_nearer_states(diagram, runs)
     states = [state for column in pure for state in column.held if _is_sound(runs, state)]
-    if not states and any(
-        _has_lost_distortion(runs, state) for column in pure for state in column.held
-    ):
-        return []  # that other crystal is tried itself
+    if not (states or runs.phase.table.structure):  # only a simple lattice gains so much by mixing
+        return []
     if not states and (jobs := _plan_states(diagram, runs, runs.middle_columns)):
         return jobs
     states += [state for state in runs.list_mixed_references() if _is_sound(runs, state)]
@@ -222,12 +225,12 @@ def _widen_across_middle(runs: PhaseRuns) -> tuple[float, float] | None:
     same lattice as a candidate, each covers its own half. As a phase, that one widens by itself.
     """
     phase = runs.phase
-    if phase.is_melt or phase.has_own_sites or not phase.table.widen:
+    if phase.has_own_sites or not (phase.table.widen and phase.table.structure):
         return None
     system = runs.system
     others = (other for other in (*system.phases, *system.candidates) if other.name != phase.name)
     lattice = phase.table.structure
-    twins = {other.name for other in others if lattice and other.table.structure == lattice}
+    twins = {other.name for other in others if other.table.structure == lattice}
     if any(other.name in twins for other in system.phases):
         return None
     reach = 0.0 if twins else MIDDLE
@@ -249,28 +252,6 @@ def reopen_candidates(diagram: FittedDiagram) -> Change | None:
                 del estimates[phase.name]
     why = f"the runs so far do not exclude {' and '.join(names)}"
     return (replace(system.choices, estimates=estimates), why) if names else None
-
-
-def drop_transformed_candidates(diagram: FittedDiagram) -> Change | None:
-    """Return the choices without a former candidate whose further states show that it transforms.
-
-    Its estimate may have seen only states at which its atoms leave their sites.
-    """
-    system = diagram.system
-    for runs in diagram.all_runs:
-        name = runs.phase.name
-        if name not in system.choices.estimates or runs.anchors:
-            continue
-        if len(runs.states) != 1 and not _is_never_on_sites(runs):
-            continue
-        is_lasting = any(_is_lasting(runs, column) for column in runs.columns.values())
-        has_twin = any(_find_twin(runs, state) for state in runs.states)
-        if not (is_lasting or has_twin or runs.lasts_without_swaps):
-            reason = "it transforms, or its atoms leave their sites, at every state"
-            estimate = Estimate(system.identify(runs.phase), False, reason, is_proven=True)
-            choices = replace(system.choices, estimates=system.choices.estimates | {name: estimate})
-            return choices, f"continuing without {name}, as {reason}"
-    return None
 
 
 def _judge(diagram: FittedDiagram, runs: PhaseRuns) -> tuple[bool, str]:
@@ -296,7 +277,7 @@ def _judge_failures(runs: PhaseRuns) -> tuple[bool, str]:
     It is kept if it lasts as itself, up to the temperatures at which other crystals have melted.
     """
     twins = {state: _find_twin(runs, state) for state in runs.states}
-    lasting = [column for column in runs.columns.values() if _is_lasting(runs, column)]
+    lasting = [column for column in runs.columns.values() if not all(map(twins.get, column.held))]
     has_lasted = any(np.isinf(column.find_onset_K(Kind.MELTS)) for column in lasting)
     if has_lasted or runs.lasts_without_swaps:
         return True, ""
@@ -305,46 +286,6 @@ def _judge_failures(runs: PhaseRuns) -> tuple[bool, str]:
     ]
     turns = [f"it turns into {name}" for name in twins.values() if name and not lasting]
     return False, str([*turns, *changes][0])
-
-
-def _is_lasting(runs: PhaseRuns, column: Column) -> bool:
-    """Return whether a crystal has remained itself at some state of a column.
-
-    A transformation goes unseen where atoms leave their sites. Such a state does not count between
-    two that have transformed, nor if the distortion of the crystal has vanished at another. Nor
-    does it count for a distorted lattice of one element that never stays on its sites.
-    """
-    transformed = [
-        state for state, change in column.changes.items() if change.kind == Kind.TRANSFORMS
-    ]
-    is_unstable = any(_has_lost_distortion(runs, state) for state in runs.states)
-    is_unstable = is_unstable or _is_never_on_sites(runs)
-    for state in (state for state in column.held if not _find_twin(runs, state)):
-        is_suspect = is_unstable or len({other > state for other in transformed}) == 2
-        if not (is_suspect and runs.states[state].has_strays):
-            return True
-    return False
-
-
-def _is_never_on_sites(runs: PhaseRuns) -> bool:
-    """Return whether a distorted lattice of one element transforms, and has stray atoms elsewhere.
-
-    Among the crystals of an element, only the simple lattices are stable with mobile atoms.
-    """
-    if not runs.states or not all(means.has_strays for means in runs.states.values()):
-        return False
-    lattice = runs.phase.lattice
-    kinds = {change.kind for column in runs.columns.values() for change in column.changes.values()}
-    is_distorted = len({*lattice.numbers}) == 1 and symmetry_of(lattice).number not in _SIMPLE
-    return is_distorted and Kind.TRANSFORMS in kinds
-
-
-def _has_lost_distortion(runs: PhaseRuns, state: State) -> bool:
-    """Return whether a candidate has become a crystal of higher symmetry, as ω becomes bcc."""
-    symmetry = runs.states[state].new_symmetry
-    if not (symmetry and _find_twin(runs, state)):
-        return False
-    return len(symmetry.rotations) > len(symmetry_of(runs.phase.lattice).rotations)
 
 
 def _estimate_heights_eV(

@@ -10,7 +10,8 @@ from ...arrays import Array
 from .._fit.composition import Expansion
 from .._fit.fitted_diagram import FittedDiagram
 from .._fit.melting_range import End, Partition
-from .._sampling.state_run import COMPOSITION, settling_steps
+from .._sampling.lengths import count_settling_steps
+from .._sampling.state_run import COMPOSITION
 from .._system.grid import State
 from .goals import COMPOSITION_PART, goal_of_temperature
 from .jobs import Job
@@ -105,5 +106,5 @@ def _job(phase: Expansion, kelvin: float, fractions: Array, steps: int, jobs: li
     start = min(runs.states, key=lambda other: abs(other.temperature_K - kelvin))
     knows_mu = phase.blocks and not runs.states[start].centring  # a driver finds its own
     mu_eV = phase.potentials_eV(kelvin, targets).tolist() if knows_mu else []
-    in_all = steps + settling_steps(runs.phase)
+    in_all = steps + count_settling_steps(runs.phase)
     return Job(name, COMPOSITION, state, number, (steps,), in_all, start, (*targets,), (*mu_eV,))

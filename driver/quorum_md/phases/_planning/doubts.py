@@ -8,10 +8,11 @@ from functools import partial
 from .._fit.free_energy import PhaseFit
 from .._fit.measurements import Anchor
 from .._fit.phase_runs import PhaseRuns
-from .jobs import Job, anchor_job, least_steps, whole_steps
+from .._sampling.lengths import count_full_steps
+from .jobs import Job, anchor_job, whole_steps
 
 PERIODS = 8  # an anchor has about so many periods, until its legs are long
-_SHORT = 6  # a state with fewer times the steps of its first block
+_SHORT = 6  # a state with fewer times the steps of a full first block
 
 
 def double_short_states(phase: PhaseFit) -> list[Job]:
@@ -19,7 +20,7 @@ def double_short_states(phase: PhaseFit) -> list[Job]:
 
     These do not show a slow relaxation, so that their errors are too small.
     """
-    runs, least = phase.runs, least_steps(phase.runs.phase, "state")
+    runs, least = phase.runs, count_full_steps(phase.runs.phase)
     jobs = [
         Job(phase.name, "state", state, runs.store.next_number("state", state), (n,), n, state)
         for state, means in runs.states.items()

@@ -78,10 +78,13 @@ def list_error_targets(diagram: FittedDiagram) -> list[ErrorTarget]:
     ]
     orderings = [] if diagram.system.seeks_only_melting else diagram.trace_orderings(_ORDERING_STEP)
     for own in itertools.chain(*orderings):  # the box limits these more than their runs do
-        targets.append(ErrorTarget(own.title, "K", own._balance, _ORDERING_PART * own.mean, False))
+        goal_K = max(_ORDERING_PART * own.mean, _half_model_error(own))
+        targets.append(ErrorTarget(own.title, "K", own._balance, goal_K, False))
     for metastable in diagram.metastable_phases:
         # as for a rival, with a difference in entropy of k
         goal_eV = BOLTZMANN_EV_K * (goal.error_K or _DEFAULT_PART * metastable.temperature_K)
+        if not goal.error_K:
+            goal_eV = max(goal_eV, _half_model_error(metastable.distance))
         goal_meV = 1e3 * max(goal_eV, metastable.distance.mean / 2.5)
         targets.append(
             ErrorTarget(

@@ -26,6 +26,7 @@ from .._sampling.molecular.anchor import molecular_start, run_molecular_anchor
 from .._sampling.pairs.cycle import run_pair_cycle
 from .._sampling.pairs.trial import KERNEL_COST, add_frames, make_trial_start, run_trial
 from .._sampling.path_run import run_paths
+from .._sampling.start import borrow_melt
 from .._sampling.state_run import (
     COMPOSITION,
     SOLUTE,
@@ -122,6 +123,8 @@ def _read_state_start(context: JobContext, job: Job, _: Facts) -> Block | None:
     # other groups may have added blocks in this round
     before = job.number if job.start == job.state else None
     last = context.store.blocks("state", job.start)[:before][-1]
+    if job.start.fraction != job.state.fraction:
+        return borrow_melt(context, job.state, last)
     return {**last, "is_shared": job.is_branch}
 
 

@@ -11,13 +11,14 @@ from .._blocks.store import PAIR_TRIAL
 from .._fit.measurements import MOST_DISSIPATED_KT, Anchor
 from .._fit.phase_runs import PhaseRuns
 from .._sampling.anchor_run import CHUNK, SETTLING_STEPS
+from .._sampling.lengths import count_first_steps, count_settling_steps
 from .._sampling.pairs import cycle as pair_cycle
 from .._sampling.pairs.trial import TRIAL_STEPS
-from .._sampling.state_run import settling_steps
+from .._sampling.start import HOTTER
 from .._system.grid import State
 from .._system.phase import Phase
 
-STATE_STEPS = 1000  # of the first block of a state
+_NEAR_MELT = 0.2  # distance in x up to which a melt begins with the frame of another column
 _LEGS = {False: 500, True: 1000}  # steps of the shortest legs, of a crystal and of a melt
 _LONGEST_LEG = 10_000
 _MIXED_LEGS = 3  # factor for a solid solution, whose atoms must forget their arrangement
@@ -48,7 +49,9 @@ class Job:
 
 def least_steps(phase: Phase, kind: str) -> int:
     """Steps of the first block of a state, or of the shortest leg of an anchor."""
-    return (_LEGS[phase.is_melt] if kind == "anchor" else STATE_STEPS) * phase.slowness(kind)
+    if kind == "anchor":
+        return _LEGS[phase.is_melt] * phase.slowness(kind)
+    return count_first_steps(phase)
 
 
 def leg_range(runs: PhaseRuns, state: State) -> tuple[int, int]:
@@ -79,7 +82,22 @@ def first_anchor_job(runs: PhaseRuns, state: State) -> Job:
 def first_state_job(runs: PhaseRuns, state: State, start: State | None) -> Job:
     """The first block of a state."""
     phase, steps = runs.phase, least_steps(runs.phase, "state")
-    return Job(phase.name, "state", state, 0, (steps,), steps + settling_steps(phase), start)
+    start = start or _choose_molten_start(runs, state)
+    return Job(phase.name, "state", state, 0, (steps,), steps + count_settling_steps(phase), start)
+
+
+def _choose_molten_start(runs: PhaseRuns, state: State) -> State | None:
+    """Return the nearest state of a binary melt that is no colder; melting a lattice is slower."""
+    phase = runs.phase
+    if not (phase.is_melt and phase.has_short_states) or phase.shared:
+        return None
+    distances = {
+        other: abs(other.fraction - state.fraction) + math.log(ratio) / 2
+        for other in runs.states
+        if abs(other.fraction - state.fraction) < _NEAR_MELT
+        and 1 <= (ratio := other.temperature_K / state.temperature_K) < HOTTER
+    }
+    return min(distances, key=distances.__getitem__, default=None)
 
 
 def least_leg(runs: PhaseRuns, anchor: Anchor) -> int:

@@ -28,9 +28,8 @@ from .ends import Step, list_steps_at_ends, step_towards
 _N_KELVINS = 31
 _DILUTE = np.geomspace(1e-4, 0.015, 6)
 _FRACTIONS = np.r_[np.linspace(0, 1, 81), _DILUTE, 1 - _DILUTE]
-_MARGIN_KT = 0.03  # for a correction to DFT; twice the sampling and the model error add to it
+_MARGIN_KT = 0.03  # for a correction to DFT; twice the sampling error adds to it
 _SPARE_KT = 0.02  # a column that grows goes so much farther, lest noise ask for a further state
-_WIDEST_MARGIN_KT = 0.3
 # The error of a long extrapolation along T falls with the next state, so it counts only up to this.
 _MOST_ERROR_KT = 0.015
 _MOST_TRIES = 3  # of a column with swaps that has held nowhere
@@ -52,15 +51,13 @@ class _Heights:
     states: Array
     mean_kT: Array
     error_kT: Array
-    model_error_kT: Array
     is_solid: Any  # the hull has no melt there
 
     def mark_near(self, spare_kT: float = 0.0) -> Any:
-        """Return True where the phase may be stable for a member, or after a correction."""
+        """Return True where the phase may be stable, also after a correction."""
         if wants_all_states(self.fit.runs.system.file):  # since the folder was begun
             spare_kT = np.inf
-        errors_kT = np.hypot(self.error_kT.clip(max=_MOST_ERROR_KT), self.model_error_kT)
-        return self.mean_kT < np.minimum(_MARGIN_KT + 2 * errors_kT, _WIDEST_MARGIN_KT) + spare_kT
+        return self.mean_kT < _MARGIN_KT + 2 * self.error_kT.clip(max=_MOST_ERROR_KT) + spare_kT
 
     def mark_missed(self) -> Any:
         """Return True where the phase has not held, though it may be stable or nearest to that."""
@@ -244,14 +241,11 @@ def _measure_heights(fits: Sequence[PhaseFit]) -> list[_Heights]:
     fractions = np.unique(np.concatenate([_FRACTIONS, *nodes]).round(12))
     grid = make_states(kelvins, system.pressures_GPa[0], fractions)
     masks = [np.abs(np.clip(fractions, *phase.fractions) - fractions) < 1e-11 for phase in phases]
-    # the last axis has g, whether it is that of a melt, and the shifts of the members
-    n_members = len(LinearCombination.at(phases[0], grid[0, 0]).sum_members()[0])
-    tables = np.zeros((len(fits), *grid.shape[:2], 2 + n_members))
+    tables = np.zeros((len(fits), *grid.shape[:2], 2))  # g, and whether it is that of a melt
     is_usable = np.zeros(tables.shape[:-1], dtype=bool)
     for number, (phase, mask) in enumerate(zip(phases, masks, strict=True)):
-        shifts = [phase.shifts(grid[:, mask])] if phase.shifts else []
         energies_eV = phase(grid[:, mask])
-        tables[number][:, mask] = np.dstack([energies_eV, 0 * energies_eV + phase.is_melt, *shifts])
+        tables[number][:, mask] = np.dstack([energies_eV, 0 * energies_eV + phase.is_melt])
         is_usable[number] = mask & _mark_usable(fits[number].runs, grid)
     hull = _interpolate_hull(fractions, tables, is_usable)
     kT_eV = BOLTZMANN_EV_K * kelvins
@@ -259,13 +253,10 @@ def _measure_heights(fits: Sequence[PhaseFit]) -> list[_Heights]:
     for fit, phase, mask, gaps in zip(fits, phases, masks, tables - hull, strict=True):
         states = grid[:, mask]
         errors_eV = LinearCombination.at(phase, states).sampling_error.reshape(states.shape[:2])
-        spreads_eV = gaps[:, mask, 2:].std(axis=-1) if n_members else 0 * errors_eV
-        in_kT = (
-            values_eV / kT_eV for values_eV in (gaps[:, mask, 0], 2**0.5 * errors_eV, spreads_eV)
-        )
-        mean_kT, error_kT, model_error_kT = in_kT
+        mean_kT = gaps[:, mask, 0] / kT_eV
+        error_kT = 2**0.5 * errors_eV / kT_eV
         is_solid = hull[:, mask, 1] == 0
-        every.append(_Heights(fit, states, mean_kT, error_kT, model_error_kT, is_solid))
+        every.append(_Heights(fit, states, mean_kT, error_kT, is_solid))
     return every
 
 

@@ -17,10 +17,10 @@ from .._fit.link.term import Links
 from .._fit.nuclei.term import Nuclei
 from .._system.input import has_surrogate
 from .additions import farthest, first_additions, plan_further_paths, plan_further_vacancies
+from .adoption import adopt_crystal
 from .boxes import change_transformed_box, change_unstable_box
 from .bridges import plan_bridges
 from .candidates import (
-    drop_transformed_candidates,
     is_time_for_candidates,
     judge_candidates,
     plan_candidate,
@@ -155,6 +155,11 @@ def stop_for_refit(evidence: Evidence) -> Decision | None:
     return Decision(message=fault) if fault else None
 
 
+def adopt_products(evidence: Evidence) -> Decision | None:
+    """Try the crystal into which a phase has transformed or ordered, if the run lacks it."""
+    return _restart(adopt_crystal(evidence.system, evidence.all_runs))
+
+
 def estimate_candidates(evidence: Evidence) -> Decision | None:
     """Give short runs to the untried crystals once the range is settled, and then judge them."""
     diagram = evidence.diagram
@@ -165,6 +170,8 @@ def estimate_candidates(evidence: Evidence) -> Decision | None:
         names = ", ".join(phase.name for phase in untried)
         opening = Decision(message=f"estimating the free energy of {names}", opens_candidates=True)
         return _run(plan_first_links(diagram)) or opening
+    if change := adopt_crystal(evidence.system, evidence.candidates):
+        return _restart(change)
     jobs = [job for runs in evidence.candidates for job in plan_candidate(diagram, runs)]
     if has_surrogate(evidence.system.file) and not jobs:
         links = (Links(runs) for runs in evidence.candidates if runs.anchors)
@@ -175,11 +182,6 @@ def estimate_candidates(evidence: Evidence) -> Decision | None:
 def repeat_unproven_estimates(evidence: Evidence) -> Decision | None:
     """Estimate a candidate again that an earlier release has left out without proof."""
     return _restart(reopen_candidates(evidence.diagram))
-
-
-def drop_transformed_crystals(evidence: Evidence) -> Decision | None:
-    """Leave out a former candidate whose further states show that it transforms."""
-    return _restart(drop_transformed_candidates(evidence.diagram))
 
 
 def hold_transformed_crystals(evidence: Evidence) -> Decision | None:
@@ -283,6 +285,7 @@ def refine_free_energies(evidence: Evidence) -> Decision | None:
 _NOT_RUN = "Some {jobs} have not run"
 _FIRST_PASS = "Some states or thermodynamic integrations have not run{untried}"
 _RESTART = "Further states are needed, as {message}"
+_NEW_ESTIMATE = "A new estimate is needed, as {message}"
 RULES = (
     # Find the range with as few runs as possible, and give each phase a free energy in it.
     Rule(sample_first_estimate, Scope.PHASE, _FIRST_PASS),
@@ -296,9 +299,9 @@ RULES = (
     Rule(sample_first_corrections, Scope.PHASE, _NOT_RUN),
     # Settle the phases, ranges and boxes, because steps outside the final ones are wasted.
     Rule(stop_for_refit, Scope.DIAGRAM, "Another fit is needed, as {message}", voice=Voice.NONE),
+    Rule(adopt_products, Scope.DIAGRAM, _NEW_ESTIMATE, needs_budget=True),
     Rule(estimate_candidates, Scope.DIAGRAM, _FIRST_PASS),
-    Rule(repeat_unproven_estimates, Scope.DIAGRAM, "A new estimate is needed, as {message}"),
-    Rule(drop_transformed_crystals, Scope.DIAGRAM, "The run is {message}"),
+    Rule(repeat_unproven_estimates, Scope.DIAGRAM, _NEW_ESTIMATE),
     Rule(hold_transformed_crystals, Scope.DIAGRAM, _RESTART, needs_budget=True),
     Rule(move_range_to_transition, Scope.DIAGRAM, _RESTART, needs_budget=True),
     Rule(enlarge_unstable_boxes, Scope.DIAGRAM, _RESTART, needs_budget=True),

@@ -10,10 +10,10 @@ from itertools import groupby
 from ..._material.potential import ForceField
 from ..._processes.groups import dealt, estimate_gain
 from .._fit.phase_runs import PhaseRuns
+from .._sampling.lengths import count_settling_steps
 from .._sampling.link_run import LINK
 from .._sampling.potential import read_potential
 from .._sampling.start import HOTTER
-from .._sampling.state_run import settling_steps
 from .._system.grid import expect_n_states
 from .._system.input import has_surrogate
 from .._system.system import System
@@ -107,7 +107,7 @@ def _branches(job: Job, runs: PhaseRuns, n_pieces: int) -> list[Job]:
     n_blocks = math.ceil(len(job.lengths) / n_pieces)
     lengths = (whole_steps(steps / (n_pieces * n_blocks)),) * n_blocks
     first = replace(job, lengths=lengths, steps=sum(lengths))
-    branch = replace(first, steps=first.steps + settling_steps(phase), is_branch=True)
+    branch = replace(first, steps=first.steps + count_settling_steps(phase), is_branch=True)
     return [first, *(replace(branch, number=job.number + k * n_blocks) for k in range(1, n_pieces))]
 
 

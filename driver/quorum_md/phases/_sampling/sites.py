@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 import numpy as np
+from ase import Atoms
 from scipy.optimize import linear_sum_assignment
 from scipy.sparse import coo_array
 from scipy.sparse.csgraph import connected_components
@@ -29,7 +30,7 @@ _LEAST_CELLS = 8  # for a mean over the cells of a box
 # frames out, which raises g by this part of kT: as much as the error of the time step.
 _FEW = 1e-3
 _BOND = 1.3  # longest bond of an atom over its shortest one
-_SHIFT = 0.1  # in ρ^(−1/3): the largest shift of a layer, and the tolerance of a space group
+SHIFT = 0.1  # in ρ^(−1/3): the largest shift of a layer, and the tolerance of a space group
 
 
 class _Motion(NamedTuple):
@@ -88,7 +89,7 @@ class SiteWatch(Watch):
         if not self._layers:
             return False
         shifts = self._split(scaled[self._order_of_atoms]).of_layers
-        has_slid = bool(self._measure(shifts, cell_A).max() > _SHIFT)
+        has_slid = bool(self._measure(shifts, cell_A).max() > SHIFT)
         self.has_sliding_layers |= has_slid
         return has_slid
 
@@ -131,8 +132,8 @@ def find_layers(phase: Phase) -> list[Integers]:
     return layers if len(layers) > 1 else []
 
 
-def find_new_symmetry(phase: Phase, blocks: Sequence[Block]) -> Symmetry | None:
-    """Return the space group of the mean sites of a state, if it is clearly not the given one."""
+def build_mean_cell(phase: Phase, blocks: Sequence[Block]) -> Atoms | None:
+    """Return the cell of a crystal with the mean sites and shape of a state, if these are known."""
     given = phase.lattice
     n_cells = phase.n_atoms // max(len(phase.unit), 1)
     if "offsets" not in blocks[0] or phase.molecule or n_cells < _LEAST_CELLS:
@@ -144,7 +145,16 @@ def find_new_symmetry(phase: Phase, blocks: Sequence[Block]) -> Symmetry | None:
     mean = given.copy()
     mean.positions += offsets[: len(given)] @ box_A
     mean.set_cell(given.cell.array @ stretch / np.cbrt(np.linalg.det(stretch)), scale_atoms=True)
-    tolerance_A = _SHIFT * (given.get_volume() / len(given)) ** (1 / 3)
+    return mean
+
+
+def find_new_symmetry(phase: Phase, blocks: Sequence[Block]) -> Symmetry | None:
+    """Return the space group of the mean sites of a state, if it is clearly not the given one."""
+    mean = build_mean_cell(phase, blocks)
+    if mean is None:
+        return None
+    given = phase.lattice
+    tolerance_A = SHIFT * (given.get_volume() / len(given)) ** (1 / 3)
     numbers = fine, coarse = [symmetry_of(given, part * tolerance_A).number for part in (0.5, 1)]
     # The small distortion of a candidate is no flaw of its file, so it counts if it vanishes.
     if phase.table.candidate and fine != coarse:

@@ -12,6 +12,7 @@ from ..._messages.reasons import Kind, Reason
 from ...arrays import Array, Integers
 from ...neighbours import NeighborList
 from ...units import thermal_energy_eV
+from .._blocks.store import Block
 from .._system.grid import State
 from .box import Box, JobContext, seed_of
 from .molecular.watch import watch_of
@@ -24,6 +25,7 @@ _HOTTER_MOLECULES = 1.3  # in every heating, as more would break them
 _ANIONS = ("N", "O", "F", "S", "Cl", "Se", "Br", "I")
 _N_CANDIDATES = 100  # ions of each sign in the worst places, among which one exchange is chosen
 _SOFTEST_EV_A2 = 1e-3
+_CAUTION = 4.0  # factor on the stiffness of a melt, after some of its atoms have changed
 
 
 def ideal_frame(context: JobContext, state: State, generator: np.random.Generator) -> Frame:
@@ -40,6 +42,20 @@ def ideal_frame(context: JobContext, state: State, generator: np.random.Generato
     if phase.is_melt and not phase.molecule and (phase.shared or not phase.is_solution):
         scaled = scaled[np.argsort(_separate_like_ions(phase.atoms))]
     return Frame(cell_A, scaled, types)
+
+
+def borrow_melt(context: JobContext, state: State, other: Block) -> Block:
+    """Return the start of a binary melt, from the last frame of a block at another composition.
+
+    As few atoms as possible get the other element.
+    """
+    phase = context.store.phase
+    first, second = context.types_of(phase.axis)
+    ties = context.generator("start", state, 0).random(phase.n_atoms)
+    ranks = ((other["types"] != second) + ties).argsort().argsort()
+    types = np.where(ranks < round(state.fraction * phase.n_atoms), second, first)
+    frame = Frame.last_of(other)._replace(types=types)
+    return {**frame._asdict(), "stiffness_eV_A2": other["stiffness_eV_A2"], "is_borrowed": True}
 
 
 def _separate_like_ions(atoms: Atoms) -> Integers:
@@ -109,7 +125,9 @@ def warm_up(box: Box, state: State, generator: np.random.Generator) -> float:
     # with a margin for hot atoms, and for those of a melt that begin far from rest
     stiffness = 3 * np.linalg.norm(forces - at_rest) / moved_A * (3 if phase.is_melt else 1)
     stiffness = max(float(stiffness), _SOFTEST_EV_A2)
-    stiffness = _at_fixed_volume(box, state.temperature_K, stiffness, 100, generator)
+    stiffness = _at_fixed_volume(
+        box, state.temperature_K, stiffness, _count_warming_steps(box), generator
+    )
     if not phase.is_melt:
         return stiffness
     kelvin, watch = state.temperature_K, watch_of(phase, box.cell_A)
@@ -128,6 +146,20 @@ def warm_up(box: Box, state: State, generator: np.random.Generator) -> float:
     raise PhaseChanged(
         Reason(Kind.DOES_NOT_MELT, f"it is not molten at {kelvin:.0f} K", level="invalid")
     )
+
+
+def relax_changed_atoms(
+    box: Box, state: State, start: Block, generator: np.random.Generator
+) -> float:
+    """Let a borrowed melt make room for its new atoms; returns the stiffness in eV/Å²."""
+    stiffness = _CAUTION * start["stiffness_eV_A2"]
+    return _at_fixed_volume(
+        box, state.temperature_K, stiffness, _count_warming_steps(box), generator
+    )
+
+
+def _count_warming_steps(box: Box) -> int:
+    return 50 if box.context.store.phase.has_short_states else 100
 
 
 def _at_fixed_volume(

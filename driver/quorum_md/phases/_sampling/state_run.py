@@ -10,7 +10,7 @@ import numpy as np
 
 from ..._material.box import Frame
 from ..._material.npt import integrator
-from ..._material.stability import PhaseChanged, change_by
+from ..._material.stability import Change, PhaseChanged, change_by
 from ..._messages.reasons import Kind, kind_of
 from ...arrays import Array
 from ...errors import QuorumError
@@ -18,7 +18,6 @@ from ...lammps._members import WITH_MEMBERS_IN_RUN, WITHOUT_MEMBERS
 from ...units import EV_A3_GPA, thermal_energy_eV
 from .._blocks.store import Block, has_fixed_fraction, pack_frames
 from .._system.grid import State, find_dilute_fraction
-from .._system.phase import Phase
 from .box import ROW_STEPS, Box, JobContext
 from .chemistry.antisites import Occupancies
 from .chemistry.held_sites import ORDER, HeldSites, Rows
@@ -32,12 +31,24 @@ from .chemistry.swaps import (
     mark_types,
     read_kappa_kT,
 )
+from .lengths import count_full_steps, count_settling_steps
 from .molecular.watch import watch_of
+from .product import find_product
+from .reflections import Reflections
 from .restraint import OrderRestraint, may_restrain
-from .start import ANGLE, ideal_frame, relax_volume, square_forces, stiffness_of, warm_up
+from .start import (
+    ANGLE,
+    ideal_frame,
+    relax_changed_atoms,
+    relax_volume,
+    square_forces,
+    stiffness_of,
+    warm_up,
+)
 
 _LOOK_ROWS = 10  # rows between two looks at the density waves
-_TUNING_STEPS, _MOST_TUNINGS = 150, 12  # steps with one μ, and how many μ are tried
+_TUNING_ROWS, _MOST_TUNINGS = 15, 12  # rows with one μ, and how many μ are tried
+_SHORT_TUNING_ROWS = {False: 5, True: 10}  # of a short state with local swaps, by `has_own_sites`
 _KEPT_FRAMES = 8  # of a block of a molecular phase, for its anchor
 _PACKED_FRAMES = 20  # of the first block of a state, for a pair potential
 _PATIENCE = 6  # a block of a slow melt goes on until it has flowed, up to this many lengths
@@ -45,14 +56,12 @@ _LOOSER = 1.11  # factor on the lengths of a melt whose first start has failed o
 _LEAST_CHANGES = 5  # of the composition, in a block
 _LEAST_EACH_WAY = 3  # rises and falls of x in the first block of a melt
 _N_CHANGED, _N_CHANGING = 12, 2  # atoms whose element is changed on trial; blocks that end so
+_TOO_ABRUPT = Kind.RUN_FAILS, Kind.BOILS, Kind.COLLAPSES  # may come from the change of elements
 COMPOSITION = "composition"  # the kind of the blocks of `run_at_composition`
 SOLUTE = "solute-"  # begins those of `run_with_solute`, before the element
-_ORDER_STEPS = 700  # with swaps, after the first block of a perfect ordered crystal
-
-
-def settling_steps(phase: Phase) -> int:
-    """Steps before the first row of a state."""
-    return (500 if phase.is_melt else 300) * phase.slowness("state")
+# with swaps after the first block of a perfect ordered crystal, by `has_short_states`
+_ORDER_STEPS = {False: 700, True: 300}
+_PRODUCT_ROWS = 10  # after a crystal has transformed or ordered
 
 
 def run_state(
@@ -76,7 +85,10 @@ def run_state(
         and may_restrain(context, state)
     ):
         again = _attempt(context, state, number, n_steps, start, is_restrained=True)
-        block = {**again, "steps": block["steps"] + again["steps"]}
+        block = {**block, **again, "steps": block["steps"] + again["steps"]}  # with the product
+    if start and start.get("is_borrowed") and kind_of(block["change"]) in _TOO_ABRUPT:
+        again = run_state(context, state, number, n_steps, None)
+        return {**again, "steps": block["steps"] + again["steps"]}
     scale = 1.0
     can_loosen = start is None and phase.is_melt and phase.freedom != "fixed" and not phase.molecule
     has_failed = kind_of(block["change"]) in (Kind.FREEZES, Kind.RUN_FAILS, Kind.BOILS)
@@ -202,6 +214,8 @@ def _attempt(
                 run.test_order()
         except (PhaseChanged, QuorumError) as error:
             block = {"change": change_by(error)}
+            if context.system.may_adopt and block["change"].kind in (Kind.TRANSFORMS, Kind.ORDERS):
+                block |= run.observe_product()
         block |= {"steps": box.step}
     if context.comm.rank == 0 and kind_of(block["change"]) != Kind.RUN_FAILS:
         log.unlink()
@@ -264,6 +278,8 @@ class _Run:
         self.exchanges = Exchanges(box) if self.phase.finds_order and not self.swaps else None
         self._stacked: Array | None = None  # the last positions with all layers in place
         self.has_swaps = bool(self.swaps or self.exchanges)
+        is_on_trial = self.phase.table.candidate and not self.phase.molecule
+        self._reflections = Reflections(self.phase) if is_on_trial else None
         self.frames: list[Frame] = []  # of the rows; those of a crystal lie around its sites
 
     def _add_swaps(self) -> Swaps:
@@ -288,13 +304,31 @@ class _Run:
         self._add_swaps()
         self.begin({"stiffness_eV_A2": self.stiffness_eV_A2})
         self.settle(True)
-        for number in range(_ORDER_STEPS // ROW_STEPS):
+        for number in range(_ORDER_STEPS[self.phase.has_short_states] // ROW_STEPS):
             self._row(number)
+
+    def observe_product(self) -> dict[str, Any]:
+        """Go on after a change, and return the keys of a block for the crystal that results."""
+        if self.phase.is_melt:
+            return {}
+        frames = []
+        try:
+            for _ in range(_PRODUCT_ROWS):
+                self._advance()
+                frames.append(self.box.look()[0])
+        except QuorumError:
+            return {}
+        return find_product(frames, self.box.context.types_of(self.phase.axis)[1])
 
     def begin(self, start: Block | None) -> None:
         """Start thermostat, barostat and swaps."""
         box, state, generator = self.box, self.state, self.generator
-        stiffness = warm_up(box, state, generator) if start is None else start["stiffness_eV_A2"]
+        if start is None:
+            stiffness = warm_up(box, state, generator)
+        elif start.get("is_borrowed"):
+            stiffness = relax_changed_atoms(box, state, start, generator)
+        else:
+            stiffness = start["stiffness_eV_A2"]
         self.watch = watch_of(self.phase, box.cell_A)
         self.stiffness_eV_A2 = stiffness
         box.set_timestep(stiffness, ANGLE)
@@ -317,20 +351,30 @@ class _Run:
 
     def settle(self, tunes: bool) -> None:
         """Let the phase forget its start; if it `tunes`, find the μ that gives its composition."""
-        n_steps = settling_steps(self.phase)
+        phase = self.phase
+        n_steps = count_settling_steps(phase)
         if self.held and tunes:
             self.held.sites.tune(self._run_held_rows)
             self.held.apply()
             self.box.set_up()
-            n_steps -= _TUNING_STEPS
+            n_steps //= 2
         elif self.swaps and tunes:
             kappas_kT = self.occupancies.list_kappas_kT() if self.occupancies else [KAPPA_KT]
             for kappa_kT in kappas_kT:
                 self._tune_mu(self.swaps, kappa_kT)
-            if self.phase.axis and not self.phase.is_melt:
-                n_steps -= _TUNING_STEPS  # its volume has settled meanwhile
-        for k in range(n_steps // ROW_STEPS):
-            self._row(k)
+            if phase.axis and not phase.is_melt:
+                n_steps //= 2  # its volume has settled meanwhile
+        must_flow = phase.is_melt and phase.has_short_states
+        last = self.box.look()[0]
+        moved = np.zeros_like(last.scaled)
+        for number in range((count_full_steps(phase) if must_flow else n_steps) // ROW_STEPS):
+            frame = self._row(number)[0]
+            steps = frame.scaled - last.scaled
+            moved += steps - steps.round()
+            last = frame
+            is_due = must_flow and (number + 1) * ROW_STEPS >= n_steps
+            if is_due and not self.watch.of_flow(moved, frame.cell_A):
+                break
 
     def _run_held_rows(self, n_rows: int) -> Rows:
         """Run some rows with the present settings of the sublattices."""
@@ -350,9 +394,12 @@ class _Run:
         if kappa_kT != swaps.kappa_kT:
             swaps.start(swaps.mu_eV, kappa_kT)
             self.box.set_up()
-        for _ in range(_MOST_TUNINGS):
-            frames = [self._row(k)[0] for k in range(_TUNING_STEPS // ROW_STEPS)]
-            fractions = np.mean([swaps.count(frame.types) for frame in frames[5:]], axis=0)
+        is_short = self.phase.has_short_states and swaps.is_local
+        n_rows = _SHORT_TUNING_ROWS[self.phase.has_own_sites] if is_short else _TUNING_ROWS
+        for stage in range(_MOST_TUNINGS):
+            first = stage * n_rows if is_short else 0
+            frames = [self._row(first + k)[0] for k in range(n_rows)][n_rows // 3 :]
+            fractions = np.mean([swaps.count(frame.types) for frame in frames], axis=0)
             mu_eV = swaps.slopes_eV(fractions)
             tolerance = 0.015
             if self.occupancies:
@@ -363,17 +410,23 @@ class _Run:
             if np.sqrt(np.mean((fractions - swaps.targets) ** 2)) < tolerance:
                 break
 
-    def _row(self, number: int) -> tuple[Frame, np.ndarray]:
-        """Run to the next row, and return its frame and forces; raises `PhaseChanged`."""
+    def _advance(self) -> None:
+        """Make the swaps and the steps of a row."""
         if self.swaps:
             self.swaps.make_trials()
         self.box.steps(ROW_STEPS)
         self.box.energy_eV()  # raises if it is not finite
+
+    def _row(self, number: int) -> tuple[Frame, np.ndarray]:
+        """Run to the next row, and return its frame and forces; raises `PhaseChanged`."""
+        self._advance()
         if self.restraint:
             self.restraint.enforce()
         frame, forces = self._hold_layers()
         change = self.watch.of_volume(frame.cell_A, self.is_settled)
         change = change or self.watch.of_bonds(frame.scaled, frame.cell_A)
+        if self._reflections:
+            change = change or self._reflections.judge(frame.scaled)
         if not change and (number + 1) % _LOOK_ROWS == 0:
             is_free = not (self.restraint or self.held)  # to order or to separate
             marks = self.swaps.marks(frame.types) if self.swaps and is_free else None
@@ -415,7 +468,9 @@ class _Run:
         # of a melt's atoms from their start; of a crystal's from their sites, summed over the rows
         moved = np.zeros((phase.n_atoms, 3))
         sites = phase.atoms.get_scaled_positions(wrap=False)
-        for number in range(_PATIENCE * n_steps // ROW_STEPS):
+        full_steps = max(n_steps, count_full_steps(phase)) if phase.has_short_states else n_steps
+        most_steps = _PATIENCE * full_steps // n_steps * n_steps
+        for number in range(most_steps // ROW_STEPS):
             frame, forces = self._row(number)
             volume_A3 = np.linalg.det(frame.cell_A)
             energy_eV = box.energy_eV() - (swaps.own_energy_eV() if swaps else 0.0)
@@ -457,13 +512,17 @@ class _Run:
             is_patient = swaps and phase.is_solution and (phase.is_ordered or phase.shared)
             is_rare = is_patient and not has_swapped(_get_swapped(rows), 2)
             # a mean square displacement grows no faster than the time
-            gain = (_PATIENCE * n_steps / ((number + 1) * ROW_STEPS)) ** 0.5
+            gain = (most_steps / ((number + 1) * ROW_STEPS)) ** 0.5
             is_hopeless = is_slow and watch.of_flow(gain * moved, frame.cell_A)
+            is_early = (number + 1) * ROW_STEPS < full_steps
+            if is_early and self._judge_end(rows, moved, last):
+                continue
             if is_hopeless or not (is_slow or is_rare):
                 break
+        if change := self._judge_end(rows, moved, last):
+            raise PhaseChanged(change)
         n_steps = len(rows["volume_A3"]) * ROW_STEPS
         block: dict[str, Any] = {key: np.array(values) for key, values in rows.items()}
-        self._check_end(block, moved, last)
         block["mean_cell_A"] = block.pop("cells_A").mean(axis=0)
         block["pressures_GPa"] = block.pop("pressures").mean(axis=0) * box.units.pressure_GPa
         kelvin, squares = self.state.temperature_K, block["square_forces"].mean(axis=0)
@@ -491,20 +550,22 @@ class _Run:
             block["virial_eV"] += 3 * (phase.n_atoms - 1) * thermal_energy_eV(kelvin)
         return block | self.guess | last._asdict() | {"change": "", "recorded_steps": n_steps}
 
-    def _check_end(self, block: Block, moved: np.ndarray, last: Frame) -> None:
+    def _judge_end(self, rows: Mapping[str, Any], moved: np.ndarray, last: Frame) -> Change:
+        """Return the change that only a whole block shows."""
         change = self.watch.of_mean_density()
         if self.phase.is_melt:
-            change = self.watch.of_drift(block["volume_A3"]) or self.watch.of_flow(
+            change = self.watch.of_drift(np.array(rows["volume_A3"])) or self.watch.of_flow(
                 moved, last.cell_A
             )
         if self.restraint:
-            change = change or self.restraint.judge(len(block["volume_A3"]))
+            change = change or self.restraint.judge(len(rows["volume_A3"]))
         is_line = self.occupancies and not self.phase.is_solution  # the guess of μ serves its test
-        if self.swaps and self.needs_swaps and not is_line and not has_swapped(_get_swapped(block)):
+        if self.swaps and self.needs_swaps and not is_line and not has_swapped(_get_swapped(rows)):
             change = change or NO_SWAPS
         if self.swaps and self.needs_swaps and self.phase.is_melt and self.phase.is_solution:
-            change = change or ("" if has_fluctuated(block["fractions"][:, 1]) else NO_SWAPS)
+            change = change or (
+                "" if has_fluctuated(np.array(rows["fractions"])[:, 1]) else NO_SWAPS
+            )
         if self.exchanges and not self.exchanges.has_forgotten(last.types):
             change = change or NO_SWAPS
-        if change:
-            raise PhaseChanged(change)
+        return change

@@ -85,7 +85,7 @@ def candidates_of(file: SearchFile) -> list[Candidate]:
         )
         found.append(Candidate(stem.strip("_")[:30] or "file", "", atoms))
     for prototype, atoms in prototypes_of(counts):
-        name = _name_crystal(prototype, Counter(atoms.symbols), counts)
+        name = name_crystal(prototype, Counter(atoms.symbols), counts)
         found.append(Candidate(name, prototype, atoms))
     if not found:
         advice = "give its cells in files, or for a random alloy structure and formula in [phases]"
@@ -97,6 +97,7 @@ def candidates_of(file: SearchFile) -> list[Candidate]:
         *(f"random-{lattice}" for lattice in LATTICES if len(counts) > 1),
     }
     further |= {name for name in table.leave_out if name.rpartition("-")[2] in WITHDRAWN}
+    further |= {*read_choices(file.folder).adopted} if table.leave_out else set()
     if unknown := [name for name in table.leave_out if name not in {*names, *further}]:
         fact = f'got "{unknown[0]}", expected some of {", ".join(names)}'
         fact += ", or a name that the search prints" if further else ""
@@ -123,11 +124,12 @@ def list_library(file: SearchFile, taken: Sequence[str]) -> dict[str, Entry]:
     entries = (
         [*list_entries(counts)] if dft is None or dft.start or hasattr(dft, "is_start") else []
     )
-    names = [_name_crystal(entry.prototype.name, entry.counts, counts) for entry in entries]
+    names = [name_crystal(entry.prototype.name, entry.counts, counts) for entry in entries]
     return dict(zip(_number_twins(file, names, taken), entries, strict=True))
 
 
-def _name_crystal(prototype: str, own: Mapping[str, int], counts: Mapping[str, int]) -> str:
+def name_crystal(prototype: str, own: Mapping[str, int], counts: Mapping[str, int]) -> str:
+    """Return the name of a crystal with its `own` atoms, in a search for these `counts`."""
     return prototype if any(counts.values()) else f"{_formula_of(own, counts)}-{prototype}"
 
 
@@ -172,7 +174,8 @@ def add_found_phases(search: Search) -> PhasesFile:
     """Return the run file of a search with a potential, with the phases in place of its formula."""
     settings = search.file.settings
     try:
-        settings = replace(settings, phases=search.phases | settings.phases, search=SearchTable())
+        finished = SearchTable(leave_out=settings.search.leave_out)  # no run may adopt these
+        settings = replace(settings, phases=search.phases | settings.phases, search=finished)
     except QuorumError as error:
         raise QuorumError(f"{search.file.path}: {error}") from error
     return replace(search.file, settings=settings)

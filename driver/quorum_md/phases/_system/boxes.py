@@ -39,12 +39,16 @@ from .phase import Phase
 
 _FULL = 1.3  # sites per atom with which a melt may begin
 _LEAST_MOLECULES = 8
+_NEARLY_ENOUGH = 0.95  # of the default number of atoms; C15 has 192 or 648
 _LEAST_FORMULAS = 4  # in a cell whose composition is a rounded formula, and no other compound
 _MELT_EDGES = np.array([1 / 1.06, 1.0, 1.06])  # a melt freezes sooner in a box that fits a crystal
 
 
-def crystal_of(file: PhasesFile, name: str, table: PhaseTable) -> Phase:
-    """A crystal on its ideal sites; raises `QuorumError`."""
+def crystal_of(file: PhasesFile, name: str, table: PhaseTable, is_brief: bool = False) -> Phase:
+    """A crystal on its ideal sites; raises `QuorumError`.
+
+    If the run `is_brief`, a default box may lack a few atoms where the next one has far more.
+    """
     if table.structure in ICES:
         return _disordered_ice(file, name, table)
     try:
@@ -55,6 +59,9 @@ def crystal_of(file: PhasesFile, name: str, table: PhaseTable) -> Phase:
         molecule, unit = sorted_into_molecules(unit) if table.molecular else (None, unit)
         unit.set_cell(np.round(unit.cell.standard_form()[0].array, 10), scale_atoms=True)
         atoms = repeated(unit, table.atoms or file.settings.run.least_atoms)
+        if is_brief and not (table.atoms or file.settings.run.atoms):
+            smaller = repeated(unit, round(_NEARLY_ENOUGH * file.settings.run.least_atoms))
+            atoms = smaller if 2 * len(smaller) < len(atoms) else atoms
         counts = _counts_of(table.formula or unit.get_chemical_formula())
         if alloy:
             atoms = next(arrangements(occupied(atoms, alloy), alloy, file.settings.run.seed))

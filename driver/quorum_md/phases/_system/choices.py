@@ -9,12 +9,13 @@ from ..._io.files import write_json
 from ..._io.formats import Format
 from ..._parsing.toml_input import from_table
 from ...errors import QuorumError
+from .adopted import AdoptedCrystal
 from .alloy.solution import find_mixing_pair
 from .input import PhaseTable
 
 # Version 1 has no fractions, and version 2 no estimates, is_near_hull or lines.
-# Version 3 has no is_proven or has_parents.
-FILE, FORMAT = "choices.json", Format("quorum-md phases choices", 4)
+# Version 3 has no is_proven or has_parents. Version 4 has no short states, and adopts no crystals.
+FILE, FORMAT = "choices.json", Format("quorum-md phases choices", 5)
 _ADVICE = "put it back from a copy, or remove it"
 
 
@@ -55,6 +56,10 @@ class Choices:
     is_near_hull: bool = False  # the folder has begun with only the states near the hull
     lines: tuple[str, ...] = ()  # crystals that have lost their fractions, as swaps fail
     has_parents: bool = False  # the folder has begun with one free energy for each parent lattice
+    has_short_states: bool = False  # it has begun with these, and may adopt crystals
+    adopted: dict[str, AdoptedCrystal] = field(default_factory=dict)  # by their names
+    # for a compound whose mean sites have become those of another crystal, the name of that one
+    successors: dict[str, str] = field(default_factory=dict)
 
     def widen(self, name: str, table: PhaseTable) -> PhaseTable:
         """Return the table of a phase with the fractions that the run has reached, if it may."""

@@ -66,6 +66,7 @@ class Phase:
     shared: Shared = ()  # the elements of a pseudo-binary that are not in `axis`
     parent: Parent | None = None  # the lattice whose sublattices its runs hold, and whose g it has
     aliases: tuple[tuple[str, float], ...] = ()  # see `FreeEnergy`
+    has_short_states: bool = False  # their first blocks are short, and the goals decide on more
 
     @property
     def stem(self) -> str:

@@ -34,11 +34,12 @@ _N_PRESSURES = 5  # at which the crystals are relaxed, across a range
 _DIGITS = 3  # of a distance in meV
 _SHOWN_MEV = 100  # height up to which the terminal lists a crystal that is not chosen
 _MOST_ROWS = 12  # and the number of rows up to which it does so
-_OF_ONE_SITE = ("fcc", "bcc", "hcp", "diamond", "sc")  # lattices that [phases] has by name
+OF_ONE_SITE = ("fcc", "bcc", "hcp", "diamond", "sc")  # lattices that [phases] has by name
 _TERMINAL = 0.1, 0.2, 0.35  # first reaches in x of a solution that does not span the diagram
 _ANTISITES = 0.03  # first reach in x of a compound, to either side
 _RANDOM_REACH = 1.5  # in kT, beside its entropy of mixing: the height of an alloy that is tried
-_COMPOUND_ENTROPY_K = 0.35  # the most by which a compound is taken to exceed those beside it
+# The lowest compound of a composition is a candidate within this many kT of the hull.
+_COMPOUND_ENTROPY_K = 0.35
 _WEAK_EV = 0.2  # enthalpy of formation up to which compounds may disorder into one solution
 
 
@@ -384,7 +385,7 @@ class Search:
         is_binary = not any(counts.values())
         for crystal in chosen:
             path = str(Path(settings.output.folder, FOLDER, f"{crystal.name}.extxyz"))
-            is_named = crystal.prototype in _OF_ONE_SITE
+            is_named = crystal.prototype in OF_ONE_SITE
             may_mix = is_named or (crystal.prototype and self.rules > 2)
             if (
                 0 < crystal.fraction < 1
@@ -425,9 +426,6 @@ class Search:
     def _choose_fractions(self, crystal: Relaxed) -> tuple[float, float]:
         """Return the first range of a crystal. That of an element ends before the next compound."""
         x = crystal.fraction
-        if 0 < x < 1:
-            reach = min(_ANTISITES, 0.45 * min(x, 1 - x))
-            return round(x - reach, 6), round(x + reach, 6)
         compounds = (
             other
             for other in self.chosen
@@ -437,8 +435,7 @@ class Search:
             (abs(other.fraction - x) for other in compounds if self.rules >= WITH_CANDIDATES),
             default=1.0,
         )
-        reach = max((width for width in _TERMINAL if width < room), default=_TERMINAL[0])
-        return (1 - reach, 1.0) if x else (0.0, reach)
+        return choose_first_fractions(x, room)
 
     def _may_mix_throughout(self, ends: Sequence[Relaxed]) -> bool:
         """Return whether two elements on one lattice become one solution.
@@ -514,6 +511,15 @@ class Search:
     def numbers(self) -> list[dict[str, Any]]:
         """The candidates for JSON."""
         return [asdict(crystal) | {"is_phase": crystal in self.chosen} for crystal in self.relaxed]
+
+
+def choose_first_fractions(x: float, room: float = 0.0) -> tuple[float, float]:
+    """Return the first range of a crystal at x; that of an element stays within some `room`."""
+    if 0 < x < 1:
+        reach = min(_ANTISITES, 0.45 * min(x, 1 - x))
+        return round(x - reach, 6), round(x + reach, 6)
+    reach = max((width for width in _TERMINAL if width < room), default=_TERMINAL[0])
+    return (1 - reach, 1.0) if x else (0.0, reach)
 
 
 def make_melt(formula: str) -> PhaseTable:

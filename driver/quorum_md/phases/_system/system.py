@@ -14,6 +14,7 @@ from ...diagram._domain import Domain
 from ...diagram._measurements import Measurement, convert_measurements
 from ...errors import QuorumError
 from ...units import LAMMPS_UNITS
+from .adopted import add_adopted
 from .alloy.solution import NOT_COVERED, Shared, find_mixing_pair, find_shared, list_components
 from .boxes import crystal_of, has_shared, melt_of
 from .choices import BoxChoice, Choices
@@ -68,10 +69,22 @@ class System:
         """
         settings = self.file.settings
         lattice = phase.table.structure
-        has_search = (self.file.folder / SEARCH_FOLDER).is_dir()
         are_twins = {phase.name, twin.name} == {f"{element}-{lattice}" for element in self.axis}
         is_measured = any(entry.phase == twin.name for entry in settings.measured.values())
-        return self.is_near_hull and has_search and are_twins and not is_measured
+        return self.is_near_hull and self._has_search and are_twins and not is_measured
+
+    @property
+    def _has_search(self) -> bool:
+        return (self.file.folder / SEARCH_FOLDER).is_dir()
+
+    @property
+    def may_adopt(self) -> bool:
+        """True if a crystal that appears in the runs is tried, as one of the search would be.
+
+        A surrogate has not been fitted to it, and may well have made it up.
+        """
+        is_binary = self.choices.has_short_states and not self.phases[0].shared
+        return is_binary and self._has_search and not has_surrogate(self.file)
 
     @property
     def is_near_hull(self) -> bool:
@@ -175,12 +188,17 @@ def system_with(file: PhasesFile, choices: Choices) -> System:
     state = file.settings.state
     if finds_range := not state.temperatures_K:
         state = replace(state, temperatures_K=choices.temperatures_K or ANY_RANGE_K)
-    given = {name: table.fractions for name, table in file.settings.phases.items()}
-    tables = {name: choices.widen(name, table) for name, table in file.settings.phases.items()}
-    settings = replace(file.settings, state=state, phases=tables)
-    system = system_of(replace(file, settings=settings), finds_range)
-    file = system.file
     has_runs = any(file.folder.glob(f"*/{FACTS}"))
+    # a folder that has begun with all states, or with long ones, keeps to them
+    is_new = not (wants_all_states(file) or has_runs)
+    if is_new and _can_grow(file):
+        choices = replace(choices, has_short_states=True)
+    tables = add_adopted(file, choices.adopted, choices.successors)
+    given = {name: table.fractions for name, table in tables.items()}
+    tables = {name: choices.widen(name, table) for name, table in tables.items()}
+    settings = replace(file.settings, state=state, phases=tables)
+    system = system_of(replace(file, settings=settings), finds_range, choices.has_short_states)
+    file = system.file
     choices = replace(choices, has_parents=choices.has_parents or bool(system.axis) > has_runs)
     kept = {name for name, estimate in choices.estimates.items() if estimate.is_kept}
     waiting = [name for name, table in tables.items() if table.candidate and name not in kept]
@@ -201,7 +219,7 @@ def system_with(file: PhasesFile, choices: Choices) -> System:
         for name, box in boxes.items():
             tables[name] = replace(tables[name], atoms=box.atoms, hold_shape=box.hold_shape or None)
         file = replace(file, settings=replace(file.settings, phases=tables))
-        rebuilt = join(system_of(file))
+        rebuilt = join(system_of(file, is_brief=choices.has_short_states))
         phases |= {name: _in_box(rebuilt[name], box) for name, box in boxes.items()}
     phases |= {
         name: _in_chosen_folder(file, phase) for name, phase in phases.items() if name not in boxes
@@ -211,7 +229,8 @@ def system_with(file: PhasesFile, choices: Choices) -> System:
     ):
         phases[name] = replace(phases[name], suffix=f"{phases[name].suffix}.line")
     choices = replace(choices, boxes=boxes)
-    of = _fingerprint([state.pressure_GPa, sorted(phases), file.settings.goal.melting_range], 12)
+    names = sorted(phases.keys() - choices.adopted.keys())
+    of = _fingerprint([state.pressure_GPa, names, file.settings.goal.melting_range], 12)
     if finds_range and choices.of != of:  # a new search, which begins with the last range
         choices = replace(choices, of=of, middles_K=choices.middles_K[-1:])
     candidates = [phases.pop(name) for name in waiting]
@@ -221,8 +240,6 @@ def system_with(file: PhasesFile, choices: Choices) -> System:
         for name, phase in phases.items()
     }
     file = replace(file, settings=replace(file.settings, phases=tables))
-    # a folder that has begun with all states keeps to them
-    is_new = not (wants_all_states(file) or has_runs)
     choices = replace(choices, is_near_hull=(choices.is_near_hull or is_new) and _can_grow(file))
     return _drop_absorbed(System(file, (*phases.values(),), choices, finds_range, (*candidates,)))
 
@@ -309,10 +326,12 @@ def _in_chosen_folder(file: PhasesFile, phase: Phase) -> Phase:
     return replace(phase, suffix=_suffix_of(phase)) if is_same else phase
 
 
-def system_of(file: PhasesFile, finds_range: bool = False) -> System:
-    """Build the phases of a run file; raises `QuorumError`."""
+def system_of(file: PhasesFile, finds_range: bool = False, is_brief: bool = False) -> System:
+    """Build the phases of a run file; raises `QuorumError`. A brief run has short first states."""
     tables = file.settings.phases
-    crystals = [crystal_of(file, name, table) for name, table in tables.items() if not table.melt]
+    crystals = [
+        crystal_of(file, name, table, is_brief) for name, table in tables.items() if not table.melt
+    ]
     melts = [melt_of(file, name, table, crystals) for name, table in tables.items() if table.melt]
     phases = sorted([*crystals, *melts], key=lambda phase: [*tables].index(phase.name))
     _check_molecules(file, phases)
@@ -321,7 +340,9 @@ def system_of(file: PhasesFile, finds_range: bool = False) -> System:
     potential: Any = with_isotopes(file, file.settings.potential, elements, structures)
     file = replace(file, settings=replace(file.settings, potential=potential))
     axis, shared = _axis(file, phases, elements, finds_range)
-    phases = [replace(phase, axis=axis, shared=shared) for phase in phases]
+    for k, phase in enumerate(phases):
+        is_short = is_brief and phase.slowness("state") == 1
+        phases[k] = replace(phase, axis=axis, shared=shared, has_short_states=is_short)
     for phase in phases:
         _check_alloy(file, phase, bool(axis))
     annealed = {phase.lattice_and_formula for phase in phases if phase.finds_order}

@@ -195,6 +195,11 @@ class Swaps:
         self._tables = find_swap_tables(box, self._types)
 
     @property
+    def is_local(self) -> bool:
+        """True if a trial evaluates only the neighbours of its atom, so that there are many."""
+        return bool(self._tables or self._is_native)
+
+    @property
     def _kappa_eV(self) -> float:
         return self.kappa_kT * thermal_energy_eV(self._kelvin)
 
@@ -257,7 +262,7 @@ class Swaps:
 
     def start_rates(self) -> None:
         """Prepare `measure_rates` for two elements, if the potential has local energies."""
-        self.has_rates = bool(self._tables or self._is_native)
+        self.has_rates = self.is_local
         if self._is_native:
             self.start(self.mu_eV)
             self._box.set_up()
@@ -304,6 +309,6 @@ class Swaps:
 
     def own_energy_eV(self) -> float:
         """The part of LAMMPS's potential energy that is of the swaps, not of the potential."""
-        if self._is_native or self._tables:
+        if self.is_local:
             return 0.0
         return self._box.scalar_of_fix("quorum_term") * self._box.units.energy_eV
