@@ -18,7 +18,7 @@ from shared_runs import share_file
 sys.path.append(str(Path(__file__).parents[1] / "phases"))
 import test_phases_pseudo_binary as salts
 from made_up_ordered import Ordered, use_ordered
-from made_up_phases import Alone, K, Model, use_in_memory, write
+from made_up_phases import Alone, K, Model, use_in_memory, use_long_states, write
 
 
 def crystal(omega_eV=0.0, first_eV=0.0, second_eV=0.0, entropy_k=0.0):
@@ -191,6 +191,7 @@ def write_system(monkeypatch, folder, name):
         cell.symbols = formula
         cell.write(folder / f"{formula}.xyz")
     models = {phase: model for phase, (_, model) in phases.items()}
+    use_long_states(monkeypatch)
     use_ordered(monkeypatch, models)
     use_in_memory(monkeypatch, models)
     tables = "\n".join(f'"{phase}" = {{ {table} }}' for phase, (table, _) in phases.items())

@@ -15,8 +15,9 @@ from quorum_md.phases._blocks.reference import SIZE_ERROR_KT, of_fluid_eV, of_sp
 from quorum_md.phases._blocks.store import Store
 from quorum_md.phases._execution import runner as _runner
 from quorum_md.phases._execution import workflow as _workflow
-from quorum_md.phases._fit import phase_runs, phonons
+from quorum_md.phases._fit import measurements, phase_runs, phonons
 from quorum_md.phases._planning import job_kinds
+from quorum_md.phases._sampling import lengths
 from quorum_md.phases._sampling.chemistry.swaps import KAPPA_KT
 from quorum_md.units import BOLTZMANN_EV_K as K
 from quorum_md.units import EV_A3_GPA
@@ -180,6 +181,12 @@ def use_in_memory(monkeypatch, models):
     monkeypatch.setattr(Store, "write", write)
     monkeypatch.setattr(Store, "blocks", lambda x, *job: [*kept[x.path, *job].values()])
     monkeypatch.setattr(Store, "next_number", lambda x, *job: len(kept[x.path, *job]))
+
+
+def use_long_states(monkeypatch):
+    """Give a T–x diagram the precision of full first states, for a test that is built on it."""
+    monkeypatch.setattr(lengths, "_SHORT_STEPS", lengths.FULL_STEPS)
+    monkeypatch.setattr(measurements, "allow_for_shortness", lambda mean: mean)
 
 
 def as_groups(monkeypatch, n_groups):

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from made_up_phases import Alone, K, Model, diagram_of, use_in_memory, write
+from made_up_phases import Alone, K, Model, diagram_of, use_in_memory, use_long_states, write
 from scipy.optimize import fsolve
 from test_phases_binary import molten, potentials, regular
 from test_phases_extrapolation import COMPOUND, MELT, PURE, shift_ends
@@ -58,6 +58,7 @@ def test_an_element_that_melts_far_below_the_guess_is_among_the_first_results(
     monkeypatch, tmp_path, limit_K
 ):
     silver = replace(regular(0.0), change=lambda T, P, x: MELTS if T > limit_K else "")
+    use_long_states(monkeypatch)
     use_in_memory(monkeypatch, {"Cu": regular(0.0), "Ag": silver, "melt": molten(0.0, 1400, 290)})
     lines = []
     run(write(tmp_path, PURE + MELT, "", GOAL + "most_steps = 1"), Alone(), report=lines.append)
@@ -121,6 +122,7 @@ def test_two_solutions_of_a_search_that_meet_become_one(monkeypatch, tmp_path):
 
 
 def test_a_far_phase_does_not_threaten_a_very_short_tie_line(monkeypatch, tmp_path):
+    use_long_states(monkeypatch)
     use_in_memory(monkeypatch, LENS | {"bcc": shift_ends(regular(0.0), 0.02, 0.02)})
     diagram = diagram_of(tmp_path, FCC + BCC + MELT, "temperatures_K = [1200, 1500]", GOAL)
     low_K, *_, high_K = (x.mean for x in diagram.transitions)

@@ -14,7 +14,8 @@ from quorum_md.phases._sampling import anchor_run
 from quorum_md.phases._sampling.anchor_run import anchor_start, energy_at, scaled_box
 from quorum_md.phases._sampling.checks import checked_facts
 from quorum_md.phases._sampling.start import ideal_frame
-from quorum_md.phases._sampling.state_run import has_fluctuated, run_state
+from quorum_md.phases._sampling.state_dynamics import has_fluctuated
+from quorum_md.phases._sampling.state_run import run_state
 from quorum_md.phases._system.grid import State
 
 KOB_ANDERSEN = """pair_style lj/cut 5.5

@@ -7,7 +7,16 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
-from made_up_phases import Alone, K, as_groups, diagram_of, rms, use_in_memory, write
+from made_up_phases import (
+    Alone,
+    K,
+    as_groups,
+    diagram_of,
+    rms,
+    use_in_memory,
+    use_long_states,
+    write,
+)
 from test_phases_binary import SOLUTIONS, eutectic, molten, regular
 
 from quorum_md import QuorumError
@@ -53,6 +62,7 @@ def list_scores(diagram, scale=1.0):
 
 @pytest.mark.parametrize("scale", [0.5, pytest.param(2.0, marks=pytest.mark.slow)])
 def test_the_ends_come_first_and_correct_a_guess_that_is_twice_off(monkeypatch, tmp_path, scale):
+    use_long_states(monkeypatch)
     use_in_memory(monkeypatch, make_models(scale))
     events = as_groups(monkeypatch, 1)
     path = write(tmp_path, SOLUTIONS, "", GOAL)
@@ -95,7 +105,7 @@ def test_a_point_just_beyond_the_last_state_gets_another(monkeypatch, tmp_path):
 def test_a_melt_on_its_way_down_to_the_range_gets_no_further_anchor():
     hot, warm, cold = (State(kelvin, 0.0, 0.5) for kelvin in (3770.0, 2380.0, 1190.0))
     runs = object.__new__(PhaseRuns)
-    runs.phase = SimpleNamespace(is_melt=True)
+    runs.phase = SimpleNamespace(is_melt=True, slowness=lambda _: 1)
     runs.store = SimpleNamespace(blocks=lambda *_: [{"recorded_steps": 1000}])
     runs.rungs_K = [1100.0, 1500.0]
     runs.anchors = {hot: None}
@@ -120,15 +130,17 @@ def test_errors_over_seeds_with_less_than_half_of_the_states(monkeypatch, tmp_pa
     assert 0.6 < rms(heat_scores) < 1.4
 
 
-def test_the_margin_holds_the_melting_of_every_member(monkeypatch, tmp_path):
+def test_members_that_melt_beyond_the_margin_have_the_right_spread(monkeypatch, tmp_path):
     shifts_K = np.array([-190, -60, 60, 190])
     melt = replace(molten(0.0, 1300, 700), offsets=lambda *_: 1.1 * K * shifts_K)
     crystal = replace(regular(0.0), offsets=lambda *_: 0 * shifts_K)
     use_in_memory(monkeypatch, {"fcc": crystal, "melt": melt})
     (point,) = diagram_of(tmp_path, LINE, "temperatures_K = [700, 1800]", GOAL).transitions
     assert point.members - point.mean == pytest.approx(shifts_K, abs=15)
-    for phase, _ in point._balance.parts:
-        assert phase.has_held(np.outer(1300 + shifts_K, [1, 0, 0])).all()
+    assert point.verdict == "ok"
+    assert point.model_error == pytest.approx(shifts_K.std(ddof=1), rel=0.05)
+    states = np.outer(1300 + shifts_K, [1, 0, 0])
+    assert not all(phase.has_held(states).all() for phase, _ in point._balance.parts)
 
 
 def test_a_state_far_from_the_hull_names_the_key_that_samples_it(monkeypatch, tmp_path):
@@ -179,19 +191,20 @@ def test_a_signal_while_the_range_is_changed_stops_the_run(monkeypatch, tmp_path
     assert run(write(tmp_path, SOLUTIONS, "", GOAL), Alone(), report=report) == 3
 
 
-def test_default_goals_get_as_many_steps_again_as_the_first_pass(monkeypatch, tmp_path):
+def test_default_goals_get_four_times_the_steps_of_the_first_pass(monkeypatch, tmp_path):
     """Cycles that scatter so much would need several times these steps."""
     models = {"fcc": regular(0.0), "melt": molten(0.0, 1300, 700)}
     use_in_memory(monkeypatch, {k: replace(x, jumps_eV=0.004) for k, x in models.items()})
     diagram = diagram_of(tmp_path, LINE, "temperatures_K = [1200, 1380]")
     all_runs = diagram._fitted.all_runs
     first_steps = sum(x.first_steps for x in all_runs)
-    assert 1.9 < sum(x.steps for x in all_runs) / first_steps < 2.2
+    assert 3.9 < sum(x.steps for x in all_runs) / first_steps < 4.2
     assert diagram.transitions[0].sampling_error > 0.005 * 1300 and not diagram.shortfalls
     assert any("give error_K" in note for note in diagram.notes)
 
 
 def test_a_spent_budget_is_named_and_a_wider_range_keeps_all_runs(monkeypatch, tmp_path):
+    use_long_states(monkeypatch)
     use_in_memory(monkeypatch, make_models(0.5))
     cut = diagram_of(tmp_path, SOLUTIONS, "", GOAL + "most_steps = 1")
     assert "covered all melting; raise most_steps" in cut.shortfalls[0]

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 from made_up_dft import MadeUpDft
 from made_up_ordered import B2, Ordered, antisites_eV, use_ordered
-from made_up_phases import Alone, K, Model, diagram_of, rms, use_in_memory, write
+from made_up_phases import Alone, K, Model, diagram_of, rms, use_in_memory, use_long_states, write
 from scipy.optimize import brentq, fsolve
 from test_phases_binary import molten, potentials, regular
 from test_phases_dft import changed, dft, drawn_sample, ignore_deficits
@@ -204,7 +204,8 @@ def find_peritectic():
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(k, marks=pytest.mark.slow) for k in (1, 2, 3))])
-def test_solutions_that_end_too_soon_have_no_sound_tie_line(run, seed):
+def test_solutions_that_end_too_soon_have_no_sound_tie_line(run, monkeypatch, seed):
+    use_long_states(monkeypatch)
     diagram = run(PERITECTIC, write_peritectic(""), [880, 1700], seed)
     assert find_point(diagram, "peritectic").verdict == "doubtful"
     assert {"bcc", "fcc"} <= {name for field in diagram.unknown_fields for name in field.phases}

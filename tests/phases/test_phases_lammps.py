@@ -28,7 +28,7 @@ from quorum_md.phases import analyse, run
 from quorum_md.phases._blocks.store import Store
 from quorum_md.phases._output.report import shortfalls
 from quorum_md.phases._sampling import anchor_run as _anchor_run
-from quorum_md.phases._sampling import state_run as _state_run
+from quorum_md.phases._sampling.state_dynamics import StateDynamics
 from quorum_md.phases._search.search import read_system
 from quorum_md.units import BOLTZMANN_EV_K as K
 
@@ -177,13 +177,13 @@ def test_phase_that_does_not_hold_gets_no_free_energy(tmp_path, phase, kelvin, c
 
 @pytest.mark.slow
 def test_slow_melt_gets_the_steps_to_flow(tmp_path, monkeypatch):
-    record = _state_run._Run.record
+    record = StateDynamics.record
 
     def demanding(run, n_steps):
         monkeypatch.setattr(stability, "_FLOW", 1.3)  # between 1000 and 6000 steps reach this
         return record(run, n_steps)
 
-    monkeypatch.setattr(_state_run._Run, "record", demanding)
+    monkeypatch.setattr(StateDynamics, "record", demanding)
     diagram = diagram_of(tmp_path, ARGON, "temperatures_K = 55", 'x = { melt = "Ar", atoms = 108 }')
     (state,) = diagram._fitted.all_runs[0].states.values()
     assert 1000 < state.steps <= 6000

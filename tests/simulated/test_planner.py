@@ -69,13 +69,13 @@ def test_a_column_whose_failures_rule_out_the_wanted_states_is_tried_beside_them
     assert report.is_ok(run_system(make_material(4), tmp_path))
 
 
-@pytest.mark.parametrize("number", [17])
-def test_a_compound_that_the_search_has_missed_is_adopted(number, tmp_path):
-    material = make_material(number)
+def test_a_compound_that_the_search_has_missed_is_adopted(tmp_path):
+    material = make_material(17)
     material.hide_compound()
     row = run_system(material, tmp_path)
     assert "adopt_products" in row["rules"] and not row["missed_crystals_kT"]
-    assert report.is_ok(row) and report.is_right(row) and not report.count_wrong([row])
+    assert report.is_whole(row) and report.is_right(row) and not report.count_wrong([row])
+    assert any("CuAg3-L1_2" in point["phases"] for point in report.list_ok([row], "points"))
     assert np.abs(report.compute_z_scores([row], "points")).max() < 3
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple, Self
@@ -22,6 +22,7 @@ from ..lammps.replica import Replica, _LammpsError
 from ..units import EV_A3_GPA, LAMMPS_UNITS
 from .collapse import CollapseError, CollapseGuard
 from .potential import SKIN, ForceField
+from .spares import Spare, Spares, empty_instance, is_one_pair_style, is_transient
 
 _SCAN, _MOST_SCANS = 1.02, 60  # factor on lengths, and how often it is applied
 _LEAP = _SCAN**5
@@ -48,6 +49,8 @@ class FilledBox(Replica):
     """
 
     may_shear = False  # a box with right angles is triclinic all the same
+    spares: Spares | None = None  # may lend the instance, and get it back
+    _is_reusable = False
 
     def __init__(
         self,
@@ -75,22 +78,70 @@ class FilledBox(Replica):
         if self.comm.rank == 0:
             self.log.parent.mkdir(parents=True, exist_ok=True)
             self.log.unlink(missing_ok=True)
-        self._open()
+        may_reuse = self.comm.size == 1 and is_one_pair_style(self._commands)
+        spare = self.spares.take(self._identify()) if self.spares and may_reuse else None
         try:
-            self._fill()
+            if spare:
+                self._refill(spare)
+            else:
+                self._open()
+                self._fill()
+            self._is_reusable = may_reuse
+            self._prepare()
         except BaseException:
             self.close()
             raise
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, failure: object = None, *_: object) -> None:
+        if self.spares and self._is_reusable and self._lmp and not (failure or self._failed):
+            self._get(lambda: empty_instance(self._lmp))
+            self.spares.keep(self._identify(), Spare(self._lmp, self._pair_commands))
+            self._lmp = None
         self.close()
+
+    def _identify(self) -> Hashable:
+        """Return all that an empty instance has kept of this box."""
+        table = self.potential.table
+        commands = *self.potential.head, *self._commands
+        return id(self.comm), commands, table.elements, table.arguments, self._is_triclinic
+
+    @property
+    def _is_triclinic(self) -> bool:
+        return bool(self.may_shear or np.tril(self._frame.cell_A, -1).any())
+
+    def _do(self, command: str) -> None:
+        self._is_reusable = self._is_reusable and is_transient(command)
+        super()._do(command)
+
+    def _prepare(self) -> None:
+        """Add what a kind of box needs, once it has its atoms and its potential."""
+
+    def _refill(self, spare: Spare) -> None:
+        self._lmp = spare.instance
+        self._pair_commands = spare.pair_commands
+        self.do(f"log {scripts.path_word(self.log)} append", "echo log")
+        FilledBox.set_cell(self, self._frame.cell_A)
+        self._create_atoms()
+        self.do(*(command for command in self._commands if command.startswith("mass")))
+        self._check(self.potential.name)
+
+    def _create_atoms(self) -> None:
+        """Create the atoms of the frame, with the masses of their elements."""
+        frame = self._frame
+        positions = ((frame.scaled + 1e-9) % 1.0 @ frame.cell_A).ravel().tolist()
+        ids = list(range(1, self.n_atoms + 1))
+        self._get(
+            lambda: self._lmp.create_atoms(self.n_atoms, ids, frame.types.tolist(), positions)
+        )
+        elements = self.potential.table.elements
+        self.do(*(f"mass {k} {mass_Da(name)!r}" for k, name in enumerate(elements, 1)))
 
     def _fill(self) -> None:
         table, frame = self.potential.table, self._frame
         (x, _, _), (xy, y, _), (xz, yz, z) = frame.cell_A.tolist()
         region = f"block 0 {x!r} 0 {y!r} 0 {z!r}"
-        if xy or xz or yz or self.may_shear:
+        if self._is_triclinic:
             region = f"prism 0 {x!r} 0 {y!r} 0 {z!r} {xy!r} {xz!r} {yz!r}"
         self.do(*self.potential.head, f"region quorum_box {region} units box")
         for key in ("units", "atom_style"):  # a model of OpenKIM may set them
@@ -99,10 +150,7 @@ class FilledBox(Replica):
                 fact = f"{key}: got {getattr(table, key)}, but {self.potential.name} sets {value}"
                 raise QuorumError(f'{fact}; write {key} = "{value}" in this table')
         self.do(f"create_box {len(table.elements)} quorum_box")
-        positions = ((frame.scaled + 1e-9) % 1.0 @ frame.cell_A).ravel().tolist()
-        ids, types = list(range(1, self.n_atoms + 1)), frame.types.tolist()
-        self._get(lambda: self._lmp.create_atoms(self.n_atoms, ids, types, positions))
-        self.do(*(f"mass {k} {mass_Da(name)!r}" for k, name in enumerate(table.elements, 1)))
+        self._create_atoms()
         self.do(SKIN, "neigh_modify one 10000")  # the search for a volume compresses
         for command in self._commands:
             try:

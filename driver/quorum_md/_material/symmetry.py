@@ -45,7 +45,7 @@ def symmetry_of(unit: Atoms, tolerance_A: float = _TOLERANCE_A) -> Symmetry:
     return _symmetry((cell_A, scaled, tuple(unit.numbers)), tolerance_A)
 
 
-@lru_cache(maxsize=64)  # the crystals of a run file are examined whenever it is read
+@lru_cache(maxsize=1024)  # crystals and mean sites are examined whenever a folder is read
 def _symmetry(given: Any, tolerance_A: float) -> Symmetry:
     """The symmetry of a cell, given as the tuples of spglib."""
     import spglib

@@ -1,6 +1,5 @@
 """Fourier components of the density, by which a crystal differs from a melt."""
 
-import itertools
 from typing import Any
 
 import numpy as np
@@ -17,8 +16,9 @@ _CERTAIN = 0.8  # amplitude that shows a crystal in a box too small for that S
 def wave_numbers(atoms: Atoms, reach: float) -> Array:
     """Miller indices (n, 3) of all wave vectors up to |k| = reach ρ^(1/3), one of each pair ±k."""
     largest = reach * (len(atoms) / atoms.get_volume()) ** (1 / 3) / (2 * np.pi)
-    spans = [range(-int(n), int(n) + 1) for n in largest * atoms.cell.lengths()]
-    numbers = np.array([n for n in itertools.product(*spans) if n > (0, 0, 0)]).reshape(-1, 3)
+    limits = (largest * atoms.cell.lengths()).astype(int)
+    numbers = np.indices(2 * limits + 1).reshape(3, -1).T - limits
+    numbers = numbers[len(numbers) // 2 + 1 :]  # those after (0, 0, 0)
     return numbers[np.linalg.norm(numbers @ atoms.cell.reciprocal(), axis=1) < largest]
 
 

@@ -15,6 +15,7 @@ from typing import Any
 
 from ..._io.files import STOPPED, OutOfTime, sha256_of
 from ..._material.potential import ForceField
+from ..._material.spares import Spares
 from ..._messages.checks import nearest
 from ..._processes.groups import Groups, estimate_gain
 from ...diagram._output.files import write_csv, write_tables
@@ -91,6 +92,7 @@ class _Workflow(Groups):
         self._since, self._unseen = time.monotonic(), 0
         self._memory = memory
         self._runner = runner
+        self._spares = Spares()
         self._progress = memory.progress
         self._events = Events(system, tell)
         self._after_pass = after_pass
@@ -107,6 +109,7 @@ class _Workflow(Groups):
         names = [phase.name for phase in self.system.phases if only in (None, phase.name)]
         with contextlib.ExitStack() as stack:
             stack.enter_context(self.stop)
+            stack.enter_context(self._spares)
             all_runs = []
             if self.world.rank == 0:
                 for name in names:
@@ -264,7 +267,8 @@ class _Workflow(Groups):
         """Run and keep the blocks of a job; False if it was stopped."""
         if self._awaits_plan:
             return True
-        context = replace(self.contexts[job.phase], comm=self.group, after_steps=self._after_steps)
+        own = {"comm": self.group, "after_steps": self._after_steps, "spares": self._spares}
+        context = replace(self.contexts[job.phase], **own)
         blocks = run_despite_crashes(self._runner, context, job, self.facts.get(job.phase, {}))
         output = Store(self.system, context.store.phase)  # the one that jobs read stays as it is
         self._since = time.monotonic()

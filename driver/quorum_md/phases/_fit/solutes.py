@@ -14,7 +14,8 @@ from ...diagram._free_energy import AnalyticPart, compute_momentum_term_eV
 from ...diagram._solubility import Solute
 from ...units import thermal_energy_eV
 from .._blocks.store import Block, needs_centring
-from .._sampling.state_run import SOLUTE, has_swapped
+from .._sampling.state_dynamics import has_swapped
+from .._sampling.state_run import SOLUTE
 from .._system.grid import State
 from .._system.phase import Phase
 from .._system.system import System

@@ -31,7 +31,7 @@ from .._fit.free_energy import fit_phase
 from .._fit.phase_runs import MIDDLE, USUAL_RANGE, PhaseRuns
 from .._system.choices import Estimate
 from .._system.grid import State
-from .jobs import Job, first_anchor_job, first_state_job
+from .jobs import Job, complete_short_states, first_anchor_job, first_state_job
 from .ranges import Change, other_range
 
 _N_POINTS = 15  # temperatures of a comparison, and fractions of a solution in the hull
@@ -94,24 +94,29 @@ def _plan_states(diagram: FittedDiagram, runs: PhaseRuns, columns: Sequence[Colu
 def _plan_nearer_states(diagram: FittedDiagram, runs: PhaseRuns) -> list[Job]:
     """Return states near the temperatures at which a candidate of a T–x diagram is not resolved.
 
-    These cost far less than a whole solution.
+    If it has these, its short states get their full length. Both cost far less than a whole phase.
     """
     fit = fit_phase(runs, runs.store.facts({})["masses_Da"]) if diagram.binary else None
     if fit is None:
         return []
     wanted = []
+    is_open = False
     for state in runs.states:
         kelvins, gaps_eV, errors_eV = _estimate_heights_eV(diagram, runs, fit.free_energy, state)
         if (gaps_eV < -RESOLVED * errors_eV).any():
             return []
         column = runs.columns[state.pressure_GPa, state.fraction]
         leads_eV = gaps_eV - _find_least_gaps_eV(diagram, kelvins, errors_eV)
-        if (leads_eV < 0).any() and len(column.held) + len(column.changes) < _MOST_STATES:
+        if (leads_eV >= 0).all():
+            continue
+        is_open = True
+        if len(column.held) + len(column.changes) < _MOST_STATES:
             # the error of an extrapolation grows with the square of its length
             aim_K = (state.temperature_K + 2 * kelvins[leads_eV.argmin()]) / 3
             wanted.append(min(column.states, key=lambda other: abs(other.temperature_K - aim_K)))
     untried = (state for state in dict.fromkeys(wanted) if not runs.store.blocks("state", state))
-    return [first_state_job(runs, state, None) for state in untried]
+    jobs = [first_state_job(runs, state, None) for state in untried]
+    return jobs or (complete_short_states(runs) if is_open else [])
 
 
 def _find_least_gaps_eV(diagram: FittedDiagram, kelvins: Array, errors_eV: Array) -> Array:

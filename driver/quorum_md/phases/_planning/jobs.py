@@ -11,7 +11,7 @@ from .._blocks.store import PAIR_TRIAL
 from .._fit.measurements import MOST_DISSIPATED_KT, Anchor
 from .._fit.phase_runs import PhaseRuns
 from .._sampling.anchor_run import CHUNK, SETTLING_STEPS
-from .._sampling.lengths import count_first_steps, count_settling_steps
+from .._sampling.lengths import count_first_steps, count_full_steps, count_settling_steps
 from .._sampling.pairs import cycle as pair_cycle
 from .._sampling.pairs.trial import TRIAL_STEPS
 from .._sampling.start import HOTTER
@@ -98,6 +98,15 @@ def _choose_molten_start(runs: PhaseRuns, state: State) -> State | None:
         and 1 <= (ratio := other.temperature_K / state.temperature_K) < HOTTER
     }
     return min(distances, key=distances.__getitem__, default=None)
+
+
+def complete_short_states(runs: PhaseRuns) -> list[Job]:
+    """Return the blocks that give all states of a phase the steps of a full one."""
+    return [
+        Job(runs.phase.name, "state", state, runs.store.next_number("state", state), (n,), n, state)
+        for state, means in runs.states.items()
+        if (n := whole_steps(count_full_steps(runs.phase) - means.steps)) > 0
+    ]
 
 
 def least_leg(runs: PhaseRuns, anchor: Anchor) -> int:

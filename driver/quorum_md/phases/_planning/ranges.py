@@ -339,9 +339,13 @@ def keep_to_line(system: System, all_runs: list[PhaseRuns]) -> Change | None:
         is_stuck = any(
             change.kind == Kind.NO_SWAPS for column in empty for change in column.changes.values()
         )
-        if is_stuck or sum(column.find_open(runs.rungs_K) is None for column in empty) == len(
-            columns
-        ):
+        # the hull may never ask for the last try on the other side
+        are_spent = [column.find_open(runs.rungs_K) is None for column in empty]
+        have_failed = [
+            is_spent or len(column.changes) > 1
+            for is_spent, column in zip(are_spent, empty, strict=True)
+        ]
+        if is_stuck or (any(are_spent) and sum(have_failed) == len(columns)):
             choices = replace(system.choices, lines=(*system.choices.lines, name))
             return choices, f"{name} {LACKS_RANGE}, and continues at one composition"
     return None

@@ -19,6 +19,7 @@ from ase import Atoms
 from ..._material.box import FilledBox, Frame
 from ..._material.collapse import GUARD_STEPS, check_forces
 from ..._material.potential import ForceField
+from ..._material.spares import Spares
 from ..._material.stability import Change
 from ..._parsing.elements import mass_Da
 from ..._parsing.lammps_words import words_of
@@ -55,6 +56,7 @@ class JobContext:
     comm: Any  # the ranks of the job
     after_steps: Callable[[int], None] = lambda _: None  # may raise `StoppedError`
     failure: Change = ""  # if given, a block does not run, and has this change
+    spares: Spares | None = None  # the boxes of earlier jobs
 
     def __post_init__(self) -> None:
         if self.comm is not None:  # jobs rewrite the commands, which must therefore be plain
@@ -102,11 +104,14 @@ class Box(FilledBox):
     ) -> None:
         super().__init__(context.comm, context.potential, label, log, frame, commands)
         self.context, self.may_shear = context, context.store.phase.freedom == "all"
+        self.spares = context.spares
 
     def _fill(self) -> None:
         if self._uses_kokkos:  # the switches have never been tested with its hybrid/scaled
             raise QuorumError("arguments: `quorum phases` cannot use KOKKOS; leave out `-k on`")
         super()._fill()
+
+    def _prepare(self) -> None:
         self._guard = self.make_guard(max(self.context.system.pressures_GPa))
         n_types = len(self.potential.table.elements)
         self.masses_Da = self._lmp.numpy.extract_atom("mass")[1 : n_types + 1].copy()
@@ -140,6 +145,8 @@ class Box(FilledBox):
 
     def steps(self, n: int) -> None:
         """Go on with the dynamics that `set_up` has begun; raises `CollapseError`."""
+        is_reusable = self._is_reusable
+        self._is_reusable = False  # a run that was halted may leave traces
         try:
             self.advance(n)
         except _LammpsError:  # LAMMPS has many words for a run that blows up
@@ -149,6 +156,7 @@ class Box(FilledBox):
         self._guard.check_volume(self._volume_A3)
         if self.step % GUARD_STEPS < n:
             self.check_collapse()
+        self._is_reusable = is_reusable
         self.context.after_steps(n)
 
     def set_cell(self, cell_A: Array) -> None:

@@ -25,7 +25,7 @@ from .._system.grid import State
 from .box import ROW_STEPS, Box, JobContext
 from .evaluator import Evaluator
 from .restraint import OrderRestraint
-from .state_run import _Run
+from .state_dynamics import StateDynamics
 from .turns import list_turn_commands
 
 LINK = "link"  # the kind of these blocks
@@ -75,7 +75,7 @@ def run_link(
     frames: list[Frame] = []
     try:
         with Box(surrogate, "the surrogate", log, Frame.last_of(start)) as box:
-            run = _Run(box, state, generator, start, has_fixed_fraction(start))
+            run = StateDynamics(box, state, generator, start, has_fixed_fraction(start))
             run.begin(start)
             if start.get("is_restrained") and run.swaps:
                 run.restraint = OrderRestraint(box, run.swaps)
@@ -87,7 +87,7 @@ def run_link(
         if n_steps:
             with Box(context, context.potential.name, log, frames[-1]) as box:
                 is_fixed = context.store.phase.has_swaps_at(state.fraction)
-                run = _Run(box, state, generator, start, is_fixed)
+                run = StateDynamics(box, state, generator, start, is_fixed)
                 run.begin(start)
                 _settle(run)
                 gaps_eV = box.gaps_eV()  # in a turn, all members have the energy of one
@@ -104,13 +104,13 @@ def run_link(
     return block
 
 
-def _settle(run: _Run) -> None:
+def _settle(run: StateDynamics) -> None:
     run.box.do(*list_turn_commands(run.box.context))
     for number in range(-_SETTLING_ROWS, 0):
         run._row(number)
 
 
-def _sample(run: _Run, n_frames: int, stride: int) -> tuple[list[Frame], Array]:
+def _sample(run: StateDynamics, n_frames: int, stride: int) -> tuple[list[Frame], Array]:
     """Return frames that lie `stride` rows apart, and their energies in eV."""
     frames = []
     energies_eV = []

@@ -27,7 +27,7 @@ from .evaluator import Evaluator
 from .link_run import BACKWARD, FORWARD
 from .one_member import isolate_member
 from .start import ANGLE, square_forces, stiffness_of
-from .state_run import _Run
+from .state_dynamics import StateDynamics
 
 MEMBER = "member"  # begins the kind of these blocks, before the number of the member
 RECORDED_STEPS = 600
@@ -150,11 +150,11 @@ class _Link:
             block[FORWARD + key], block[BACKWARD + key] = np.split(values, [len(forward)])
         return block | {"volume_ratio": np.linalg.det(strain)}
 
-    def _begin(self, box: Box, kelvin: float, stiffness_eV_A2: float) -> _Run:
+    def _begin(self, box: Box, kelvin: float, stiffness_eV_A2: float) -> StateDynamics:
         """Start dynamics at a fixed composition, in which the atoms of a mixed crystal swap."""
         fraction = self._state.fraction
         state = self._state._replace(temperature_K=kelvin)
-        run = _Run(box, state, self._generator, None, self._phase.has_swaps_at(fraction))
+        run = StateDynamics(box, state, self._generator, None, self._phase.has_swaps_at(fraction))
         if self._phase.needs_exchanges_at(fraction) and not self._start.get("is_restrained"):
             run.exchanges = run.exchanges or Exchanges(box)
         run.begin({"stiffness_eV_A2": stiffness_eV_A2})

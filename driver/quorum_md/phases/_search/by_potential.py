@@ -18,6 +18,7 @@ from ase.stress import full_3x3_to_voigt_6_stress
 
 from ..._io.files import CONTINUE, OutOfTime, Stop, _fingerprint, lock, writing
 from ..._material.box import Frame, trial_log
+from ..._material.spares import Spares
 from ..._material.stability import PhaseChanged
 from ..._messages.reasons import problem_in
 from ..._processes.crashes import crash_as_error
@@ -162,7 +163,8 @@ class _Relaxer:
     def __init__(
         self, context: JobContext, log: Path, unfinished: UnfinishedSearch, stop: Stop | None
     ) -> None:
-        self._context = context
+        self._spares = Spares()
+        self._context = replace(context, spares=self._spares)
         self._log = log
         self._unfinished = unfinished
         self._stop = stop
@@ -200,7 +202,7 @@ class _Relaxer:
         # only a new box gets the charges of its elements
         is_shared = task.hull_eV < math.inf and potential.table.atom_style == "atomic"
         if self._box and not (is_shared and self._box.n_atoms == len(task.atoms)):
-            self.close()
+            self._leave_box()
         text = f"LAMMPS has crashed with {task.candidate.name}; add that name to leave_out"
         crash = self._context.system.file.error("search", text)
         try:
@@ -212,16 +214,22 @@ class _Relaxer:
                     self._box.stop = self._stop
                 work(self._box)
         except QuorumError as error:
-            self.close()
+            self._leave_box(error)
             return problem_in(error).fact
         if not is_shared:
-            self.close()
+            self._leave_box()
         return ""
+
+    def _leave_box(self, failure: Exception | None = None) -> None:
+        if self._box:
+            self._box.__exit__(failure)
+        self._box = None
 
     def close(self) -> None:
         if self._box:
             self._box.close()
         self._box = None
+        self._spares.close()
 
 
 def _descend(box: Evaluator, relaxation: Relaxation) -> list[Atoms]:
