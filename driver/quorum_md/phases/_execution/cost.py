@@ -29,6 +29,7 @@ _TIMED_MOVE_A = 0.001  # at most, in a step
 # Steps of a state, with its share of the switches and of the further runs for a default goal:
 _OF_STATE = 2400
 _OF_CANDIDATE = 2000
+_SHORT_PART = 0.55  # of these, if the first states are short
 _OVERHEAD_S = 4e-6  # per atom and step, of the pair potential and the analysis, at 2 GHz
 _SURROGATE_S = 5e-6  # per atom and step, at 2 GHz
 _FIT_S = 15.0  # for each element
@@ -104,6 +105,7 @@ def estimate_cost(system: System, potential: ForceField, facts: Facts) -> Cost:
         is_candidate = phase not in system.phases
         n_steps = _OF_STATE * expect_n_states(phase, system) * phase.slowness("state")
         n_steps = _OF_CANDIDATE if is_candidate else n_steps
+        n_steps = round(n_steps * (_SHORT_PART if phase.has_short_states else 1))
         has_swaps = phase.is_solution or phase.finds_order
         own, local = (
             SWAP_COSTS[is_local] if has_swaps else 1.0 for is_local in (has_local_swaps, True)
