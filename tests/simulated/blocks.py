@@ -136,7 +136,7 @@ class BlockSource:
             if not phase.is_melt:
                 return block | {"change": NO_SWAPS}
             has_swaps = False
-            block["steps"] += settling + n_steps
+            block["steps"] += max(settling, 900) + n_steps
         if has_swaps:
             block |= self._draw_swaps(n_rows, rate)
             x = block["fraction"].mean()

@@ -15,13 +15,16 @@ def count_full_steps(phase: Phase) -> int:
     return FULL_STEPS * phase.slowness("state")
 
 
-def count_first_steps(phase: Phase) -> int:
-    """Return the least recorded steps of the first block of a state."""
-    return _SHORT_STEPS if phase.has_short_states else count_full_steps(phase)
+def count_first_steps(phase: Phase, lacks_swaps: bool = False) -> int:
+    """Return the least recorded steps of the first block of a state.
+
+    A molten solution that `lacks_swaps` orders or separates by diffusion, and is never short.
+    """
+    return _SHORT_STEPS if phase.has_short_states and not lacks_swaps else count_full_steps(phase)
 
 
-def count_settling_steps(phase: Phase) -> int:
-    """Return the least steps before the first row of a state."""
-    if phase.has_short_states:
+def count_settling_steps(phase: Phase, lacks_swaps: bool = False) -> int:
+    """Return the least steps before the first row of a state; see `count_first_steps`."""
+    if phase.has_short_states and not lacks_swaps:
         return _SHORT_SETTLING_STEPS
     return _SETTLING_STEPS[phase.is_melt] * phase.slowness("state")

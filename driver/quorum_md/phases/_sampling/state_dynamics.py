@@ -112,6 +112,11 @@ class StateDynamics:
         self._reflections = Reflections(self.phase) if is_on_trial else None
         self.frames: list[Frame] = []  # of the rows; those of a crystal lie around its sites
 
+    @property
+    def lacks_swaps(self) -> bool:
+        """True for a solution that keeps its composition, as its swaps are not accepted."""
+        return self._fixed_types is not None
+
     def _add_swaps(self) -> Swaps:
         """Prepare the swaps that keep x near that of the state."""
         kelvin, _, x = self.state
@@ -182,7 +187,7 @@ class StateDynamics:
     def settle(self, tunes: bool) -> None:
         """Let the phase forget its start; if it `tunes`, find the μ that gives its composition."""
         phase = self.phase
-        n_steps = count_settling_steps(phase)
+        n_steps = count_settling_steps(phase, self.lacks_swaps)
         if self.held and tunes:
             self.held.sites.tune(self._run_held_rows)
             self.held.apply()

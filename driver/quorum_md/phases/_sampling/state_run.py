@@ -19,6 +19,7 @@ from .box import Box, JobContext
 from .chemistry.swaps import (
     changes_eV,
 )
+from .lengths import count_first_steps
 from .restraint import OrderRestraint, may_restrain
 from .start import (
     ideal_frame,
@@ -191,6 +192,8 @@ def _sample(
     # the first block of a melt decides on its swaps, and later ones keep to that
     run.needs_swaps = is_first or kind != "state" or not phase.is_melt
     _switch_members(box, True)
+    if is_first and run.lacks_swaps:
+        n_steps = max(n_steps, count_first_steps(phase, lacks_swaps=True))
     block = run.record(n_steps)
     if is_first and not phase.molecule and (phase.is_melt or not run.has_swaps):
         block |= pack_frames(run.frames[:: -(-len(run.frames) // _PACKED_FRAMES)])
