@@ -91,12 +91,14 @@ def draw_committees() -> list[str]:
 
 DRAWN = draw_committees()
 COMMITTEES = (*CHOSEN, *DRAWN)
-JOBS = (*EAMS, *SEEDS, *COMMITTEES)
+# Further seeds of two members that melt so close together that one run of each tells no spread.
+REPEATS = [f"{name}@{k}" for k in (2, 3, 4) for name in ("Cu-Foiles", "Cu-seed2")]
+JOBS = (*EAMS, *SEEDS, *REPEATS, *COMMITTEES)
 
 
 def list_members(job: str) -> list[str]:
     """Return the names of the members of a job."""
-    return job.removesuffix(SURROGATE).split("+")
+    return job.partition("@")[0].removesuffix(SURROGATE).split("+")
 
 
 def label_frames(seed: int, n_frames: int, path: Path) -> None:
@@ -211,7 +213,12 @@ def print_summary(jobs: list[str]) -> None:
     misses = []
     for job in (job for job in jobs if job in rows):
         row = rows[job]
-        kelvins = [float(rows.get(name, {}).get("T_K") or "nan") for name in list_members(job)]
+        kelvins = [
+            np.mean(
+                [float(own["T_K"]) for own in rows.values() if list_members(own["job"]) == [name]]
+            )
+            for name in list_members(job)
+        ]
         true_K = np.std(kelvins, ddof=1)
         miss = float(row["model_error_K"] or "nan") / true_K - 1
         print(

@@ -156,6 +156,15 @@ def test_a_state_with_the_sites_of_the_successor_ends_a_compound(tmp_path, monke
     assert not runs.states and runs.find_column(0.5).changes == {state: "it turns into B2"}
 
 
+def test_a_strained_product_is_named_by_its_lattice_too(tmp_path):
+    """With c/a = 1.37, the cell of D0₂₂ is nearly D0₃."""
+    system = read_system(write_searched(tmp_path))
+    cell = build("D0_22")
+    cell.set_cell([4.06, 4.06, 5.58], scale_atoms=True)
+    choices, _ = adopt_crystal(system, fail_into(system, "fcc", cell))
+    assert [*choices.adopted] == ["CuAg3-D0_3"]
+
+
 def test_adoptions_are_limited(tmp_path):
     system = read_system(path := write_searched(tmp_path))
     fail_into(system, "fcc", *map(build, ("B1", "B2", "L1_2", "C1")))

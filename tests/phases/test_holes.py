@@ -191,3 +191,15 @@ def test_a_false_ground_state_and_the_observed_crystal_both_get_a_melting_point(
 def test_atoms_overlap_only_within_any_bond(pair, distance_A, overlaps):
     atoms = Atoms(pair, [[0, 0, 0], [distance_A, 0, 0]], cell=[5, 5, 5], pbc=True)
     assert has_overlap(atoms) == overlaps
+
+
+def test_the_guess_of_a_lattice_does_not_leap_into_a_hole_with_a_bottom():
+    """Jacobsen's aluminium has a second, far deeper minimum at 3.9 Å³."""
+    script = "pair_style eam\npair_coeff * * Al_jnp.eam\n"
+    tables = '[phases]\nx = {structure = "fcc", formula = "Al"}\n[state]\ntemperatures_K = [900]'
+    write_input(script, "Al", tables)
+    system = read_system("p.toml")
+    store = Store(system, system.phases[0])
+    with open_box(JobContext(system, read_potential(system.file), store, MPI.COMM_SELF)) as box:
+        assert box.relax_volume(0.0, is_guess=True)
+        assert box._volume_A3 / box.n_atoms == pytest.approx(15.9, rel=0.04)

@@ -26,6 +26,7 @@ from .spares import Spare, Spares, empty_instance, is_one_pair_style, is_transie
 
 _SCAN, _MOST_SCANS = 1.02, 60  # factor on lengths, and how often it is applied
 _LEAP = _SCAN**5
+_DENSEST = 0.4  # volume of a credible minimum, over that by the radii or of an outer one
 
 
 class Frame(NamedTuple):
@@ -203,6 +204,19 @@ class FilledBox(Replica):
 
         With `is_guess`, its lengths come from the radii of the atoms.
         """
+        first_A = self.cell_A
+        is_found = self._find_minimum(pressure_GPa, is_guess)
+        found_A = self.cell_A
+        if is_guess and is_found and np.linalg.det(found_A) < _DENSEST * np.linalg.det(first_A):
+            # the leap may have passed the true crystal, into a hole with a bottom
+            self.set_cell(first_A)
+            is_nearer = self._find_minimum(pressure_GPa, False)
+            if not (is_nearer and np.linalg.det(found_A) < _DENSEST * self._volume_A3):
+                self.set_cell(found_A)
+                self.set_up()
+        return is_found
+
+    def _find_minimum(self, pressure_GPa: float, is_guess: bool) -> bool:
         first_A = self.cell_A
         guard = self.make_guard(pressure_GPa)
         # the radii of some metals are so large that a model's energy falls outwards from there

@@ -73,7 +73,7 @@ def _find_doubts(
             state = make_states(kelvin, phase.domain.pressures_GPa[0], phase.fractions[0])
             height_eV = phase(state) - np.polyval(tangent_eV, phase.fractions[0])
             if phase.is_known(state) and 0 <= height_eV < falls_eV.sum():
-                fact = f"{phase.name} is given as a line, but may be stable beside its composition"
+                fact = f"{phase.name} is a line, but may be stable beside its composition"
                 yield Reason(Kind.HOMOGENEITY_RANGE, fact, advice).locate(phase.name)
             continue
         failures = (x.failure for x in phase.solutes if x.failure and kelvin >= x.failed_K)
@@ -88,7 +88,7 @@ def _find_doubts(
             most = int(shifts.argmax())
             bound = "at least" if site_fractions[most] == MOST_DISSOLVED else "up to"
             fact = (
-                f"{phase.name} is given as a line, but dissolves {phase.solutes[most].element}, "
+                f"{phase.name} is treated as a line, but dissolves {phase.solutes[most].element}, "
                 f"which moves its x by {bound} {shifts[most]:.1g}"
             )
             yield Reason(Kind.HOMOGENEITY_RANGE, fact, advice).locate(phase.name)

@@ -29,7 +29,7 @@ _TIMED_MOVE_A = 0.001  # at most, in a step
 # Steps of a state, with its share of the switches and of the further runs for a default goal:
 _OF_STATE = 2400
 _OF_CANDIDATE = 2000
-_SHORT_PART = 0.55  # of these, if the first states are short
+_SHORT_PART = 0.75  # of these, if the first states are short
 _OVERHEAD_S = 4e-6  # per atom and step, of the pair potential and the analysis, at 2 GHz
 _SURROGATE_S = 5e-6  # per atom and step, at 2 GHz
 _FIT_S = 15.0  # for each element

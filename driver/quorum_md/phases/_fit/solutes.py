@@ -94,7 +94,7 @@ def _measure(runs: PhaseRuns, analytic: AnalyticPart, element: str) -> Solute:
     energies_eV += np.sign(reach) * (second_eV - first_eV)
     solute = Solute(element, reach, phase.mixing_share, kelvins, energies_eV)
     if not tests:
-        fact = f"{phase.name} is given as a line, and its solubility is not tested yet"
+        fact = f"{phase.name} is treated as a line, and its solubility is not tested yet"
         advice = f"resume with `quorum phases {runs.system.file.path}`"
         return solute._replace(failure=Reason(Kind.HOMOGENEITY_RANGE, fact, advice))
     # Henry's law still applies where the test has only melted a crystal, or frozen a melt
@@ -105,7 +105,7 @@ def _measure(runs: PhaseRuns, analytic: AnalyticPart, element: str) -> Solute:
         return solute
     change = tests[failed[0]]["change"]
     colder_K = kelvins[kelvins < failed[0].temperature_K]
-    fact = f"{phase.name} is given as a line, but with some {element} on other sites {change}"
+    fact = f"{phase.name} is treated as a line, but with some {element} on other sites {change}"
     reason = Reason(Kind.HOMOGENEITY_RANGE, fact, "give it fractions, under a new name")
     return solute._replace(failure=reason, failed_K=colder_K.max(initial=0.0))
 

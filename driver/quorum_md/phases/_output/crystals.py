@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import numpy as np
 
@@ -12,6 +13,7 @@ from ...diagram._boundaries.transitions import evaluate_where_known
 from ...diagram._equilibria import Equilibria
 from .._fit.fitted_diagram import FittedDiagram
 from .._search.search import SAME_MEV
+from .._system.adopted import locate_cell
 
 
 def describe_crystals(runs: FittedDiagram, diagram: Equilibria) -> list[str]:
@@ -26,8 +28,10 @@ def describe_crystals(runs: FittedDiagram, diagram: Equilibria) -> list[str]:
         *(system.search.remarks if system.search else ()),
         *_describe_observed_melting(runs, diagram),
         *(
-            f"{name} has been tried because {crystal.source} turns into it"
+            f"{name} is adopted because {crystal.source} turns into it; its cell is in "
+            f"{locate_cell(Path(system.file.settings.output.folder), name)}"
             for name, crystal in system.choices.adopted.items()
+            if name not in system.file.settings.search.leave_out
         ),
         *(f"{name} is left out, as {system.choices.estimates[name].reason}" for name in dropped),
     ]

@@ -12,6 +12,7 @@ from typing import NamedTuple
 import numpy as np
 from ase import Atoms
 
+from ..._material.lattices import name_lattice
 from ..._material.symmetry import idealise, list_orbits, symmetry_of
 from .._fit.phase_runs import PhaseRuns
 from .._sampling.product import read_product
@@ -102,7 +103,10 @@ def _make_ideal(cell: Atoms | None) -> Atoms | None:
     """Return the conventional cell of some mean sites, unless they have hardly any symmetry."""
     if cell is None:
         return None
-    ideal = idealise(cell, SHIFT * np.cbrt(cell.get_volume() / len(cell)))
+    # the box of the former crystal may keep the new one slightly strained
+    tolerance_A = SHIFT * np.cbrt(cell.get_volume() / len(cell))
+    cells = (idealise(cell, factor * tolerance_A) for factor in (1, 2))
+    ideal = max(cells, key=lambda own: len(symmetry_of(own).rotations))
     return ideal if len(symmetry_of(ideal).rotations) >= _LEAST_ROTATIONS else None
 
 
@@ -135,11 +139,17 @@ def _name_product(system: System, source: Phase, cell: Atoms) -> tuple[str, Adop
     any_counts = dict.fromkeys(system.axis, 0)
     number = symmetry_of(cell).number
     prototypes = (*PROTOTYPES, *(entry.prototype for entry in list_entries(any_counts)))
-    fitting = (
-        prototype.name
+    alike = (
+        (prototype.name, prototype.built((*elements, "X")))
         for prototype in prototypes
         for elements in (system.axis, system.axis[::-1])
-        if prototype.group == number and _is_same(prototype.built((*elements, "X")), cell)
+        if prototype.group == number
+    )
+    lattice = name_lattice(cell)  # D0₂₂ has the symmetry of a strained D0₃
+    fitting = (
+        name
+        for name, own in alike
+        if _is_same(own, cell) and len({lattice, name_lattice(own)} - {""}) < 2
     )
     prototype = next(fitting, "")
     name = name_crystal(prototype or f"sg{number}", Counter(cell.symbols), any_counts)

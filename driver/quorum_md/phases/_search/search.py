@@ -10,6 +10,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, replace
+from difflib import get_close_matches
 from pathlib import Path
 from typing import Protocol
 
@@ -51,6 +52,7 @@ from .relaxation import SCREENED_EV, Candidate, Relaxation
 FILE = "search.json"
 FORMAT = Format("quorum-md search", 6)
 _STRAIN = 0.01  # of the lengths, for a bulk modulus
+_ALIKE_NAMES = 0.85  # least similarity of a misspelt name
 _N_BETWEEN = 8  # steps from one of these to the next, at which the hull is interpolated
 SAME_MEV = 1.5  # two relaxed crystals of one space group and composition are the same within this
 
@@ -101,6 +103,8 @@ def candidates_of(file: SearchFile) -> list[Candidate]:
     if unknown := [name for name in table.leave_out if name not in {*names, *further}]:
         fact = f'got "{unknown[0]}", expected some of {", ".join(names)}'
         fact += ", or a name that the search prints" if further else ""
+        if close := get_close_matches(unknown[0], [*names, *sorted(further)], 1, _ALIKE_NAMES):
+            fact = f'got "{unknown[0]}", expected a crystal of the search, such as "{close[0]}"'
         raise file.error("search", Problem(fact, "correct it", "leave_out"))
     if {*names} <= {*table.leave_out}:
         raise file.error("search", Problem("leaves no candidate", "keep one", "leave_out"))
