@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from made_up_phases import K, Model, diagram_of, rms, use_in_memory
+from made_up_phases import K, Model, diagram_of, rms, use_in_memory, use_long_states
 from scipy.optimize import brentq, fsolve
 
 from quorum_md._material.stability import FREEZES, MELTS
@@ -138,6 +138,7 @@ def test_a_compound_that_forms_just_below_a_eutectic(monkeypatch, tmp_path, form
     )
     models = {"Cu": element, "Ag": element, "B2": compound, "melt": molten(0.0, 1250, 1350)}
     use_in_memory(monkeypatch, models)
+    use_long_states(monkeypatch)
     phases = [SOLUTIONS.split("\n")[1], 'B2 = { structure = "cesiumchloride", formula = "CuAg" }']
     phases += [f'{x} = {{ structure = "fcc", formula = "{x}" }}' for x in ("Cu", "Ag")]
     goal = "[goal]\nerror_K = 40"

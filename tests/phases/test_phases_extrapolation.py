@@ -130,8 +130,9 @@ def test_an_unknown_field_is_empty_and_a_vague_point_invalid(run, tmp_path):
 
 
 @pytest.mark.slow
-def test_the_errors_of_an_extrapolated_eutectic_over_seeds(run):
+def test_the_errors_of_an_extrapolated_eutectic_over_seeds(run, monkeypatch):
     """The melt has a heat capacity that the runs see only in part."""
+    use_long_states(monkeypatch)
     scores = []
     for seed in range(8):
         omega_eV, heat_k = np.random.default_rng(seed).normal([0, 0.5], [0.04, 0.4])
