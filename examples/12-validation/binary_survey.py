@@ -29,7 +29,7 @@ STORED = survey.HERE / "binary_survey.csv"
 DIAGRAMS = survey.HERE / "binary_survey"  # the compressed JSON of the last attempt of each job
 MODEL = "hea25v2"
 MOST_MINUTES = 15  # of the processor for a job; one that needs more counts as a failure
-MEASURED = range(20, 32)  # the jobs of the validation; earlier ones served development
+MEASURED = range(32, 44)  # the jobs of the validation; earlier ones served development
 OUTPUTS = "--json", "numbers.json", "--plot", "diagram.png"
 N_KELVINS = 21  # at which the tie lines are judged
 
