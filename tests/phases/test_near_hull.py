@@ -20,7 +20,7 @@ from made_up_phases import (
 from test_phases_binary import SOLUTIONS, eutectic, molten, regular
 
 from quorum_md import QuorumError
-from quorum_md._material.stability import BOILS, FREEZES, MELTS, SEPARATES
+from quorum_md._material.stability import BOILS, FREEZES, LOSES_PEAKS, MELTS, SEPARATES
 from quorum_md.phases import analyse, run
 from quorum_md.phases._execution import workflow as _workflow
 from quorum_md.phases._fit.columns import Column
@@ -240,3 +240,21 @@ def test_the_next_state_of_a_column(changes, kelvin, may_bisect, expected):
     failed = {states[k]: change for k, change in changes.items()}
     column = Column([*states.values()], [states[5]], failed, passes_odd=True)
     assert column.find_next(kelvin, 4, may_bisect) == states.get(expected)
+
+
+def test_a_stranded_part_of_a_solution_gets_its_own_free_energy(monkeypatch, tmp_path):
+    """An hcp above the hull lasts near copper and near silver, but not in between or at x = 1."""
+
+    def change(T, P, x):
+        return MELTS if T > 1500 else "" if x < 0.05 or 0.85 < x < 1 else LOSES_PEAKS
+
+    models = make_models()
+    fcc = models["fcc"]
+    hcp = replace(fcc, excess=lambda T, P, x: fcc.excess(T, P, x) + 0.03 + 0.1 * x, change=change)
+    use_in_memory(monkeypatch, models | {"hcp": hcp})
+    line = 'hcp = { structure = "hcp", formula = "CuAg", fractions = [0, 1] }'
+    state = "temperatures_K = [900, 1450]"
+    diagram = diagram_of(tmp_path, f"{SOLUTIONS}\n{line}", state, f'{GOAL}[run]\nstates = "all"')
+    hcp_eV, fcc_eV = (diagram.free_energy(name, 1000, fraction=0.97) for name in ("hcp", "fcc"))
+    assert abs(hcp_eV.mean - fcc_eV.mean - 0.127) < 3 * hcp_eV.sampling_error < 0.01
+    assert np.abs(list_scores(diagram)).max() < 3

@@ -311,13 +311,12 @@ class PhaseRuns:
 
     @property
     def lacks_slopes(self) -> bool:
-        """True for a molten solution that has run without swaps at all states of some column.
+        """True for a molten solution that has run without swaps at all states of some column."""
+        return any(self._lacks_slope(column) for column in self.columns.values() if column.held)
 
-        One state with swaps is enough, as the enthalpies carry its slope to the others.
-        """
-        columns = (column.held for column in self.columns.values() if column.held)
-        blocks = ([self.store.blocks("state", state)[0] for state in held] for held in columns)
-        return any(all(map(has_fixed_fraction, own)) for own in blocks)
+    def _lacks_slope(self, column: Column) -> bool:
+        """One state with swaps is enough, as the enthalpies carry its slope to the others."""
+        return all(has_fixed_fraction(self.store.blocks("state", x)[0]) for x in column.held)
 
     @property
     def n_held_layers(self) -> int:
@@ -461,19 +460,27 @@ class PhaseRuns:
 
     def list_mixed_references(self) -> list[State]:
         """Return the states for the anchor of a lattice that both elements lack, the best first."""
-        states = [state for column in self.middle_columns for state in column.held]
+        return self.list_references([x for column in self.middle_columns for x in column.held])
+
+    def list_references(self, states: Sequence[State]) -> list[State]:
+        """Return those of some mixed states that may get an anchor; none after two failures."""
         cycles = (block for state in states for block in self.store.read_cycles(state))
         if sum(bool(block["change"]) for block in cycles) >= _MOST_MIXED_FAILURES:
             return []
         return sorted(filter(self.may_anchor, states), key=lambda state: state not in self.anchors)
 
     def _choose_molten_references(self, columns: list[Column]) -> list[Column]:
-        """Return the columns of a melt near the hull that need an anchor: ends and a middle."""
-        if self.lacks_slopes:
+        """Return the columns of a melt near the hull that need an anchor: ends and a middle.
+
+        So does a single column without swaps; if there are several, all others do too.
+        """
+        unswapped = [column for column in columns if self._lacks_slope(column)]
+        if len(unswapped) > 1:
             return columns
         ends = [column for column in columns if column.fraction in self.end_fractions]
         middle = columns[len(columns) // 2]  # it waits until it is cooled towards the liquidus
-        return ends if len(ends) > 2 or len(middle.held) < 2 else [*ends, middle]
+        middles = [] if len(ends) > 2 or len(middle.held) < 2 else [middle]
+        return [*ends, *middles, *unswapped]
 
     def _prefer_anchors(self, states: list[State]) -> list[State]:
         """Return states of a growing column, beginning with the anchors that serve the first one.

@@ -27,6 +27,7 @@ from .._system.guess import guess_of_melting_K
 from .._system.system import System
 from .ends import ROOM
 from .near_hull import OpenEnd
+from .stranded import list_stranded_states
 from .widening import (
     estimate_melting_limits_K,
     find_open_ends,
@@ -131,7 +132,8 @@ def describe_glass(diagram: FittedDiagram) -> str:
 def _extend_binary(diagram: FittedDiagram) -> Change | None:
     """Other temperatures or wider fractions for a T–x diagram, as far as they are open."""
     choices = diagram.system.choices
-    if _may_move(diagram.system) and (kelvins := estimate_melting_limits_K(diagram, _FARTHEST)):
+    may_move = _may_move(diagram.system) and not _is_cut_by_guess(diagram)
+    if may_move and (kelvins := estimate_melting_limits_K(diagram, _FARTHEST)):
         new = _around(choices, *kelvins)
         if diagram.system.is_near_hull and diagram.binary:  # a new end needs new states
             cut = find_tight_ends(diagram) or (0, 1)
@@ -141,6 +143,12 @@ def _extend_binary(diagram: FittedDiagram) -> Change | None:
         if new.temperatures_K != choices.temperatures_K:
             return _going_on(new, "the melting reaches beyond the range")
     return _widen(choices, find_open_ends(diagram), diagram.free_energies)
+
+
+def _is_cut_by_guess(diagram: FittedDiagram) -> bool:
+    """Return whether the crystal at the highest temperature has states without a free energy."""
+    name = diagram.binary.find_cut_ends().get(1) if diagram.binary else None
+    return any(list_stranded_states(fit) for fit in diagram.fits if fit.name == name)
 
 
 def widen_early(system: System, ends: Sequence[OpenEnd], fits: Sequence[PhaseFit]) -> Change | None:

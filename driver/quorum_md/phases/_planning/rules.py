@@ -44,6 +44,7 @@ from .ranges import (
     widen_early,
 )
 from .refinement import describe_standing, further_jobs, plan_anchors_at_melting
+from .stranded import plan_stranded_states
 from .widening import find_states_in_gaps, list_steps_to_threats
 
 
@@ -153,6 +154,14 @@ def stop_for_refit(evidence: Evidence) -> Decision | None:
     """End the runs of a surrogate that has failed a check, so that it is fitted again."""
     fault = find_fault_of_surrogate(evidence.diagram)
     return Decision(message=fault) if fault else None
+
+
+def integrate_stranded_states(evidence: Evidence) -> Decision | None:
+    """Give a free energy to each part of a solid solution that has lost its reference state."""
+    jobs = [job for fit in evidence.diagram.fits for job in plan_stranded_states(fit)]
+    if not jobs:
+        return None
+    return _run(jobs, f"some states of {jobs[0].phase} are cut off from its free energy")
 
 
 def adopt_products(evidence: Evidence) -> Decision | None:
@@ -299,6 +308,7 @@ RULES = (
     Rule(sample_first_corrections, Scope.PHASE, _NOT_RUN),
     # Settle the phases, ranges and boxes, because steps outside the final ones are wasted.
     Rule(stop_for_refit, Scope.DIAGRAM, "Another fit is needed, as {message}", voice=Voice.NONE),
+    Rule(integrate_stranded_states, Scope.DIAGRAM, _NOT_RUN, needs_budget=True),
     Rule(adopt_products, Scope.DIAGRAM, _NEW_ESTIMATE, needs_budget=True),
     Rule(estimate_candidates, Scope.DIAGRAM, _FIRST_PASS),
     Rule(repeat_unproven_estimates, Scope.DIAGRAM, _NEW_ESTIMATE),
