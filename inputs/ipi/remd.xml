@@ -5,7 +5,7 @@
      Time:     about 5 minutes
      Status:   simulation.remd_statistics (how the ladder mixes), simulation.remd (replica in each state)
      Restart:  quorum i-pi RESTART, after raising total_steps in it; the exchanges continue
-     Average:  quorum reweight remd.xml: each file belongs to one temperature
+     Average:  quorum reweight remd.xml, with its option "each temperature" or "at-temperature"
 
      Plain i-PI runs this input too. Its files then follow replicas from one temperature to another:
      `quorum reweight` sorts their rows if simulation.remd_idx or a column ensemble_temperature is

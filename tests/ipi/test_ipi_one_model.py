@@ -179,3 +179,21 @@ def test_beads_differ_by_a_small_offset_and_not_by_slow_noise():
     assert _are_unequal(noise[:, :1] + 0.5, 0.0)
     assert not _are_unequal(noise, 0.0)
     assert not _are_unequal(lfilter([1], [1, -0.9], noise, axis=0)[-40:], 0.0)
+
+
+def test_a_restart_at_another_temperature_is_not_averaged_with_the_first_part():
+    write()
+    assert serve(OURS, "new")[0] == 0
+    text, n_changed = re.subn(
+        r"<temperature>[^<]*", "<temperature>0.001", Path("RESTART").read_text()
+    )
+    Path("RESTART").write_text(text)
+    assert n_changed == 1 and serve(OURS, "new", path="RESTART")[0] == 0
+
+    def list_facts(discard):
+        run = load_run(None, input_path="RESTART", discard=discard)
+        reasons = run.reweight("potential").reason_details
+        return [(x.level, x.fact) for x in reasons if x.kind == "wrong_ensemble"]
+
+    assert list_facts(0) == [("invalid", "at step 80, a restart changes 300 K to 315.8 K")]
+    assert list_facts(0.6) == []

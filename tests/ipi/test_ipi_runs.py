@@ -210,7 +210,7 @@ def test_inputs_to_copy_with_a_client(folder, address, name, options):
     code, out, err = finish(server)
     assert code == 0, f"{out}\n{err}"
     code, _, err = finish(client)
-    assert code == 0 and "i-PI has finished; 21 evaluations" in err, err
+    assert code == 0 and "i-PI has ended; 21 evaluations" in err, err
     assert_mean_is_potential(folder)
 
 
@@ -363,7 +363,7 @@ def test_server_that_is_killed_and_restarted(folder, address):
     server = start(folder, "i-pi", "input.xml")
     assert finish(server)[0] == 0
     code, _, err = finish(client)
-    assert code == 0 and "i-PI has finished" in err, err
+    assert code == 0 and "i-PI has ended" in err, err
     assert_mean_is_potential(folder)
 
 

@@ -151,6 +151,16 @@ def test_replica_exchange_refuses_retrained_weights_and_drops_copies(tmp_path, c
     assert "was run with another potential" in capsys.readouterr().err
 
 
+def test_another_element_is_named_by_the_check_and_beside_the_averages(tmp_path, capsys):
+    write_exchange(tmp_path, "pair_style eam/alloy\npair_coeff * * AlCu.eam.alloy Cu Al")
+    remd_tools.change(tmp_path, "attempts = 2", "attempts = 20")
+    average = "reweight remd/records.h5 --observable potential --each temperature"
+    for command in "remd run.toml --check", "remd run.toml", average:
+        assert run_command(tmp_path, command) in (0, 1)
+        printed = " ".join("".join(capsys.readouterr()).split())
+        assert "have the names of Cu Al, but are used for Cu Ni" in printed, command
+
+
 @pytest.mark.slow
 def test_replica_exchange_continues_on_other_ranks(tmp_path):
     script = hide(tmp_path, write_mean(9, 11, sigma_A=2.3))

@@ -71,6 +71,7 @@ def test_only_what_is_needed_runs(tmp_path):
         ("y/0.72", "y/(0.72", r"line 10: \[MATHEVAL\] FUNC needs the PLUMED kernel"),
         ("D_MAX=0.511} VMEAN", "D_MAX=5.11} VMEAN", r"line 7: \[Q6\] cutoff"),
         ("UPPER_WALLS", "UPPER_WALL", "line 11: got UPPER_WALL, expected .*; write UPPER_WALLS"),
+        ("FCCUBIC", "FCCCUBIC", "line 4: action FCCCUBIC needs .* or write FCCUBIC if"),
         ("FLUSH STRIDE=50", "METAD ARG=diff", "line 15: is a bias; remove METAD"),
     ],
 )

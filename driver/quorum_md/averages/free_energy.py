@@ -656,10 +656,11 @@ def _doubts(
     judged_K = (root,) if has_lines else (root, *members)
     farthest = max(judged_K, key=lambda x: max(low - x, x - high))
     if not low <= farthest <= high:
+        whose = "a" if farthest == root else "a member's"
         doubts.append(
             Reason(
                 Kind.EXTRAPOLATED,
-                f"a melting point of {farthest:.0f} K lies outside the temperatures {where}",
+                f"{whose} melting point of {farthest:.0f} K lies outside the temperatures {where}",
                 f"add runs near {farthest:.0f} K",
             )
         )

@@ -72,7 +72,7 @@ def run_client(args: argparse.Namespace) -> int:
     if model.stopped:
         raise model.stopped
     mean_ms = 1e3 * client.evaluation_s / max(client.evaluations, 1)
-    reason = {"exit": "i-PI has finished", "lost": "i-PI closed the socket", "stopped": "stopped"}
+    reason = {"exit": "i-PI has ended", "lost": "i-PI closed the socket", "stopped": "stopped"}
     log(f"{reason[client.ended]}; {client.evaluations} evaluations of {mean_ms:.3g} ms")
     return 128 + client.signal if client.ended == "stopped" else 0
 

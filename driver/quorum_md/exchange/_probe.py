@@ -74,6 +74,12 @@ class StateProbes:
                 self._write(restart, probes)
         return Members(*probes[0].members)
 
+    def try_first_state(self, restart: Path) -> None:
+        """Give the warnings and refusals that a new run would give, and write nothing."""
+        probe = self._probe(self._replicas[0], restart, None)
+        if isinstance(probe, Probe):
+            self._warn([replace(probe, committee_warning="")])  # that needs all states
+
     def warn_of_failure(self) -> None:
         """Warn if the states can run, although their potential could not be probed."""
         if self._failure and self._world.rank == 0:

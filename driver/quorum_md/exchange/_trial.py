@@ -13,6 +13,7 @@ from .._processes.crashes import crash_as_error
 from ..errors import QuorumError, warn
 from ..lammps import scripts
 from ..runs.lammps.log import _RUNS
+from ._probe import StateProbes
 from ._rehearsal import Judgement
 from .input import RemdFile, script_lines
 from .layout import RESTART, LammpsStates, _describe_crash
@@ -55,8 +56,12 @@ def _rehearse_some(file: RemdFile) -> Judgement | QuorumError:
                 replica.log = Path(folder, "log")
                 restart = Path(folder, RESTART.format(s))
                 replica._begin(lammps.structure, restart, scripts._without_output)
-            return states._rehearse(Path(folder), 0)
+            judgement = states._rehearse(Path(folder), 0)
         except QuorumError as error:
             return error
         finally:
             states.close()
+        if isinstance(judgement, Judgement) and not judgement.doubts:
+            probes = StateProbes(on_one_rank, MPI.COMM_SELF, states.replicas)
+            probes.try_first_state(Path(folder, RESTART.format(0)))
+        return judgement

@@ -278,6 +278,7 @@ def write_exchange_records(
     n_atoms: int | None = None,
     _biases: StateBiases | None = None,
     _doubts: tuple[str, ...] = (),
+    _notes: tuple[str, ...] = (),
 ) -> None:
     """Write the rows of a journal to an HDF5 record; raises `QuorumError` if that fails.
 
@@ -300,7 +301,8 @@ def write_exchange_records(
     for state, run in enumerate(runs):
         departures = _departures_of(Path(path).parent, header, state)
         departures = up_to(departures, int(run.steps.max(initial=0)))
-        runs[state] = replace(run, n_atoms=n_atoms, departures=departures, doubts=_doubts)
+        run = replace(run, doubts=_doubts, notes=(*run.notes, *_notes))
+        runs[state] = replace(run, n_atoms=n_atoms, departures=departures)
         if _biases:
             runs[state] = _add_window(runs[state], _biases, rows, state)
     # the counts are in the columns already

@@ -30,6 +30,7 @@ from .._processes.crashes import crash_as_error
 from .._processes.mpi import same_files
 from ..arrays import Array
 from ..errors import QuorumError, progress, warn
+from ..lammps._probe import judge_faults, read_probes, read_warnings
 from ..lammps.replica import TYPE, Configuration, Sample, SystemFacts, X
 from ..runs._exchange_swaps import SWAPS_PER_ATOM
 from ..runs.lammps._held import judge_thermostats
@@ -506,8 +507,10 @@ class _Run:
 
             journal = records.read_rows(self.folder)
             doubts = self._judgement.doubts if self._judgement else ()
+            faults = dict.fromkeys(x for probe in read_probes([self.folder]) for x in probe.faults)
+            remarks = (*doubts, *judge_faults(faults)), (*read_warnings([self.folder]),)
             path = self.folder / records.NAME
-            records.write_exchange_records(path, *journal, self._n_atoms, self._biases, doubts)
+            records.write_exchange_records(path, *journal, self._n_atoms, self._biases, *remarks)
             self._warn_of_departures(journal[0])
             write_summary(self.folder, of)
             self._recorded = self.attempt

@@ -468,8 +468,8 @@ def try_first_step(path: str, inputs: Any, systems: Labelled, replies: Mapping[s
     steps = inputs.total_steps.fetch()
     if steps <= inputs.step.fetch():
         raise QuorumError(
-            f"{path}: [simulation] total_steps {steps} are done; raise total_steps, or add it as "
-            f"<total_steps>{2 * steps}</total_steps>"
+            f"{path}: [simulation] total_steps {steps} are done; raise total_steps, or add "
+            f"<total_steps>{2 * steps}</total_steps> after the line <simulation …>"
         )
     with i_pi_errors(f"{path}: [output]"):
         files = inputs.output.fetch()

@@ -99,11 +99,16 @@ def temperature_K(system: Any) -> float:
     return KELVIN * float(squares.mean()) / system.beads.nbeads
 
 
+def _describe_state(system: Any) -> str:
+    """Return the temperature and the pressure that a system holds, in words."""
+    state = [f"{KELVIN * system.ensemble.temp:.4g} K"] if system.ensemble.temp > 0 else []
+    if any(motion.enstype == "npt" for motion in motions(system.motion, "Dynamics")):
+        state.append(f"{unit_to_user('pressure', 'gigapascal', system.ensemble.pext):.4g} GPa")
+    return " and ".join(state)
+
+
 def conditions(system: Any) -> str:
     """Temperature, pressure and time step of a system in words."""
     dynamics = motions(system.motion, "Dynamics")
-    state = [f"{KELVIN * system.ensemble.temp:.4g} K"] if system.ensemble.temp > 0 else []
-    if any(motion.enstype == "npt" for motion in dynamics):
-        state.append(f"{unit_to_user('pressure', 'gigapascal', system.ensemble.pext):.4g} GPa")
     steps = [f"{unit_to_user('time', 'femtosecond', motion.dt):.4g} fs" for motion in dynamics]
-    return " in steps of ".join(filter(None, [" and ".join(state), *steps[:1]]))
+    return " in steps of ".join(filter(None, [_describe_state(system), *steps[:1]]))

@@ -29,7 +29,7 @@ from .._processes.mpi import _n_started
 from ..errors import QuorumError, QuorumWarning, few, warn
 from ..models._consistency import check_stress
 from ..order_parameters import find_kernel, open_variables
-from ..runs._ipi_notices import format_doubt
+from ..runs._ipi_notices import format_doubt, format_notice
 from ..runs._member_kind import ALL_WEIGHTS, ONE_DRIVES, STATEMENT
 from ..runs.ipi_files import MOVING_CELL
 from . import BIAS_FILE, PES_FILE, patches
@@ -41,6 +41,7 @@ from .input import copy_options, from_words, read_input, read_options, read_stat
 from .model import NEAREST, IpiBias, IpiModel, Models, Reply, contacts, wrong_unit
 from .quantities import (
     KELVIN,
+    _describe_state,
     check_lengths,
     check_momenta,
     check_units,
@@ -64,7 +65,10 @@ def check_input(path: str) -> tuple[Models, str]:
             the start structure has other atoms than the template, or another unit of length.
     """
     if not os.path.isfile(path):
-        raise QuorumError(f"{path}: no such i-PI input; give the path of an XML file")
+        advice = "give the path of an XML file"
+        if Path(path).name == "RESTART":
+            advice = "a killed run writes none, so give its last checkpoint, as simulation.restart"
+        raise QuorumError(f"{path}: no such i-PI input; {advice}")
     with patches.quiet():
         simulation, systems = patches.parse(path)
         fields = dict(_force_fields(path, simulation))
@@ -309,6 +313,8 @@ class SamplingRun:
             elif any(model.potential._has_remainders for model in models):
                 output.out.write(f"# {STATEMENT}{ALL_WEIGHTS}\n")
             output.out.writelines(map(format_doubt, self._doubts))
+            state = {"state": _describe_state(output.system), "step": str(simulation.step)}
+            output.out.write(format_notice("state", state))
         patches._after_every_step(simulation, partial(self._clients.write_notices, simulation))
         lines = [part.after_binding(simulation) for part in self.parts]
         options = copy_options(self._text)

@@ -114,11 +114,15 @@ class Probe:
         )
 
 
+def read_probes(folders: Iterable[Path]) -> list[Probe]:
+    """Return the probes that some folders keep, with one for each state of a replica exchange."""
+    contents = (FORMAT.read(x / FILE, RESTORE) for x in folders if (x / FILE).exists())
+    return [Probe.from_json(x) for content in contents for x in content.get("states", [content])]
+
+
 def read_warnings(folders: Iterable[Path]) -> list[str]:
     """Return the warnings on atom types that the probes in some folders keep, as lines."""
-    contents = (FORMAT.read(x / FILE, RESTORE) for x in folders if (x / FILE).exists())
-    probes = (Probe.from_json(x) for content in contents for x in content.get("states", [content]))
-    warnings = (x for probe in probes for x in (*probe.faults, *probe.warnings))
+    warnings = (x for probe in read_probes(folders) for x in (*probe.faults, *probe.warnings))
     return [*dict.fromkeys(f"warning: the potential: {x}" for x in warnings)]
 
 

@@ -11,6 +11,7 @@ import weakref
 from collections.abc import Callable, Sequence
 from contextlib import chdir, nullcontext
 from dataclasses import dataclass
+from difflib import get_close_matches
 from functools import cache
 from itertools import takewhile
 from pathlib import Path
@@ -415,6 +416,14 @@ def _remove(folder: Path, scratch: Scratch | None) -> None:
 Variables = PlumedInput | KernelVariables
 
 
+def _suggest_action(statements: Sequence[Statement]) -> str:
+    """Return further advice if an action is spelt almost like one of the native backend."""
+    for line in (x for x in statements if x.action not in _plumed.ACTIONS):
+        if close := get_close_matches(line.action, _plumed.ACTIONS, 1, 0.9):
+            return f", or write {close[0]} if {line.action} is misspelt"
+    return ""
+
+
 def open_variables(
     path: str | Path, backend: str | None = None, *, read_only: bool = False
 ) -> Variables:
@@ -434,7 +443,7 @@ def open_variables(
         native = PlumedInput(path)
         if backend == "native" or not native._takes_kernel():
             if native.needs_kernel:
-                raise QuorumError(native.needs_kernel)
+                raise QuorumError(native.needs_kernel + _suggest_action(native.statements))
             for warning in () if read_only else native._unwritten:
                 warn(warning)
             return native

@@ -349,8 +349,8 @@ def check_stress(box: PinnedRun, limit: float | None) -> Refusal | None:
         if abs(off) > limit + 4 * stress.error:
             sentence = (
                 f"{name[:3]} is {stress.value:.4g} ± {stress.error:.2g} GPa, expected "
-                f"{run.pressure_GPa:.4g} within {limit:.2g}: the crystal is strained; take the "
-                "box from the bulk solid at this temperature"
+                f"{run.pressure_GPa:.4g} within {limit:.2g}: the crystal is strained; raise "
+                "bulk_steps in a new folder, as the bulk crystal sets the width of the box"
             )
             return Refusal("stress", sentence, {"off_GPa": off, "limit_GPa": limit})
     return None
@@ -380,7 +380,8 @@ def check_drift(box: PinnedRun) -> Refusal | None:
         first = float(run[name].mean()) - change / 2
         sentence = (
             f"{name} drifts from {first:.6g} to {first + change:.6g} over the run, by {change:.3g} "
-            f"± {error:.2g}; run longer, or discard more of the start"
+            f"± {error:.2g}; raise production_steps, or give `quorum pin analyse` a larger "
+            "--discard"
         )
         return Refusal("drift", sentence, {"first": first, "last": first + change, "error": error})
     return None

@@ -16,6 +16,7 @@ from .._messages.reasons import (
     Reason,
     Sentences,
     WithReasons,
+    as_reason,
     full_reasons,
     kind_of,
     verdict_of,
@@ -220,7 +221,16 @@ def _compute_shifts(run: Job) -> FreeEnergies:
     driving = run["potential_eV"] if run._needs_centring else "mean"
     whole = free_energies(run.members_eV, kT_eV=run.kT_eV, reference=driving, n_atoms=run.n_atoms)
     mu = whole.per(run.n_atoms)
-    return replace(mu, members_eV=mu.members_eV - mu.mean_eV, mean_eV=0.0)
+    reasons = [_advise_on_bulk(as_reason(x), run) for x in full_reasons(mu)]
+    return replace(mu, members_eV=mu.members_eV - mu.mean_eV, mean_eV=0.0, reasons=[*reasons])
+
+
+def _advise_on_bulk(reason: Reason, run: Job) -> Reason:
+    """Return a reason against the members of a bulk run, with its job and key if it is short."""
+    if reason.kind != Kind.SHORT_RUN:
+        return reason
+    fact = f"in {run.name}, {reason.fact}"
+    return reason.but(fact=fact, advice="raise bulk_steps in [run]")
 
 
 def _compute_enthalpy_shifts(run: Job) -> Shifts:

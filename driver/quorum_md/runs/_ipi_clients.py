@@ -17,7 +17,7 @@ from .._io.tables import text_lines
 from .._messages.reasons import Kind, Reason, full_sentences
 from ..arrays import Array
 from ..averages.timeseries import variance_of_mean
-from ._ipi_notices import list_doubts, read_notices
+from ._ipi_notices import judge_states, list_doubts, read_notices
 from .ipi_files import Force, read_committee
 from .run import Run
 
@@ -44,7 +44,7 @@ def identify_model(value: str) -> str:
 def add_findings(run: Run, forces: Sequence[Force], committee_unit: str) -> Run:
     """Return a run with the models of its clients, and with the doubts that i-PI's files raise."""
     notices = read_notices(run.table.files)
-    doubts = list_doubts(notices)
+    doubts = [*list_doubts(notices), *judge_states(notices, int(run.steps[0]))]
     served = _list_noticed_models(notices, int(run.steps[0])) or _list_written_models(run)
     for models in (x for x in served if len(x) > 1):
         fact = f"clients have served different models ({' and '.join(models)})"

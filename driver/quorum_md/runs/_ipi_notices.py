@@ -6,10 +6,11 @@ A notice is one line, ``# quorum: notice 1: {"subject": …}``, with the version
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from itertools import pairwise
 
 from .._compat.stored_reasons import restored
 from .._io.tables import PathLike, text_blocks
-from .._messages.reasons import Reason
+from .._messages.reasons import Kind, Reason
 
 _MARK = "# quorum: notice 1: "
 
@@ -36,6 +37,19 @@ def format_doubt(reason: Reason) -> str:
     """Return the notice of a reason against all results of a run."""
     parts = {"kind": reason.kind.value, "fact": reason.fact, "advice": reason.advice}
     return format_notice("doubt", parts | {"level": reason.level})
+
+
+def judge_states(notices: Iterable[Mapping[str, str]], first_step: int) -> list[Reason]:
+    """Return a reason if a restart after a step has changed the temperature or the pressure."""
+    starts = [x for x in notices if x["subject"] == "state"]
+    for before, after in reversed([*pairwise(starts)]):
+        if before["state"] != after["state"] and int(after["step"]) >= first_step:
+            fact = (
+                f"at step {after['step']}, a restart changes {before['state']} to {after['state']}"
+            )
+            advice = "--discard the earlier steps, and give the RESTART as --input"
+            return [Reason(Kind.WRONG_ENSEMBLE, fact, advice, "invalid")]
+    return []
 
 
 def list_doubts(notices: Iterable[Mapping[str, str]]) -> list[Reason]:

@@ -354,8 +354,8 @@ def _files(
         if inputs.main is None or len(inputs.systems) != 1:
             raise QuorumError(
                 f"{inputs.path}: has {len(inputs.properties)} <properties> and "
-                f"{len(inputs.systems)} systems, expected one of each; name the file, or pool all "
-                "with --at-temperature"
+                f"{len(inputs.systems)} systems, expected one of each; name the file, give --each "
+                "temperature, or pool all with --at-temperature"
             )
         properties = inputs.file(inputs.main, inputs.systems[0])
     if committee or not inputs.committee:
