@@ -181,6 +181,13 @@ def test_beads_differ_by_a_small_offset_and_not_by_slow_noise():
     assert not _are_unequal(lfilter([1], [1, -0.9], noise, axis=0)[-40:], 0.0)
 
 
+def test_a_model_that_writes_a_log_stays_the_same_model():
+    with open("new.py", "a") as file:
+        file.write("with open('loads.log', 'a') as log:\n    log.write('loaded')\n")
+    write()
+    assert serve(OURS, "new")[0] == serve(OURS, "new", path="RESTART")[0] == 0
+
+
 def test_a_restart_at_another_temperature_is_not_averaged_with_the_first_part():
     write()
     assert serve(OURS, "new")[0] == 0

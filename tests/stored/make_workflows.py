@@ -24,9 +24,19 @@ from ase.build import bulk
 from ase.calculators import emt
 from make import ARGON, HERE, PHASES, copy_of, forget_places, pack
 from test_stored import SMALL, change
-from test_stored_workflows import COMMANDS, VERIFY_STATE, continued, opened, results_of, unpacked
+from test_stored_workflows import (
+    COMMANDS,
+    VERIFY_STATE,
+    continued,
+    opened,
+    results_of,
+    serve_ipi,
+    unpacked,
+)
 
 import argon_tools
+import ipi_tools
+import swap_tools
 from morse_members import write_members
 from quorum_md.structures.trajectory import Trajectory
 from water_like import bonds_of, water
@@ -235,6 +245,17 @@ pair_coeff 1 1 lj/cut 2 0.01042 3.405
 pair_modify shift yes
 timestep 0.010
 """
+WALLED = """cv: FCCUBIC SPECIES=@mdatoms SWITCH={CUBIC D_0=0.409 D_MAX=0.511} ALPHA=27 MEAN
+q6: Q6 SPECIES=@mdatoms SWITCH={CUBIC D_0=0.409 D_MAX=0.511} VMEAN
+diff: MATHEVAL ARG=q6.vmean,cv.mean FUNC=x/0.45-y/0.72 PERIODIC=NO
+wall: UPPER_WALLS ARG=diff AT=0.1 KAPPA=500
+PRINT ARG=cv.mean,wall.bias FILE=COLVAR
+"""
+WINDOWS = """group one id 1
+group two id 2
+fix pull one spring couple two 1.0 0 0 0 ${at}
+fix_modify pull energy yes
+"""
 FOILES = "pair_style eam\npair_coeff 1 1 Cu_u3.eam\npair_coeff 2 2 Au_u3.eam\n"
 ARGON_MEMBERS = [(depth_eV, 1.57, 3.82, 7.0) for depth_eV in (0.0103, 0.0101, 0.0106)]
 SCRIPT_DRIVES = 'model = "members.py"\ndriven_by = "script"'
@@ -405,6 +426,16 @@ def phases_search():
     quorum("phases phases.toml")
 
 
+def phases_search_killed():
+    """It is killed in its search, which has kept some relaxed crystals."""
+
+    def has_results():
+        return any(x.stat().st_size > 5000 for x in Path().glob("phases/search/unfinished/*"))
+
+    search_with_foiles('formula = "Cu3Au"\nabove_hull_meV = 2', [900, 1150], has_results)
+    assert not Path("phases/search/search.json").exists()
+
+
 def search_with_foiles(search, range_K, until=None):
     Path("in.potential").write_text(FOILES)
     Path("phases.toml").write_text(SEARCH_OF_ALLOYS.format(search=search, range_K=range_K))
@@ -442,6 +473,16 @@ def phases_members():
     lines += "[goal]\nerror_K = 5"
     state = "temperatures_K = [88, 104]\npressure_GPa = 0.0915"
     phases("", state, lines, MEMBERS, 108, exist(3, "phases/*/anchor-*/*.npz"))
+
+
+def phases_far_members():
+    """Both members are too far for reweighting, and run by themselves; and the saved diagram."""
+    lines = 'fcc = { structure = "fcc", formula = "Ar" }\nmelt = { melt = "Ar" }\n'
+    lines += "[goal]\nerror_K = 5"
+    script = MEMBERS.replace("0.01022 3.405", "0.009 3.33").replace("0.01042 3.405", "0.0115 3.47")
+    phases("", "temperatures_K = [88, 104]\npressure_GPa = 0.0915", lines, script, 108)
+    quorum("phases phases.toml --analyse --json diagram.json")
+    assert json.loads(Path("diagram.json").read_text())["phases"]["melt"]["member_links"]
 
 
 def phases_surrogate():
@@ -527,6 +568,46 @@ def pin_driven():
     quorum("pin run pin.toml")
     assert exist(1, "pin/**/probe.json")()
     change(path, "production_steps = 2000", "production_steps = 2100")
+
+
+def pin_walls():
+    """A PLUMED input with a wall. The run file then asks for further steps."""
+    path = Path(shutil.copy(HERE / "ba2aae3" / "pin" / "pin.toml", "."))
+    Path("in.pin").write_text(MEMBERS)
+    Path("plumed.dat").write_text(WALLED)
+    change(path, "[run]", '[order_parameter]\nplumed = "plumed.dat"\nvalue = "cv.mean"\n[run]')
+    quorum("pin run pin.toml")
+    change(path, "production_steps = 2000", "production_steps = 2100")
+
+
+def ipi_clients():
+    """Replica exchange in i-PI, with a committee behind a socket. RESTART asks for more steps."""
+    write_members(Path(), ARGON_MEMBERS)
+    (bulk("Ar", a=5.4, cubic=True) * 2).write("start.xyz", format="extxyz")
+    systems = (ipi_tools.system(kelvin=x, timestep_fs=20, prefix=f"T{x}") for x in (50, 56))
+    text = ipi_tools.simulation(
+        force_field="<ffsocket name='ff' mode='unix'> <address>argon</address> </ffsocket>",
+        systems="".join(systems) + swap_tools.remd(10),
+        steps=1200,
+        properties="step, potential, temperature, conserved, ensemble_temperature",
+        stride=4,
+        flush=100,
+        attributes="sockets_prefix='./'",
+    )
+    Path("input.xml").write_text(text)
+    serve_ipi("input.xml")
+    change(Path("RESTART"), "<total_steps>1200<", "<total_steps>1240<")
+    assert "<?quorum-clients" in Path("RESTART").read_text()
+
+
+def remd_windows():
+    """Two umbrella windows. The run file then asks for further attempts."""
+    Path("in.structure").write_text(ARGON_BOX)
+    Path("in.remd").write_text(MEMBERS + BATH + WINDOWS)
+    text = REMD.replace("[50, 56]", "[50, 50]\nvariables = { at = [3.75, 3.85] }")
+    Path("run.toml").write_text(f'{text}[output]\ncolumns = ["f_pull"]\n')
+    quorum("remd run.toml")
+    change(Path("run.toml"), "attempts = 200", "attempts = 240")
 
 
 def remd_driven():

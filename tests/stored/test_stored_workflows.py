@@ -13,6 +13,7 @@ import ase.io
 import numpy as np
 import pytest
 
+from ipi_tools import finish, run, start
 from quorum_md import Diagram
 from quorum_md._from_dft._inner import diagram_report
 from quorum_md._io.model_notes import notes_in, targets_in
@@ -52,9 +53,12 @@ COMMANDS = {
     **{f"phases_{x}": PHASES for x in ("ordered", "dft_start", "search", "binary")},
     **{f"phases_{x}": PHASES for x in ("first_pass", "members", "surrogate", "parent")},
     **{f"phases_{x}": PHASES for x in ("before_links", "driven", "included", "l12")},
-    **{f"phases_{x}": PHASES for x in ("search_binary", "search_alloy")},
-    **{f"pin_{x}": PIN for x in ("members", "ipi", "driven")},
+    **{f"phases_{x}": PHASES for x in ("search_binary", "search_alloy", "far_members")},
+    "phases_search_killed": ("", PHASES[1]),
+    **{f"pin_{x}": PIN for x in ("members", "ipi", "driven", "walls")},
     **{f"remd_{x}": REMD for x in ("members", "driven")},
+    "remd_windows": (f"{REMD[0]} --bias f_pull", REMD[1]),
+    "ipi_clients": ("reweight input.xml --observable potential --each temperature", ""),
     **dict.fromkeys(UNFINISHED, ("", PHASES[1])),
     "verify_phases": (PHASES[0], f"verify phases.toml {DFT}"),
     "verify_pinning": ("pin analyse pin.toml", f"verify pin.toml --atoms 100 {DFT}"),
@@ -175,20 +179,44 @@ def opened(kind):
     return found
 
 
-def extend_tables(kind):
-    """Resume a pinning or a replica exchange, whose tables must keep their rows and grow."""
-    paths = [*Path().glob("pin/pinned*/series.dat"), *Path().glob("remd/tables/state-*.dat")]
-    tables = {path: np.loadtxt(path) for path in paths}
-    assert tables and main(COMMANDS[kind][1].split()) == 0
+def check_growth(tables):
+    """Check that each file begins with its former rows, and has further ones."""
+    assert tables
     for path, before in tables.items():
         now = np.loadtxt(path)
         assert len(now) > len(before)
         np.testing.assert_array_equal(now[: len(before)], before)
+
+
+def extend_tables(kind):
+    """Resume a pinning or a replica exchange, whose tables must keep their rows and grow."""
+    paths = [*Path().glob("pin/pinned*/series.dat"), *Path().glob("remd/tables/state-*.dat")]
+    tables = {path: np.loadtxt(path) for path in paths}
+    assert main(COMMANDS[kind][1].split()) == 0
+    check_growth(tables)
+    return opened(kind)
+
+
+def serve_ipi(path):
+    """Run i-PI to its end, with one client of members.py."""
+    words = "--unix", "argon", "--prefix", "./", "--model", "members.py", "--template", "start.xyz"
+    client = start(Path.cwd(), "quorum", "client", *words)
+    for code, out, err in run(Path.cwd(), "quorum", "i-pi", path), finish(client):
+        assert code == 0, out + err
+
+
+def extend_ipi(kind):
+    """Resume i-PI, whose properties must keep their rows and grow."""
+    tables = {path: np.loadtxt(path) for path in Path().glob("*simulation.out")}
+    serve_ipi("RESTART")
+    check_growth(tables)
     return opened(kind)
 
 
 def continued(kind):
     """The results after resuming, which must repeat no finished work."""
+    if kind == "ipi_clients":
+        return extend_ipi(kind)
     if kind.startswith(("pin_", "remd_")):
         return extend_tables(kind)
     times = {x: x.stat().st_mtime_ns for name in FINISHED_WORK for x in Path().rglob(name)}
@@ -295,7 +323,8 @@ def undo_corrections(monkeypatch):
 def analyse_as_released(archive, monkeypatch):
     """Undo the corrections that came after the release of an archive."""
     release = archive.parents[1].name
-    analyse_as_0_6_0(monkeypatch)
+    if release != "0.7.0":
+        analyse_as_0_6_0(monkeypatch)
     if release == "0.5.0":
         analyse_as_0_5_0(monkeypatch)
     if release in (*BEFORE_CORRECTIONS, "0.4.0"):

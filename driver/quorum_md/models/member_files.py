@@ -72,8 +72,8 @@ def run_file(path: str) -> tuple[list[Any], bool, list[str]]:
     of these. The file can import modules from its own folder. Its errors are not caught.
 
     Returns:
-        The members; ``align_energies``; and all files that it gives to functions. These are its
-        models, which identify the results.
+        The members; ``align_energies``; and all files that it gives to functions, except for those
+        that it then writes to. These are its models, which identify the results.
     """
     module = ModuleType("quorum_members_" + re.sub(r"\W", "_", path))
     sys.modules[module.__name__] = module
@@ -81,10 +81,11 @@ def run_file(path: str) -> tuple[list[Any], bool, list[str]]:
     folder = os.path.dirname(origin)
     if folder not in sys.path:
         sys.path.append(folder)  # at the end, so that installed packages come first
-    files: set[str] = set()
+    stamps: dict[str, tuple[int, int] | None] = {}
 
     def note(value: Any) -> Any:
-        files.update(os.path.realpath(name) for name in _names(value) if os.path.isfile(name))
+        for name in filter(os.path.isfile, _names(value)):
+            stamps[os.path.realpath(name)] = _stamp(name)
         return value
 
     with open(path, "rb") as file:
@@ -105,7 +106,16 @@ def run_file(path: str) -> tuple[list[Any], bool, list[str]]:
         members = [_titled(member, str(name)) for name, member in members.items()]
     listed = list(members) if isinstance(members, (list, tuple)) else [members]
     defined[_GIVEN] = lambda value: value  # later calls need not be searched for files
+    files = [name for name, stamp in stamps.items() if _stamp(name) == stamp]
     return listed, bool(defined.get("align_energies", False)), sorted(files)
+
+
+def _stamp(name: str) -> tuple[int, int] | None:
+    """Return the size of a file and the time of its last change; None if it is gone."""
+    with suppress(OSError):
+        status = os.stat(name)
+        return status.st_size, status.st_mtime_ns
+    return None
 
 
 def _titled(member: Any, name: str) -> Any:
