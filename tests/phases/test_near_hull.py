@@ -258,3 +258,17 @@ def test_a_stranded_part_of_a_solution_gets_its_own_free_energy(monkeypatch, tmp
     hcp_eV, fcc_eV = (diagram.free_energy(name, 1000, fraction=0.97) for name in ("hcp", "fcc"))
     assert abs(hcp_eV.mean - fcc_eV.mean - 0.127) < 3 * hcp_eV.sampling_error < 0.01
     assert np.abs(list_scores(diagram)).max() < 3
+
+
+def test_a_melt_that_separates_gets_full_mixed_states(monkeypatch, tmp_path):
+    models = make_models()
+    change = models["melt"].change
+    models["melt"] = replace(
+        models["melt"], change=lambda T, P, x: SEPARATES if x == 0.5 else change(T, P, x)
+    )
+    use_in_memory(monkeypatch, models)
+    path = write(tmp_path, SOLUTIONS, "temperatures_K = [900, 1450]", GOAL)
+    run(path, Alone())
+    states = analyse(path)._fitted.get_runs("melt").states
+    steps = [means.steps for state, means in states.items() if 0 < state.fraction < 1]
+    assert len(steps) > 5 and min(steps) >= 1000

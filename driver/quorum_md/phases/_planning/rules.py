@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
+from ..._messages.reasons import Kind
 from ...averages._distance import name_members
 from ...errors import few
 from .._fit.fitted_diagram import FittedDiagram
@@ -30,7 +31,7 @@ from .compositions import composition_jobs
 from .evidence import Decision, Evidence
 from .first_estimate import estimate_melting_K, needs_estimate, plan_estimate
 from .job_kinds import get_job_kind
-from .jobs import Job, first_jobs, first_state_job, slower_jobs
+from .jobs import Job, complete_short_states, first_jobs, first_state_job, slower_jobs
 from .links import find_fault_of_surrogate, plan_columns, plan_first_links, plan_further_links
 from .member_links import plan_member_links
 from .ranges import (
@@ -39,6 +40,7 @@ from .ranges import (
     early_range,
     estimated_range,
     keep_to_line,
+    list_changes,
     other_range,
     range_of_ends,
     widen_early,
@@ -154,6 +156,19 @@ def stop_for_refit(evidence: Evidence) -> Decision | None:
     """End the runs of a surrogate that has failed a check, so that it is fitted again."""
     fault = find_fault_of_surrogate(evidence.diagram)
     return Decision(message=fault) if fault else None
+
+
+def complete_separating_melts(evidence: Evidence) -> Decision | None:
+    """Give full states to a melt that separates at some fraction, as it does so slowly."""
+    melts = (runs for runs in evidence.all_runs if runs.phase.is_melt)
+    jobs = [
+        job
+        for runs in melts
+        if runs.phase.has_short_states and Kind.ORDERS in list_changes(runs)
+        for job in complete_short_states(runs)
+        if runs.phase.has_swaps_at(job.state.fraction)
+    ]
+    return _run(jobs)
 
 
 def integrate_stranded_states(evidence: Evidence) -> Decision | None:
@@ -302,6 +317,7 @@ RULES = (
     Rule(move_range_by_failures, Scope.RANGE, _RESTART),
     Rule(sample_first_pass, Scope.PHASE, _FIRST_PASS),
     Rule(reduce_to_line, Scope.HULL, _RESTART),
+    Rule(complete_separating_melts, Scope.HULL, _NOT_RUN, needs_budget=True),
     Rule(move_range_to_ends, Scope.HULL, _RESTART),
     Rule(widen_stable_solutions, Scope.HULL, _RESTART, needs_budget=True, voice=Voice.LOG),
     Rule(sample_near_hull, Scope.HULL, _FIRST_PASS),
