@@ -30,6 +30,7 @@ TRAINING = (
     "--radial_MLP [16,16] --pair_repulsion --max_num_epochs 30 --batch_size 3 --ema "
     "--default_dtype float32 --device cpu --plot False"
 )
+MO_RANGE_K = [2300, 3300]  # the melts of these models do not last at the first guess, 5000 K
 NEP_MEMBERS = "from calorine.calculators import CPUNEP\n\nmembers = [CPUNEP({!r})]\n"
 
 
@@ -63,10 +64,12 @@ def list_nep_jobs(model_path: Path) -> list[Job]:
 
 
 def run_job(job: Job) -> dict[str, Any]:
-    """Run a job from its formula alone, and return its row."""
+    """Run a job, and return its row."""
     work = WORK / job.name
     work.mkdir(exist_ok=True)
     lines = ["[potential]", f'model = "{job.model}"', "surrogate = true"]
+    if job.element == "Mo":
+        lines += ["[state]", f"temperatures_K = {MO_RANGE_K}"]
     lines += ["[search]", f'formula = "{job.element}"']
     lines += ["[run]", f"seed = {int.from_bytes(hash_name(job.name)[:3])}", "ranks = 1"]
     (work / "phases.toml").write_text("\n".join([*lines, ""]))
