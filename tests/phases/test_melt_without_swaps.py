@@ -6,6 +6,7 @@ import pytest
 from test_local_swaps import make_context
 from test_phases_lammps import diagram_of
 
+from quorum_md._material.box import Frame
 from quorum_md._messages.reasons import kind_of
 from quorum_md.phases._blocks.store import unpack_frames
 from quorum_md.phases._fit.measurements import state_means
@@ -13,7 +14,7 @@ from quorum_md.phases._planning import job_kinds
 from quorum_md.phases._sampling import anchor_run
 from quorum_md.phases._sampling.anchor_run import anchor_start, energy_at, scaled_box
 from quorum_md.phases._sampling.checks import checked_facts
-from quorum_md.phases._sampling.start import ideal_frame
+from quorum_md.phases._sampling.start import has_cavity, ideal_frame
 from quorum_md.phases._sampling.state_dynamics import has_fluctuated
 from quorum_md.phases._sampling.state_run import run_state
 from quorum_md.phases._system.grid import State
@@ -38,6 +39,23 @@ def test_a_melt_whose_swaps_fail_keeps_its_state(tmp_path):
     means = state_means(phase, state, blocks, False)
     assert [x.kind for x in means.means] == ["enthalpy"]
     assert means.state.fraction == anchor_start(context, state, blocks)["state"][2] == exact
+
+
+def test_a_cooled_melt_does_not_inherit_a_bubble(tmp_path):
+    """One in molten aluminium outlasted 3000 steps, and nearly doubled its volume of melting."""
+    context = make_context(tmp_path, KOB_ANDERSEN, MELT)
+    hot = run_state(context, State(2400, 15.0, 0.0), 0, 300, None)
+    offsets = (hot["scaled"] % 1 - 0.5) @ hot["cell_A"]
+    distances_A = np.linalg.norm(offsets, axis=1, keepdims=True)
+    offsets *= np.cbrt(distances_A**3 + 3.0**3) / distances_A
+    cell_A = 1.06 * hot["cell_A"]
+    bubble = hot | {"cell_A": cell_A, "scaled": offsets @ np.linalg.inv(cell_A) + 0.5}
+    assert has_cavity(Frame.last_of(bubble)) and not has_cavity(Frame.last_of(hot))
+    fresh, cooled, from_bubble = (
+        run_state(context, State(2000, 15.0, 0.0), 0, 300, start) for start in (None, hot, bubble)
+    )
+    assert from_bubble["volume_A3"] == pytest.approx(fresh["volume_A3"])
+    assert cooled["volume_A3"] != pytest.approx(fresh["volume_A3"])
 
 
 def test_each_direct_cycle_begins_with_another_frame(tmp_path, monkeypatch):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 from ase import Atoms
 from scipy.sparse import csr_array
+from scipy.spatial import KDTree
 
 from ..._material.box import Frame, no_volume
 from ..._material.stability import PhaseChanged
@@ -18,6 +19,7 @@ from .box import Box, JobContext, seed_of
 from .molecular.watch import watch_of
 
 ANGLE = 0.2  # ω Δt of the runs at constant pressure
+_CAVITY = 1.2  # radius in ρ^(−1/3); the holes of dense metallic melts have 0.8 to 1.15
 _RATTLE_A = 0.03
 HOTTER = 1.5  # factor on the temperature in each heating; a melt may be quenched by as much
 _MOST_HEATINGS = 8
@@ -42,6 +44,16 @@ def ideal_frame(context: JobContext, state: State, generator: np.random.Generato
     if phase.is_melt and not phase.molecule and (phase.shared or not phase.is_solution):
         scaled = scaled[np.argsort(_separate_like_ions(phase.atoms))]
     return Frame(cell_A, scaled, types)
+
+
+def has_cavity(frame: Frame) -> bool:
+    """Return whether the atoms of a rectangular box leave room for a bubble."""
+    lengths_A = frame.cell_A.diagonal()
+    spacing_A = np.cbrt(lengths_A.prod() / len(frame.scaled))
+    axes = (np.arange(0, length_A, spacing_A / 4) for length_A in lengths_A)
+    probes_A = np.stack(np.meshgrid(*axes), axis=-1).reshape(-1, 3)
+    atoms = KDTree(frame.scaled * lengths_A % lengths_A % lengths_A, boxsize=lengths_A)
+    return bool(atoms.query(probes_A)[0].max() > _CAVITY * spacing_A)
 
 
 def borrow_melt(context: JobContext, state: State, other: Block) -> Block:

@@ -16,15 +16,10 @@ from .._blocks.store import Block, has_fixed_fraction, pack_frames
 from .._system.grid import State, find_dilute_fraction
 from .._system.phase import Phase
 from .box import Box, JobContext
-from .chemistry.swaps import (
-    changes_eV,
-)
+from .chemistry.swaps import changes_eV
 from .lengths import count_first_steps
 from .restraint import OrderRestraint, may_restrain
-from .start import (
-    ideal_frame,
-    relax_volume,
-)
+from .start import has_cavity, ideal_frame, relax_volume
 from .state_dynamics import StateDynamics
 
 _PACKED_FRAMES = 20  # of the first block of a state, for a pair potential
@@ -50,6 +45,30 @@ def run_state(
         trial = _attempt(context, state, number, 0, None, kind=_ORDER_TEST)
         block = trial if trial["change"] else _attempt(context, state, number, n_steps, start)
         return {**block, "steps": block["steps"] + (0 if trial["change"] else trial["steps"])}
+    if not number and start and _inherits_cavity(phase, start):
+        fresh = run_state(context, state, number, n_steps, None)
+        if not fresh["change"]:
+            return fresh
+        cooled = _run_from(context, state, number, n_steps, start)
+        return {**cooled, "steps": fresh["steps"] + cooled["steps"]}
+    return _run_from(context, state, number, n_steps, start)
+
+
+def _inherits_cavity(phase: Phase, start: Block) -> bool:
+    """Return whether a melt would begin with a bubble, which may outlast all its blocks.
+
+    The melts of compounds and molecules may have such holes by their structure.
+    """
+    is_dense = phase.is_solution or len(phase.counts) == 1
+    may_close = phase.is_melt and phase.freedom != "fixed" and not (phase.molecule or phase.shared)
+    return may_close and is_dense and has_cavity(Frame.last_of(start))
+
+
+def _run_from(
+    context: JobContext, state: State, number: int, n_steps: int, start: Block | None
+) -> Block:
+    """Run a block, and repeat it in another way after a failure that this may cure."""
+    phase = context.store.phase
     is_restrained = bool(start and start.get("is_restrained"))
     is_fixed = bool(start and has_fixed_fraction(start))
     block = _attempt(
