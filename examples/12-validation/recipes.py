@@ -29,8 +29,8 @@ TRAINING = (
     "--train_file frames.xyz --valid_fraction 0.1 --energy_key energy --forces_key forces "
     "--stress_key stress --loss stress --energy_weight 1000 --forces_weight 10 "
     "--stress_weight 1000 --E0s {29:0.0} --hidden_irreps 8x0e --max_ell 3 --correlation 3 "
-    "--r_max 4.2 --radial_MLP [16,16] --pair_repulsion --max_num_epochs 50 --batch_size 2 --lr 0.02 --ema "
-    "--default_dtype float32 --device cpu --plot False"
+    "--r_max 4.2 --radial_MLP [16,16] --pair_repulsion --max_num_epochs 50 --batch_size 2 "
+    "--lr 0.02 --ema --default_dtype float32 --device cpu --plot False"
 )
 NEP_MEMBERS = "from calorine.calculators import CPUNEP\n\nmembers = [CPUNEP({!r})]\n"
 

@@ -14,6 +14,7 @@ from quorum_md.phases._planning import job_kinds
 from quorum_md.phases._sampling import anchor_run
 from quorum_md.phases._sampling.anchor_run import anchor_start, energy_at, scaled_box
 from quorum_md.phases._sampling.checks import checked_facts
+from quorum_md.phases._sampling.lengths import FULL_STEPS
 from quorum_md.phases._sampling.start import has_cavity, ideal_frame
 from quorum_md.phases._sampling.state_dynamics import has_fluctuated
 from quorum_md.phases._sampling.state_run import run_state
@@ -74,10 +75,10 @@ def test_each_direct_cycle_begins_with_another_frame(tmp_path, monkeypatch):
     monkeypatch.setattr(anchor_run, "_switch", note_frame)
     for number in range(4):
         anchor_run.run_anchor(context, state, number, 100, start)
-    kept = {x.scaled.sum(): x for x in unpack_frames(first)}
+    kept = {np.sort(x.scaled, axis=None).tobytes(): x for x in unpack_frames(first)}
     assert len({x.types.sum() for x in kept.values()}) > 1
     for frame in begun:
-        source = kept.pop(frame.scaled.sum())
+        source = kept.pop(np.sort(frame.scaled, axis=None).tobytes())
         types = dict(zip(map(tuple, source.scaled), source.types, strict=True))
         n_changed = np.sum(frame.types != [types[tuple(x)] for x in frame.scaled])
         assert n_changed == abs(source.types.sum() - frame.types.sum())
@@ -136,7 +137,7 @@ def test_a_glass_is_given_up_before_its_patience_ends(tmp_path):
     context = make_context(tmp_path, KOB_ANDERSEN, MELT)
     hot = run_state(context, State(1800, 15.0, 0.2), 0, 300, None)
     cold = run_state(context, State(100, 15.0, 0.2), 0, 300, hot)
-    assert kind_of(cold["change"]) == "does_not_flow" and cold["steps"] <= 500 + 2 * 300
+    assert kind_of(cold["change"]) == "does_not_flow" and cold["steps"] <= FULL_STEPS + 2 * 300
 
 
 @pytest.mark.slow
