@@ -9,7 +9,7 @@ import pytest
 
 import forked
 from quorum_md._io.files import read_json
-from quorum_md.errors import QuorumError
+from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.exchange._inner import check_scripts, read_remd, try_states
 from quorum_md.lammps import plugin
 from quorum_md.runs._ensemble_checks import check_ensemble
@@ -200,7 +200,8 @@ def test_sound_scripts_pass(tmp_path, name):
 def test_a_ladder_needs_one_charge_for_a_type_that_changes_places(tmp_path):
     structure = CHARGED + "set atom 1 charge ${q}\n"
     ladder = {"variables": {"q": [0.1, 0.2]}}
-    assert "fit for exchanges" in check(tmp_path, structure, NVT, states=ladder)
+    with pytest.warns(QuorumWarning, match="expected a neutral box"):
+        assert "fit for exchanges" in check(tmp_path, structure, NVT, states=ladder)
     with pytest.raises(QuorumError, match="differ in their charges"):
         check(
             tmp_path, structure.replace("ratio 2 0.5 4", "subset 2 16 ${seed}"), NVT, states=ladder

@@ -113,9 +113,14 @@ def anchor_block(model, context, state, number, leg_steps):
     phase, generator = context.store.phase, context.generator("anchor", state, number)
     n, kT = phase.n_atoms, K * state[0]
     reference = of_fluid_eV(12.0, kT, n, 0.0118) if phase.is_melt else of_springs_eV(3.0, kT, n)
-    parts = phase.composition_at(np.asarray(state[2])).values()
-    if phase.is_melt or (phase.is_solution and not phase.has_own_sites):
-        reference += kT * sum(xlogy(c, c) for c in parts)
+    mixing, of_end = (
+        sum(xlogy(c, c) for c in phase.composition_at(np.asarray(x)).values())
+        for x in (state[2], 0.0)
+    )
+    if phase.is_melt:
+        reference += kT * mixing
+    elif phase.is_solution and not phase.has_own_sites:
+        reference += kT * (mixing - of_end)  # a shared element keeps its own sites
     work = (
         model.g(phase, *state) + model.anchor_offset(*state) - reference - 12 * state[1] / EV_A3_GPA
     )
