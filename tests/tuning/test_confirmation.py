@@ -67,7 +67,9 @@ def test_a_eutectic_is_found_although_its_composition_has_changed(confirm):
 
     phases = CRYSTAL + 'silver = { structure = "fcc", formula = "Ag" }\n'
     phases += 'melt = { melt = "CuAg", fractions = [0, 1] }'
-    state, target = "temperatures_K = [650, 1400]", Target("eutectic", 750.0)
+    # x moves by 0.077, and scatters by 0.015 in default boxes
+    state = "temperatures_K = [650, 1400]\n[run]\natoms = 1000"
+    target = Target("eutectic", 750.0)
     old, new = confirm(models(1300), models(1100), phases, state, target)
     # an ideal melt: exp(−Δs (T_m − T)/kT) of both elements add up to 1
     assert abs(old.mean - 813.9) < 3 * old.sampling_error
