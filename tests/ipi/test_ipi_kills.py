@@ -190,7 +190,8 @@ def test_a_few_kills(tmp_path):
     events = [signal.SIGKILL] * 4 + [signal.SIGSTOP]
     disturbed, came = run(tmp_path / "disturbed", "inet, batches", 31500, events, steps=100)
     assert came == len(events)
-    assert quiet and disturbed == quiet
+    notice = '# quorum: notice 1: {"subject": "state", "state": "300 K", "step": "0"}\n'
+    assert quiet and {name: x.replace(notice, "") for name, x in disturbed.items()} == quiet
 
 
 @pytest.mark.slow

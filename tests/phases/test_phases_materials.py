@@ -143,7 +143,7 @@ def test_a_melt_that_extrapolates_starts_again_in_a_looser_box(change, outside, 
         _state_run._LOOSER: {"change": change, "outside": "", "steps": 2},
     }
     monkeypatch.setattr(_state_run, "_attempt", lambda *given, **_: blocks[(*given, 1.0)[5]])
-    phase = SimpleNamespace(is_melt=True, freedom="volume", molecule=None)
+    phase = SimpleNamespace(is_melt=True, is_ordered=False, freedom="volume", molecule=None)
     context = SimpleNamespace(store=SimpleNamespace(phase=phase))
     block = _state_run.run_state(context, None, 0, 1, None)
     assert block == {"change": "", "outside": outside, "steps": 3}
