@@ -19,13 +19,17 @@ import default_boxes
 import far_members
 import large_boxes
 import ml_potentials
+import recipes
 import reference_fluid
 import survey
 from measure import BIN, HERE
 
 ROOT = HERE.parents[1]
 SCRIPTS = HERE.relative_to(ROOT)
-REPEATED = binary_checks, default_boxes, far_members, large_boxes, ml_potentials, reference_fluid
+REPEATED = (
+    *(binary_checks, default_boxes, far_members, large_boxes),
+    *(ml_potentials, recipes, reference_fluid),
+)
 
 
 def make_copy(folder: Path) -> None:
@@ -62,6 +66,10 @@ def list_commands(root: Path) -> list[str]:
     ml_jobs = " ".join(dict.fromkeys(x["job"] for x in survey.read_rows(ml_potentials.STORED)))
     direct_jobs = " ".join(x.direct["job"] for x in ml_potentials.read_comparisons())
     return [
+        "python tests/ensembles/survey.py ensembles 8000 8200",
+        "python tests/ensembles/report.py ensembles",
+        "python tests/ensembles/survey.py drivers 6000 6060 --drivers",
+        "python tests/ensembles/report.py drivers",
         "python tests/simulated/survey.py simulated.jsonl $(seq 200 242)",
         "python tests/simulated/report.py simulated.jsonl",
         "python tests/simulated/survey.py brass.jsonl $(seq 40 49) --brass",
@@ -75,6 +83,7 @@ def list_commands(root: Path) -> list[str]:
         f"python {SCRIPTS}/default_boxes.py 0 19 --seed 2",
         f"python {SCRIPTS}/ml_potentials.py {ml_jobs}",
         f"python {SCRIPTS}/ml_potentials.py {direct_jobs} --direct",
+        f"python {SCRIPTS}/recipes.py",
         f"python {SCRIPTS}/far_members.py",
         f"python {SCRIPTS}/reference_fluid.py 250 120",
         f"python {SCRIPTS}/reference_fluid.py 1000 30",

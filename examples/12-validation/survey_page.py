@@ -13,6 +13,7 @@ import binary_survey
 import default_boxes
 import ml_potentials
 import numpy as np
+import recipes
 import survey
 
 from quorum_md import figures
@@ -142,6 +143,18 @@ def format_comparisons() -> list[str]:
     return lines
 
 
+def format_recipes() -> list[str]:
+    """Return the lines of a table with the melting points of MACE and NEP models."""
+    heading = "job | fcc melts at / K | ± model | members / K | verdict | minutes | version"
+    lines = [f"| {heading} |", "|---" * 7 + "|"]
+    for row in survey.read_rows(recipes.STORED):
+        verdict = row["verdict"] if row["is_stable"] == "True" else f"{row['verdict']}, metastable"
+        cells = [row["job"], f"{row['T_K']} ± {row['error_K']}", row["model_error_K"]]
+        cells += [row["members_K"].replace(" ", ", "), verdict, f"{int(row['seconds']) / 60:.1f}"]
+        lines.append(f"| {' | '.join(cells)} | {row['version']} |")
+    return lines
+
+
 def name_binary(job: str) -> str:
     """Return the elements and the potential of a job of the survey of binaries."""
     source, first, second = job.rsplit("-", 2)
@@ -216,6 +229,7 @@ def fill_page(page: str) -> str:
         "tie-lines": format_tie_lines(),
         "bias": format_checks(),
         "direct": format_comparisons(),
+        "recipes": format_recipes(),
     }
     texts = {name: "\n".join(["", "", *lines, "", ""]) for name, lines in tables.items()}
     texts["checks"] = describe_deviations(PRECISE)
