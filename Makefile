@@ -9,7 +9,7 @@ export OMP_NUM_THREADS ?= 1
 # set in many containers; every process would compile our modules anew
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: env install melting-point demo docs check test test-all test-rest test-times test-quick test-plugin plumed test-plumed test-slow test-slow-part test-slow-new slurm test-gpu validate simulate lint ruff mypy bench clean
+.PHONY: env install melting-point demo docs check test test-all test-rest test-times test-quick test-plugin plumed test-plumed test-slow test-slow-part test-slow-new slurm test-gpu validate pictures simulate lint ruff mypy bench clean
 
 PIP = $(BIN)/pip install --quiet --disable-pip-version-check
 
@@ -156,6 +156,10 @@ test-gpu: env
 # all runs behind docs/validation.md; it resumes where it was stopped
 validate: env
 	$(BIN)/python examples/12-validation/repeat.py build/validation
+
+# the T–x diagrams of the manual, from their stored JSON
+pictures: env
+	$(BIN)/python docs/redraw.py
 
 # the planner on simulated binaries, without and with a committee, and on single elements
 simulate: env

@@ -118,6 +118,14 @@ def test_the_stored_results_can_be_drawn(name, tmp_path):
     assert main(["plot", *paths, "-o", str(tmp_path / "figure.png")]) == 0
 
 
+@pytest.mark.slow
+def test_one_command_draws_the_stored_diagrams(tmp_path):
+    subprocess.run([sys.executable, GALLERY.parent / "redraw.py", tmp_path], check=True)
+    drawn = [*tmp_path.rglob("*.png")]
+    assert len(drawn) == 7 and all(path.stat().st_size > 10_000 for path in drawn)
+    assert all((GALLERY.parents[1] / path.relative_to(tmp_path)).exists() for path in drawn)
+
+
 def test_pictures_are_small():
     names = [name for section in SECTIONS.values() for name in pictures(section)]
     assert {path.name for path in GALLERY.glob("*.png")} == {*names}
