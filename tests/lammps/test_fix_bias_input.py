@@ -171,8 +171,7 @@ def test_sentences_are_those_of_python(tmp_path, monkeypatch):
     assert done.returncode == 0, done.stdout + done.stderr
     said = json.loads((tmp_path / "said.json").read_text())
     for text, ours, theirs in zip(texts, expected, said, strict=True):
-        without_hint = ours.partition(", or write ")[0]  # only Python guesses a misspelt action
-        assert without_hint in theirs, (text, ours, theirs)
+        assert ours in theirs, (text, ours, theirs)
         # of damaged ones only what is said before there is a structure
         assert bool(ours) == bool(theirs) or text not in texts[:n], (text, theirs)
 

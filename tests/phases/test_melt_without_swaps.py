@@ -150,11 +150,9 @@ def test_the_liquidus_of_kob_and_andersen(tmp_path):
     assert diagram._fitted.get_runs("melt").lacks_slopes
     (line,) = diagram.tie_lines(1193)
     liquidus = line.fractions[1]
-    assert abs(liquidus.mean - 0.2) < 0.03 and 2.5 * liquidus.sampling_error < 0.03
+    assert abs(liquidus.mean - 0.2) < 2.5 * liquidus.sampling_error < 0.03
     # they take the crystal as pure, whose solubility our swaps cannot bound
     assert {*liquidus.reason_kinds} <= {"homogeneity_range"}
-    if abs(liquidus.mean - 0.2) >= 2.5 * liquidus.sampling_error:
-        pytest.xfail("default boxes give too low a fraction; see docs/validation.md")
 
 
 def test_mixed_pairs_have_the_reference_fluid_too(tmp_path):

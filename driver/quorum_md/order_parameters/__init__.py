@@ -443,7 +443,9 @@ def open_variables(
         native = PlumedInput(path)
         if backend == "native" or not native._takes_kernel():
             if native.needs_kernel:
-                raise QuorumError(native.needs_kernel + _suggest_action(native.statements))
+                # with `backend native`, fix quorum/bias gives the same sentence
+                hint = "" if backend == "native" else _suggest_action(native.statements)
+                raise QuorumError(native.needs_kernel + hint)
             for warning in () if read_only else native._unwritten:
                 warn(warning)
             return native
