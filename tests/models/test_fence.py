@@ -1,5 +1,6 @@
 """Fits outside their data: cohesion, no holes, no harm, the repulsion, and the stored range."""
 
+import itertools
 import subprocess
 import sys
 from pathlib import Path
@@ -116,16 +117,18 @@ def test_pairs_of_ions_in_the_data_prevail_over_the_made_up_dimers(tmp_path):
 
 @pytest.mark.slow
 def test_a_molecule_is_fitted_as_well_as_without(tmp_path):
+    """The error of one fit scatters by 15 % with its seed, so that a single pair cannot tell."""
     rng, frames = np.random.default_rng(0), []
     for _ in range(160):
         atoms = molecule("CH3OH")
         atoms.rattle(0.05, rng=rng)
         frames.append(labelled(atoms, EMT()))
-    bare, fenced = (
-        fitted(tmp_path / f"{fence}.pt", frames[:100], fence=fence, n_mixed=12, n_hidden=32)
-        for fence in (False, True)
-    )
-    assert force_error(fenced, frames[100:]) < 1.1 * force_error(bare, frames[100:])
+    errors_eV_A = {False: [], True: []}
+    for fence, seed in itertools.product(errors_eV_A, range(12)):
+        path = tmp_path / f"{fence}-{seed}.pt"
+        model = fitted(path, frames[:100], fence=fence, n_mixed=12, n_hidden=32, seed=seed)
+        errors_eV_A[fence].append(force_error(model, frames[100:]))
+    assert np.mean(errors_eV_A[True]) < 1.1 * np.mean(errors_eV_A[False])
 
 
 @pytest.mark.slow
