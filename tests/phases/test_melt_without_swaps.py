@@ -3,6 +3,7 @@
 import made_up_phases
 import numpy as np
 import pytest
+from scipy.optimize import brentq
 from test_local_swaps import make_context
 from test_phases_lammps import diagram_of
 
@@ -111,6 +112,42 @@ def test_the_error_covers_an_excess_of_unknown_degree(monkeypatch, tmp_path):
             exact_eV = model.g(fit.runs.phase, *state) + of_momenta_eV
             assert found.verdict == "ok" and found.sampling_error < 0.002
             scores.append((found.mean - exact_eV) / found.sampling_error)
+    assert 0.5 < made_up_phases.rms(scores) < 1.4
+
+
+@pytest.mark.slow
+def test_a_liquidus_without_swaps_has_close_columns_and_a_true_error(monkeypatch, tmp_path):
+    """The excess is the cubic through the free energies of the melt of Kob and Andersen."""
+    excess_eV = np.polynomial.Polynomial([0, -1.035, -0.195, 1.187])
+    entropy_eV_K = 1.2 * made_up_phases.K
+    melt = made_up_phases.Model(
+        lambda T, P, x: -3.5 + entropy_eV_K * (1500 - T) + excess_eV(x), friction_eV=4.0
+    )
+
+    def run_fixed(context, state, number, n_steps, _):
+        model = models[context.store.phase.name]
+        return made_up_phases.state_block(model, context, state, number, n_steps, has_swaps=False)
+
+    def drive_eV(x):
+        of_mixing_eV = made_up_phases.K * 1200 * np.log(1 - x)
+        return 300 * entropy_eV_K + of_mixing_eV + excess_eV(x) - x * excess_eV.deriv()(x)
+
+    models = {"fcc": made_up_phases.Model(lambda T, P, x: -3.5), "melt": melt}
+    made_up_phases.use_in_memory(monkeypatch, models)
+    monkeypatch.setattr(job_kinds, "run_state", run_fixed)
+    phases = 'fcc = { structure = "fcc", formula = "Cu" }\n'
+    phases += 'melt = { melt = "CuAg", fractions = [0.05, 0.35] }'
+    scores = []
+    for seed in range(12):
+        diagram = made_up_phases.diagram_of(
+            tmp_path / str(seed), phases, "temperatures_K = [1190, 1380]", f"[run]\nseed = {seed}"
+        )
+        found = diagram.tie_lines(1200)[0].fractions[1]
+        scores.append((found.mean - brentq(drive_eV, 0.05, 0.35)) / found.sampling_error)
+        assert found.sampling_error < 0.012
+        runs = diagram._fitted.get_runs("melt")
+        assert {x.fraction for x in runs.anchors} == {0.05, 0.1, 0.15, 0.2, 0.275, 0.35}
+        assert min(x.n_periods for x in runs.anchors.values()) >= 4
     assert 0.5 < made_up_phases.rms(scores) < 1.4
 
 

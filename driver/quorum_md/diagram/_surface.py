@@ -134,6 +134,7 @@ def fit_surface(
     widths: Callable[..., Array],
     rates: Sequence[Sequence[float]],
     add_margin: Callable[..., Sequence[float]] = _add_caution,
+    averages_priors: bool = False,
 ) -> Fit:
     """Fit a surface, with the prior that has the largest evidence.
 
@@ -144,6 +145,8 @@ def fit_surface(
         widths: gives the expected sizes (p,) of the coefficients for some rates.
         rates: the values to try for each argument of `widths`.
         add_margin: widens the best of these, since few data tend to suggest too narrow a prior.
+        averages_priors: take the mean variance of all priors, weighted by their evidence, for
+            data that are too few to tell them apart.
     """
     n_rows, n_functions = rows.shape
     columns = values.reshape(n_rows, -1)
@@ -158,7 +161,13 @@ def fit_surface(
         log_determinant = np.log(np.abs(r.diagonal()[:n_functions])).sum()
         return float((r[n_functions:] ** 2).sum() + 2 * columns.shape[1] * log_determinant)
 
-    sizes = widths(*add_margin(*min(itertools.product(*rates), key=compute_cost)))
+    choices = [*itertools.product(*rates)]
+    costs = np.array([compute_cost(chosen) for chosen in choices])
+    if averages_priors:
+        variances = [widths(*add_margin(*chosen)) ** 2 for chosen in choices]
+        sizes = np.sqrt(np.average(variances, axis=0, weights=np.exp((costs.min() - costs) / 2)))
+    else:
+        sizes = widths(*add_margin(*choices[costs.argmin()]))
     data_rows, root = np.split(np.linalg.qr(stack(sizes))[0], [n_rows])  # `root` inverts r
     scaled = root @ (data_rows.T @ values)
     surface = Surface(basis, (sizes * scaled.T).T, sizes[:, None] * root)

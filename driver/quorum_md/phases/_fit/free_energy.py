@@ -44,10 +44,10 @@ _OPEN_LOOP = 4.0  # largest difference of an anchor from all the rest, in errors
 _SOUND_END = 3.0  # the same for any datum of a pure element that the doubts on a solution spare
 _SHEAR_GPA = 0.3
 _BEYOND_FRACTIONS = 0.4  # of their range; the evidence of the fits rises up to about this
-# A Lorentzian of half width 0.15 in x: its degree, the fall of its coefficients, and their sizes.
+# A Lorentzian in x: its half width, the degree of its series, and the depths that are tried.
+_DIP_HALF_WIDTH = 0.147
 _DIP_DEGREE = 18
-_DIP_RATE = 0.85
-_DIP_KT = 0.0, 0.06, 0.2
+_DIP_KT = 0.0, 0.186, 0.62
 _WIDE_RANGE = 3.0  # ratio of temperatures; a crystal then needs more terms for its premelting
 _LEAST_FREEDOM = 4  # of one kind of mean, for its scatter to count
 _SCATTER_CHANCE = 0.1
@@ -186,7 +186,14 @@ def _fit_data(
         dip = replace(basis, degrees=(1, 0, _DIP_DEGREE), of_enthalpy=False)
         of_dip = apply_each(stencils, dip) / np.array(errors)[:, None]
         design, fit = _fit_melt(
-            basis, dip, np.vstack(rows), of_dip, remainders / errors, widths, rates
+            basis,
+            dip,
+            np.vstack(rows),
+            of_dip,
+            remainders / errors,
+            widths,
+            rates,
+            runs.lacks_slopes,
         )
         rows = np.split(design, ends)
     else:
@@ -207,6 +214,7 @@ def _fit_melt(
     values: Array,
     widths: Callable[..., Array],
     rates: Sequence[Sequence[float]],
+    lacks_slopes: bool,
 ) -> tuple[Array, Fit]:
     """Return the design and the fit of a binary melt, with a narrow dip if the data favour that.
 
@@ -214,13 +222,22 @@ def _fit_melt(
     """
     in_T, _, in_x = dip.orders.T
     half_K = (dip.highs[0] - dip.lows[0]) / 2
-    sizes_eV = BOLTZMANN_EV_K * np.where(in_T, half_K, dip.lows[0] + half_K) * _DIP_RATE**in_x
+    angle = np.arcsinh(2 * _DIP_HALF_WIDTH / (dip.highs[2] - dip.lows[2]))
+    falls = 2 * np.tanh(angle) * np.exp(-angle * in_x)  # the Chebyshev series of a Lorentzian
+    sizes_eV = BOLTZMANN_EV_K * np.where(in_T, half_K, dip.lows[0] + half_K) * falls
 
     def join_widths(*chosen: float) -> Array:
         return np.r_[widths(*chosen[:-1]), chosen[-1] * sizes_eV]
 
     design = np.hstack([rows, dip_rows])
-    fit = fit_surface(Joined(basis, dip), design, values, join_widths, [*rates, _DIP_KT])
+    fit = fit_surface(
+        Joined(basis, dip),
+        design,
+        values,
+        join_widths,
+        [*rates, _DIP_KT],
+        averages_priors=lacks_slopes,
+    )
     n_plain = rows.shape[1]
     if fit.surface.root[n_plain:].any():
         return design, fit

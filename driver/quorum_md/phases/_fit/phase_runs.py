@@ -263,10 +263,14 @@ class PhaseRuns:
         return min(self.columns.values(), key=lambda column: abs(column.fraction - fraction))
 
     def make_column_between(self, low: Column, high: Column) -> Column | None:
-        """Return the column halfway between two fractions of a crystal, unless they are close."""
+        """Return the column halfway between two fractions, unless they are close.
+
+        A melt has one only if it lacks the slope of its free energy at both.
+        """
         _, pressure_GPa, left = low.states[0]
         right = high.states[0].fraction
-        if self.phase.is_melt or right - left < _NARROWEST_X:
+        lack_slopes = all(column.held and self._lacks_slope(column) for column in (low, high))
+        if (self.phase.is_melt and not lack_slopes) or right - left < _NARROWEST_X:
             return None
         kelvins = temperatures(*self.system.temperatures_K)
         return self._column(pressure_GPa, round((left + right) / 2, 6), kelvins)
@@ -313,6 +317,11 @@ class PhaseRuns:
     def lacks_slopes(self) -> bool:
         """True for a molten solution that has run without swaps at all states of some column."""
         return any(self._lacks_slope(column) for column in self.columns.values() if column.held)
+
+    def lacks_slope_at(self, state: State) -> bool:
+        """Return whether a molten solution has run without swaps in the whole column of a state."""
+        column = self.columns[state.pressure_GPa, state.fraction]
+        return bool(column.held) and self._lacks_slope(column)
 
     def _lacks_slope(self, column: Column) -> bool:
         """One state with swaps is enough, as the enthalpies carry its slope to the others."""

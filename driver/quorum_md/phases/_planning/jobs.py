@@ -22,6 +22,10 @@ _NEAR_MELT = 0.2  # distance in x up to which a melt begins with the frame of an
 _LEGS = {False: 500, True: 1000}  # steps of the shortest legs, of a crystal and of a melt
 _LONGEST_LEG = 10_000
 _MIXED_LEGS = 3  # factor for a solid solution, whose atoms must forget their arrangement
+_FIRST_PERIODS = 2
+# In a melt without swaps, the differences between anchors are the chemical potentials. Two periods
+# may understate the error of one anchor threefold, and no other datum would correct that.
+_UNSWAPPED_PERIODS = 4
 _PAIR_LEGS = (100, 2000)  # steps of the shortest and the longest leg to a pair potential
 _LEG_MARGIN = 1.8  # on the steps that 1/L asks for, as a large dissipation falls more slowly
 BLOCK_STEPS = 3000  # of the longest block of a state
@@ -71,11 +75,12 @@ def first_jobs(runs: PhaseRuns) -> list[Job]:
 
 
 def first_anchor_job(runs: PhaseRuns, state: State) -> Job:
-    """The trial of a pair potential for an anchor, or after that its first two periods."""
+    """The trial of a pair potential for an anchor, or after that its first periods."""
     store = runs.store
     if store.needs_pair_trial(state):
         return Job(runs.phase.name, PAIR_TRIAL, state, 0, (TRIAL_STEPS,), TRIAL_STEPS)
-    legs = leg_range(runs, state)[:1] * (2 - len(store.read_cycles(state)))
+    n_periods = _UNSWAPPED_PERIODS if runs.lacks_slope_at(state) else _FIRST_PERIODS
+    legs = leg_range(runs, state)[:1] * (n_periods - len(store.read_cycles(state)))
     return anchor_job(runs, state, store.next_number("anchor", state), legs)
 
 

@@ -47,7 +47,7 @@ from .ranges import (
 )
 from .refinement import describe_standing, further_jobs, plan_anchors_at_melting
 from .stranded import plan_stranded_states
-from .widening import find_states_in_gaps, list_steps_to_threats
+from .widening import find_states_in_gaps, list_steps_between_unswapped, list_steps_to_threats
 
 
 class Scope(Enum):
@@ -251,6 +251,13 @@ def sample_partial_order(evidence: Evidence) -> Decision | None:
     return _run(jobs, f"adding states between order and disorder for {names}")
 
 
+def divide_unswapped_melts(evidence: Evidence) -> Decision | None:
+    """Add compositions along the boundaries of a melt that accepts no swaps."""
+    jobs = [first_state_job(*step) for step in list_steps_between_unswapped(evidence.diagram)]
+    places = dict.fromkeys(f"{job.phase} at x = {job.state.fraction:g}" for job in jobs)
+    return _run(jobs, f"a melt without swaps needs more compositions; adding {few([*places])}")
+
+
 def locate_ends_of_solutions(evidence: Evidence) -> Decision | None:
     """Add states where a solid solution becomes unstable close to one of its phase boundaries."""
     jobs = [first_state_job(*pair, None) for pair in find_states_in_gaps(evidence.diagram)]
@@ -336,6 +343,7 @@ RULES = (
     Rule(link_surrogate, Scope.DIAGRAM),  # a result without links is invalid
     Rule(slow_down_switches, Scope.DIAGRAM, needs_budget=True),
     Rule(sample_partial_order, Scope.DIAGRAM, needs_budget=True),
+    Rule(divide_unswapped_melts, Scope.DIAGRAM, needs_budget=True),
     Rule(locate_ends_of_solutions, Scope.DIAGRAM, needs_budget=True),
     Rule(replace_extrapolations, Scope.DIAGRAM, needs_budget=True),
     Rule(link_far_members, Scope.DIAGRAM, _NOT_RUN, needs_budget=True),

@@ -34,6 +34,8 @@ from .near_hull import OpenEnd, step_to_reach
 _BELOW_SOLIDUS = 0.93  # the lower end of a new range, over the lowest temperature of the melt
 _ROOM_FOR_MEMBERS = 0.03  # relative distance of a committee's melting from the ends of its range
 _WIDEST_ORDERING_GAP = 0.07  # in x
+_WIDEST_UNSWAPPED_GAP = 0.08  # in x
+_SLOPE_REACH = 0.05  # in x: the slope at a boundary depends on the gaps within this distance
 _DETOURS = 0, 1, -1, 2, -2, 3, -3  # in rungs from a wanted temperature, the best first
 _THREAT_STRIDE = 10  # over the temperatures of the hulls; it gives those of the printed tie lines
 
@@ -166,6 +168,31 @@ def find_states_in_gaps(diagram: FittedDiagram) -> list[tuple[PhaseRuns, State]]
     return [*wanted]
 
 
+def list_steps_between_unswapped(diagram: FittedDiagram) -> list[Step]:
+    """Return the first states of further columns for a melt without swaps, along its boundaries.
+
+    Its chemical potentials come from the differences between its free energies at the columns.
+    """
+    if diagram.binary is None:
+        return []
+    hulls = diagram.binary.hulls
+    steps = []
+    for number, phase in enumerate(hulls.phases):
+        runs = diagram.get_runs(phase.name)
+        fields = (field for row in hulls.rows for field in row if field.phase == number)
+        first, last = phase.fractions
+        ends = [x for field in fields for x in (field.low, field.high) if first < x < last]
+        for low, high in pairwise(runs.columns.values() if phase.is_melt else ()):
+            is_wide = high.fraction - low.fraction > _WIDEST_UNSWAPPED_GAP
+            is_near = any(
+                low.fraction - _SLOPE_REACH < x < high.fraction + _SLOPE_REACH for x in ends
+            )
+            if is_wide and is_near and (middle := runs.make_column_between(low, high)):
+                hottest_K = min(column.held[-1].temperature_K for column in (low, high))
+                steps += [Step(runs, state) for state in _begin_column(runs, middle, hottest_K)]
+    return steps
+
+
 def _is_solid(hulls: Hulls, row: Sequence[Field], fraction: float) -> bool:
     """Return whether a composition lies clear of all fields and tie lines of a melt."""
     below = [field for field in row if field.low < fraction - 1e-9][-1:]
@@ -189,10 +216,16 @@ def _refine_gap(
         if skipped := [state for column in ended for state in runs.list_skipped(column)]:
             return skipped
         is_wanted = len(ended) == 1
-    middle = runs.make_column_between(low, high) if is_wanted else None
-    if middle and runs.is_near_hull:
-        return [*filter(None, [middle.find_open([kelvin])])]
-    return [state for state, _ in middle.lacking] if middle else []
+    if is_wanted and not runs.phase.is_melt and (middle := runs.make_column_between(low, high)):
+        return _begin_column(runs, middle, kelvin)
+    return []
+
+
+def _begin_column(runs: PhaseRuns, column: Column, kelvin: float) -> list[State]:
+    """Return the first states of a new column; near the hull, it grows from one temperature."""
+    if runs.is_near_hull:
+        return [*filter(None, [column.find_open([kelvin])])]
+    return [state for state, _ in column.lacking]
 
 
 def _list_decisive_states(
