@@ -103,4 +103,5 @@ if __name__ == "__main__":
                     expected[name] = describe(thing)
         (folder / "expected.json").write_text(json.dumps(expected))
         forget_places(folder)
+        archive.parent.mkdir(parents=True, exist_ok=True)
         pack(folder.parent, archive, ["objects"])
