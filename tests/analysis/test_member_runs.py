@@ -148,6 +148,24 @@ def test_runs_that_do_not_fit_are_refused(mean, tmp_path):
             average(runs, "vol")
 
 
+def test_the_report_has_the_distances_the_interval_and_the_own_runs(mean, tmp_path):
+    own = write_log(tmp_path, "log.own", 0)
+    report = tmp_path / "report.html"
+    words = "--temperature", "300", "--observable", "vol", "--report", str(report)
+    assert main(["reweight", mean, "--pool", own, *words]) == 0
+    text = report.read_text()
+    assert "distance of the members: ε = 0.4" in text and "The distance ε of a member is" in text
+    assert "the 68 % interval is ± 1.34 model errors; the spread is not calibrated" in text
+    assert "For member 0 (counted from 0), separate runs" in text
+
+
+def test_two_members_after_one_pool_option_are_not_taken_silently(mean, tmp_path, capsys):
+    own = [write_log(tmp_path, f"log.{member}", member) for member in (0, 2)]
+    main(["reweight", mean, "--temperature", "300", "--observable", "vol", "--pool", *own])
+    text = " ".join(capsys.readouterr().out.split())
+    assert "member 2: left out: run 1" in text and "repeat the option for each run" in text
+
+
 def test_runs_of_the_mean_are_still_pooled(mean, tmp_path):
     found = average(load(mean, write_log(tmp_path, "log.again")), "vol")
     assert (found.n_frames, found.own_runs) == (2 * len(STEPS), ())

@@ -141,6 +141,15 @@ def test_phases():
     assert page.row("in.potential") == digest("in.potential")
 
 
+def test_phases_gives_the_distances_and_the_interval_of_few_members():
+    enter("phases_far_members", "0.7.0")
+    main("phases phases.toml --analyse --report r.html".split())
+    page = Document(Path("r.html").read_text("utf-8"))
+    text = " ".join(page.text.values())
+    assert "largest distance of the members: ε = " in text and "the 68 % interval is ±" in text
+    assert "The distance ε of a member is" in page.text["methods"]
+
+
 @pytest.mark.slow
 def test_a_phase_has_one_colour_in_both_figures_of_a_verified_diagram():
     enter("phases_dft", "0.3.0")

@@ -14,8 +14,9 @@ from quorum_md._material.stability import BOILS, FREEZES, Watch
 from quorum_md._material.symmetry import freedom_of
 from quorum_md.errors import QuorumError
 from quorum_md.phases._blocks.reference import SIZE_ERROR_KT, of_springs_eV
+from quorum_md.phases._blocks.store import Store
 from quorum_md.phases._search.search import read_system
-from quorum_md.phases._system.grid import temperatures
+from quorum_md.phases._system.grid import State, temperatures
 
 RANGE = "temperatures_K = [1000, 1400]"
 FCC = 'fcc = { structure = "fcc", formula = "Cu" }'
@@ -243,3 +244,12 @@ def test_term_of_the_size_leaves_its_stated_error_in_harmonic_crystals():
             left.append(n * (of_springs_eV(spring, 1.0, n) + work - infinite))
     assert np.sqrt(np.mean(np.square(left))) < SIZE_ERROR_KT
     assert np.abs(left).max() < 1.6 * SIZE_ERROR_KT
+
+
+def test_other_elements_are_not_called_another_potential(tmp_path):
+    system = read_system(str(write(tmp_path, 'melt = { melt = "Cu" }', "temperatures_K = [9, 99]")))
+    store = Store(system, system.phases[0])
+    store.write("state", State(9.0, 0.0, 0.0), 0, {"change": ""})
+    store.write_facts({"potential": "before", "masses_Da": {"Pd": 106.4}})
+    with pytest.raises(QuorumError, match="was run with the elements Pd, not Cu.*phases.toml back"):
+        store.facts({"potential": "now"})

@@ -85,7 +85,10 @@ def lay_out(file: InputFile[Any], world: Any, most_ranks: int) -> dict[int, Layo
     if size == "auto":
         return list_layouts(list_machines(world), most_ranks)
     if world.size % size:
-        text = f"ranks_per_job: {size} does not divide the {world.size} ranks"
+        text = (
+            f"ranks_per_job: {size} does not divide the {world.size} ranks; "
+            f'start a multiple of {size} ranks, or give "auto"'
+        )
         raise file.error("potential", text)
     return {size: [range(k, k + size) for k in range(0, world.size, size)]}
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 
 from .._material.probe import read_probed_frame
-from ..averages._distance import name_members
+from ..averages._distance import DISTANCE_IN_WORDS, name_members
 from ..phases._inner import (
     ANGLE_OF_PAIRS,
     ANGLE_OF_STATES,
@@ -95,6 +95,7 @@ def methods_of_diagram(diagram: FittedDiagram, potential: str = "") -> Iterator[
             "cumulant expansion",
             [papers.PERTURBATION, papers.COMMITTEE],
         )
+        yield Sentence(DISTANCE_IN_WORDS)
     if linked := diagram.linked_members:
         yield Sentence(
             f"For {name_members(linked)} (counted from 0), short runs at the member's own "

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from ..diagram._equilibria import Equilibria
 from ..diagram._output.experiment import tabulate_comparisons
 from ..diagram._output.figure import make_figure, shows_boundaries
+from ..diagram._output.members import describe_members
 from ..diagram._output.mixing import make_mixing_figure, name_enthalpies
 from ..diagram._output.names import name_reaction
 from ..diagram._output.selection import (
@@ -47,7 +48,7 @@ def phases_page(result: Diagram) -> Page:
         if diagram.phases
         else [],
         shortfalls=result.shortfalls,
-        notes=[*list_remarks(diagram), *result.notes],
+        notes=[*list_remarks(diagram), *describe_members(diagram), *result.notes],
         evidence=[*tabulate_search(diagram.system.search), *evidence_of_diagram(diagram)],
         inputs=text_of(diagram.system.file.path)
         | (text_of(str(diagram.system.file.place(script))) if script else {}),

@@ -5,7 +5,8 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 
 from ..analysis import Section, Transition
-from ..analysis._sections import notes_on
+from ..analysis._sections import describe_members, notes_on
+from ..averages._distance import DISTANCE_IN_WORDS, name_members
 from ..averages.reweighting import Reweighted
 from ..figures._transition import transition_figure
 from ..figures.average import figure
@@ -29,7 +30,7 @@ def averages_page(sections: Sequence[Section], runs: Sequence[Run]) -> Page:
         for observable, result in x.results
     ]
     names = [*dict.fromkeys(observable.name for x in sections for observable, _ in x.results)]
-    notes = [note for x in sections for note in notes_on(x.frames)]
+    notes = [note for x in sections for note in (*describe_members(x), *notes_on(x.frames))]
     for observable, result in (pair for x in sections for pair in x.results):
         notes += [*observable.note.splitlines(), *(f"{observable.name}: {x}" for x in result.notes)]
     places = np.unique(np.linspace(0, len(sections) - 1, _MOST_DRAWN).round().astype(int))
@@ -164,6 +165,10 @@ def _reweighting(sections: Sequence[Section]) -> Iterator[Sentence]:
     yield Sentence(
         f"{start} obtained by {' or '.join(methods)}", [*dict.fromkeys(methods.values())]
     )
+    if own := sorted({member for x in results for member in x.own_runs}):
+        yield Sentence(f"For {name_members(own)} (counted from 0), separate runs replaced that")
+    if any(x.distances is not None and x.n_members > 1 for x in results):
+        yield Sentence(DISTANCE_IN_WORDS)
 
 
 def _method(result: Reweighted) -> str:

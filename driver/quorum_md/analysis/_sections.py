@@ -12,8 +12,8 @@ import numpy as np
 from .._io.model_notes import notes_on_tuning
 from .._io.tables import PathLike, fluctuates
 from .._messages.checks import expect, nearest
-from ..averages._distance import name_members
-from ..averages._few_members import read_calibration
+from ..averages._distance import describe_distances, name_members
+from ..averages._few_members import describe_interval, read_calibration
 from ..averages.reweighting import Reweighted
 from ..errors import QuorumError, few
 from ..observables import Trajectory
@@ -309,6 +309,10 @@ def _section(
     for member, own in of_members.items():
         files = ", ".join(own.frames.table.files)
         frames = frames.with_note(f"member {member} takes its averages from its own run, {files}")
+        if len(own.frames.table.files) > 1:  # its notes tell if one of them was left out
+            rule = "the files of one --pool are parts of one run; repeat the option for each run"
+            for note in (*own.frames.notes, rule):
+                frames = frames.with_note(f"member {member}: {note}")
     return Section(frames, parts, results, potential.name if potential else "")
 
 
@@ -396,6 +400,20 @@ def misses(sections: Sequence[Section], largest: float) -> list[str]:
 
 def _find_folder(frames: Run) -> Path:
     return Path(frames.table.files[0]).parent if frames.table.files else Path()
+
+
+def describe_members(section: Section) -> list[str]:
+    """Return lines on the distances of the members, and on the interval that a few of them give."""
+    averages = [result for _, result in section.results]
+    fullest = max(averages, key=lambda result: result.n_frames)
+    if fullest.n_members < 2:
+        return []
+    lines = [describe_interval(fullest.n_members, find_calibration(section.frames))]
+    if fullest.distances is not None:
+        is_expanded = any(result.method == "cumulant" for result in averages)
+        has_limit = is_expanded and not section.frames._committee_run()._is_linear
+        lines.insert(0, describe_distances(fullest.distances, has_limit=has_limit))
+    return [*filter(None, lines)]
 
 
 def find_calibration(frames: Run) -> bool | None:

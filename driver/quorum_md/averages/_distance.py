@@ -19,6 +19,10 @@ from ..arrays import Array
 
 HARMONIC_HEAT_KB = 1.5  # configurational heat capacity of an atom
 DISTANCE_LIMIT = 0.33  # reweighting holds at 0.3, and a run measures ε to about 5 %
+DISTANCE_IN_WORDS = (
+    "The distance ε of a member is the standard deviation of its energy difference from the "
+    "sampled potential, over kT √(1.5 N) for N atoms"
+)
 _MOST_LISTED, _MOST_NAMED = 8, 4  # members with a number of their own in a line, and in a reason
 
 

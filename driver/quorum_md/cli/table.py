@@ -20,10 +20,8 @@ from .._messages.reasons import (
 )
 from .._messages.text_table import aligned
 from .._physics.unit_symbols import split_per
-from ..analysis._sections import Section, find_calibration, notes_on
+from ..analysis._sections import Section, describe_members, notes_on
 from ..arrays import Array
-from ..averages._distance import describe_distances
-from ..averages._few_members import describe_interval
 from ..averages._result import is_bound
 from ..averages._rounding import rounded
 from ..averages.explain import second_order
@@ -211,20 +209,6 @@ def _wrapped(lines: Sequence[str]) -> list[str]:
     return [part.replace("\u00a0", " ") for part in wrapped]
 
 
-def _describe_members(section: Section) -> list[str]:
-    """Return lines on the distances of the members, and on the interval that a few of them give."""
-    averages = [result for _, result in section.results]
-    fullest = max(averages, key=lambda result: result.n_frames)
-    if fullest.n_members < 2:
-        return []
-    lines = [describe_interval(fullest.n_members, find_calibration(section.frames))]
-    if fullest.distances is not None:
-        is_expanded = any(result.method == "cumulant" for result in averages)
-        has_limit = is_expanded and not section.frames._committee_run()._is_linear
-        lines.insert(0, describe_distances(fullest.distances, has_limit=has_limit))
-    return [*filter(None, lines)]
-
-
 def _facts(section: Section, default: bool) -> list[str]:
     frames, results = section.frames, section.results
     first, averages = results[0][1], [result for _, result in results]
@@ -238,7 +222,7 @@ def _facts(section: Section, default: bool) -> list[str]:
         f"{method}; {first.n_frames} frames, steps {frames.steps[0]} to {frames.steps[-1]} every "
         f"{frames.stride}, {frames.n_discarded}\u00a0discarded; T = {frames.temperature_K:g} K",
     ]
-    lines += _describe_members(section)
+    lines += describe_members(section)
     if frames.table.models:
         lines.append(Detail(f"model: {with_digests(frames.table.models)}"))
     if first.n_members > 1:

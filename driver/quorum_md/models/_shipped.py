@@ -18,5 +18,7 @@ def find_model(path: str | Path) -> Path:
     shipped = DATA / f"{file.name}.pt"
     if str(path) == file.name and shipped.is_file():
         return shipped
+    if file.suffix == ".py":
+        raise QuorumError(f"{path}: no such model file; correct the name or its folder")
     names = ", ".join(sorted(p.stem for p in DATA.glob("*.pt")))
     raise QuorumError(f"{path}: no such model file; give a .pt file or a shipped model ({names})")

@@ -532,9 +532,11 @@ class Run(PlainText):
         if self.is_of_driving(column, share):
             fact = (
                 "is computed from forces or parts of the driving potential, so its model "
-                "error lacks what the members differ by in these"
+                "error misses what the members differ by in these"
             )
-            advice = "run single members (`quorum import --member`)"
+            advice = "run every member alone in this state, and add each such run with --pool"
+            if self._committee_run()._is_linear:
+                advice = "run single members (`quorum import --member`)"
             doubts.append(Reason(Kind.NO_REWEIGHTING, f"it {fact}", advice))
             notes.append(f"{label} {fact}")
         elif not share and not _is_one_of(column.name, roles.positions + roles.momenta):

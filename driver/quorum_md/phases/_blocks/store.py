@@ -175,6 +175,11 @@ class Store:
                 changed = "the potential" if key == "potential" else self._input
                 if key == "potential" and (probed := read_probed_frame(self.path)):
                     changed = probed.probe.name_changed_files(self._system.file.root)
+                former = [*stored.get("masses_Da", ())]
+                elements = self._system.file.settings.potential.elements
+                if key == "potential" and former and {*former} != {*elements}:
+                    was = f"the elements {', '.join(former)}, not {', '.join(elements)}"
+                    changed = self._input
                 raise QuorumError(
                     f"{self.path}: was run with {was}; change {changed} back, or {cure}"
                 )
