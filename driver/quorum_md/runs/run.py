@@ -532,7 +532,7 @@ class Run(PlainText):
         if self.is_of_driving(column, share):
             fact = (
                 "is computed from forces or parts of the driving potential, so its model "
-                "error misses what the members differ by in these"
+                "error lacks what the members differ by in these"
             )
             advice = "run every member alone in this state, and add each such run with --pool"
             if self._committee_run()._is_linear:
