@@ -13,6 +13,7 @@ from mpi4py import MPI
 
 import forked
 from quorum_md import phase_diagram
+from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.phases import analyse, run
 from quorum_md.phases._inner import describe_input, find_phases, read_finished_search, read_phases
@@ -67,6 +68,31 @@ def test_a_check_and_a_faulty_script_write_nothing():
     with pytest.raises(QuorumError, match=r"\[potential\].*lj/cat"):
         search()
     assert not Path("phases").exists()
+
+
+@pytest.mark.parametrize("formula", ["Kr", "Ar-Kr", "ArKr"])
+def test_another_formula_leaves_the_search_of_a_folder_with_runs(formula):
+    change("in.lj", "20", "7.5")
+    search()
+    Path("phases/melt/states").mkdir(parents=True)
+    Path("phases/melt/states/0.npz").touch()
+    before = {path: path.read_bytes() for path in Path("phases/search").iterdir()}
+    change("phases.toml", f'"Ar"\nleave_out = {OTHERS}', f'"{formula}"')
+    for start in (search, lambda: describe_input("phases.toml", MPI.COMM_SELF)):
+        with pytest.raises(QuorumError, match=f'formula: got "{formula}", but .* has runs of Ar;'):
+            start()
+    assert {path: path.read_bytes() for path in Path("phases/search").iterdir()} == before
+
+
+def test_ranks_that_do_not_fit_the_jobs_are_refused_before_the_search(capsys):
+    change("in.lj", "20", "7.5")
+    change("phases.toml", "[search]", "ranks_per_job = 2\n[search]")
+    for options in (["--check", "--ranks", "3"], ["--ranks", "3"], []):
+        assert main(["phases", "phases.toml", *options]) == 2
+        assert "ranks_per_job: 2 does not divide" in capsys.readouterr().err
+    assert not Path("phases").exists()
+    assert main(["phases", "phases.toml", "--check"]) == 0
+    assert "needs a multiple of 2 ranks" in capsys.readouterr().out
 
 
 def run_on_two_ranks(*words):

@@ -79,17 +79,23 @@ def choose_ranks_per_job(layouts: Mapping[int, Layout], n_jobs: int) -> int:
     return min(layouts, key=lambda n: math.ceil(n_jobs / len(layouts[n])) / estimate_gain(n))
 
 
+def check_ranks(file: InputFile[Any], n_ranks: int) -> None:
+    """Raise `QuorumError` unless the `ranks_per_job` of a run file divide a number of ranks."""
+    size = file.settings.potential.ranks_per_job
+    if size != "auto" and n_ranks % size:
+        text = (
+            f"ranks_per_job: {size} does not divide the {n_ranks} ranks; "
+            f'start a multiple of {size} ranks, or give "auto"'
+        )
+        raise file.error("potential", text)
+
+
 def lay_out(file: InputFile[Any], world: Any, most_ranks: int) -> dict[int, Layout]:
     """Return the layouts that a run file allows, by their ranks per job; all ranks call this."""
     size = file.settings.potential.ranks_per_job
     if size == "auto":
         return list_layouts(list_machines(world), most_ranks)
-    if world.size % size:
-        text = (
-            f"ranks_per_job: {size} does not divide the {world.size} ranks; "
-            f'start a multiple of {size} ranks, or give "auto"'
-        )
-        raise file.error("potential", text)
+    check_ranks(file, world.size)
     return {size: [range(k, k + size) for k in range(0, world.size, size)]}
 
 

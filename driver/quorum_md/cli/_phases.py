@@ -67,7 +67,7 @@ def run_phases(args: argparse.Namespace) -> int:
     news = tell if args.json != "-" else lambda _: None
 
     def look(world: Any) -> int:
-        for line in describe_input(path, world):
+        for line in describe_input(path, world, ranks):
             print(line)
         return 0
 

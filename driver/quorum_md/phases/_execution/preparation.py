@@ -27,19 +27,25 @@ from .._search.by_potential import search_with_potential
 from .._search.search import add_found_phases, kept_search
 from .._system.choices import Choices, read_choices
 from .._system.facts import FACTS
-from .._system.input import PhasesFile, PhasesInput, read_phases
+from .._system.input import PhasesFile, PhasesInput, Ranks, read_phases
 from .._system.system import System, system_with
 from .cost import describe_cost, estimate_cost
+from .ranks import describe_needed_ranks
 from .runner import JobRunner, LammpsRunner
 
 Tell = Callable[[str], None]
 KnownFacts = dict[Path, dict[str, Any]]  # by folder
 
 
-def describe_input(path: str, world: Any) -> list[str]:
-    """Try the phases of a run file, and return lines on their boxes; raises `QuorumError`."""
+def describe_input(path: str, world: Any, ranks: Ranks | None = None) -> list[str]:
+    """Try the phases of a run file, and return lines on their boxes; raises `QuorumError`.
+
+    `ranks` replaces those of its [run].
+    """
     _check_all_keys(path, PhasesInput)
     file = read_phases(path)
+    asked = world.size if world.size > 1 else ranks or file.settings.run.ranks
+    needed_ranks = describe_needed_ranks(file, asked)
     alone = split_alone(world)
     if world.rank > 0:
         return []
@@ -57,6 +63,7 @@ def describe_input(path: str, world: Any) -> list[str]:
         *lines,
         *describe(system, facts, has_runs),
         progress if has_runs else describe_cost(estimate_cost(system, potential, facts)),
+        *needed_ranks,
         *describe_refit(system),
         *potential.describe_files(),
         *list_box_warnings(system),

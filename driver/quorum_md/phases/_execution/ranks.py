@@ -7,6 +7,7 @@ from typing import Any
 
 from ..._parsing.toml_input import InputFile
 from ..._processes.cores import find_rank_limit
+from ..._processes.groups import check_ranks
 from ..._processes.launcher import settle_ranks
 from ...lammps import plugin
 from .._planning.spread import useful_ranks
@@ -27,6 +28,8 @@ def choose_ranks(path: str, given: Ranks | None, tell: Callable[[str], None]) ->
         return useful_ranks(read_system(path))
 
     asked = given or settings.run.ranks
+    if asked != "auto":
+        check_ranks(file, asked)
     per_job = settings.potential.ranks_per_job
     n_ranks = settle_ranks(asked, tell, count_useful, 1 if per_job == "auto" else per_job)
     if n_ranks > 1:
@@ -34,6 +37,19 @@ def choose_ranks(path: str, given: Ranks | None, tell: Callable[[str], None]) ->
             plugin._renew()
         tell(f"starting {n_ranks} MPI ranks")
     return n_ranks
+
+
+def describe_needed_ranks(file: InputFile[Any], asked: Ranks) -> list[str]:
+    """Return a line if one rank is too few; raises `QuorumError` if several do not fit the jobs.
+
+    A check on one rank may precede a run under mpiexec.
+    """
+    per_job = file.settings.potential.ranks_per_job
+    if asked == 1 and per_job not in (1, "auto"):
+        return [f'the run needs a multiple of {per_job} ranks, by mpiexec or by ranks = "auto"']
+    if asked != "auto":
+        check_ranks(file, asked)
+    return []
 
 
 def _needs_plugin(path: str) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, replace
 from difflib import get_close_matches
 from pathlib import Path
@@ -166,12 +166,32 @@ def kept_search(file: SearchFile) -> Search | None:
         search = Search(file, relaxed, **{key: content[key] for key in keys})
     except (KeyError, TypeError) as error:
         raise QuorumError(f"{path}: is damaged; {advice}") from error
+    _check_formula(file, candidates, relaxed)
     # a prototype that a later release has added does not void the search
     names = {crystal.name for crystal in relaxed}
     candidates = [
         candidate for candidate in candidates if candidate.name in names or not candidate.prototype
     ]
     return search if content.get("of") == _identity(file, candidates) else None
+
+
+def _check_formula(
+    file: SearchFile, candidates: Sequence[Candidate], stored: Sequence[Relaxed]
+) -> None:
+    """Raise `QuorumError` if a new search would replace that of runs with another formula."""
+
+    def list_ends(crystals: Iterable[Relaxed]) -> list[str]:
+        ends = {crystal.fraction: crystal.formula for crystal in crystals}
+        return [ends[fraction] for fraction in (0, 1) if fraction in ends]
+
+    former = list_ends(crystal for crystal in stored if not crystal.is_random)
+    present = list_ends(_begin_result(file, candidate) for candidate in candidates)
+    names = "melt", *(candidate.name for candidate in candidates)
+    has_runs = any(any((file.folder / name).glob("*/*.npz")) for name in names)
+    if has_runs and former and [*map(elements_in, former)] != [*map(elements_in, present)]:
+        fact = f'got "{file.settings.search.formula}", but {file.folder} has runs of '
+        advice = "change it back, or give another [output] folder"
+        raise file.error("search", Problem(fact + "-".join(former), advice, "formula"))
 
 
 def add_found_phases(search: Search) -> PhasesFile:
