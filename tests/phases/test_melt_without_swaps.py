@@ -9,7 +9,11 @@ from test_phases_lammps import diagram_of
 
 from quorum_md._material.box import Frame
 from quorum_md._messages.reasons import kind_of
+from quorum_md.diagram._bases import Polynomials
+from quorum_md.diagram._surface import FRACTION, Stencil, fit_surface, make_states
+from quorum_md.phases import analyse
 from quorum_md.phases._blocks.store import unpack_frames
+from quorum_md.phases._fit import free_energy
 from quorum_md.phases._fit.measurements import state_means
 from quorum_md.phases._planning import job_kinds
 from quorum_md.phases._sampling import anchor_run
@@ -28,6 +32,8 @@ pair_coeff 2 2 0.05 1.936 4.84
 pair_modify shift yes
 """
 MELT = 'melt = "CuNi"'
+CRYSTAL_AND_MELT = """fcc = { structure = "fcc", formula = "Cu" }
+melt = { melt = "CuAg", fractions = [0.05, 0.35] }"""
 
 
 def test_a_melt_whose_swaps_fail_keeps_its_state(tmp_path):
@@ -135,13 +141,10 @@ def test_a_liquidus_without_swaps_has_close_columns_and_a_true_error(monkeypatch
     models = {"fcc": made_up_phases.Model(lambda T, P, x: -3.5), "melt": melt}
     made_up_phases.use_in_memory(monkeypatch, models)
     monkeypatch.setattr(job_kinds, "run_state", run_fixed)
-    phases = 'fcc = { structure = "fcc", formula = "Cu" }\n'
-    phases += 'melt = { melt = "CuAg", fractions = [0.05, 0.35] }'
     scores = []
     for seed in range(12):
-        diagram = made_up_phases.diagram_of(
-            tmp_path / str(seed), phases, "temperatures_K = [1190, 1380]", f"[run]\nseed = {seed}"
-        )
+        state, more = "temperatures_K = [1190, 1380]", f"[run]\nseed = {seed}"
+        diagram = made_up_phases.diagram_of(tmp_path / str(seed), CRYSTAL_AND_MELT, state, more)
         found = diagram.tie_lines(1200)[0].fractions[1]
         scores.append((found.mean - brentq(drive_eV, 0.05, 0.35)) / found.sampling_error)
         assert found.sampling_error < 0.012
@@ -149,6 +152,55 @@ def test_a_liquidus_without_swaps_has_close_columns_and_a_true_error(monkeypatch
         assert {x.fraction for x in runs.anchors} == {0.05, 0.1, 0.15, 0.2, 0.275, 0.35}
         assert min(x.n_periods for x in runs.anchors.values()) >= 4
     assert 0.5 < made_up_phases.rms(scores) < 1.4
+
+
+def test_averaged_priors_cover_a_roughness_that_few_values_hide():
+    """Each curve is drawn from one of the priors, and known at five points with an error of 1."""
+    rng = np.random.default_rng(0)
+    basis = Polynomials((1000, 0, 0.05), (1000, 0, 0.35), (0, 0, 8))
+    rows = basis(make_states(1000, 0, np.linspace(0.05, 0.35, 5)))
+    slope = Stencil.at(make_states(1000, 0, 0.2)).differentiate(FRACTION)
+    rates = 0.1, 0.2, 0.35, 0.6
+
+    def compute_widths(rate):
+        return 10 * rate ** basis.orders[:, FRACTION]
+
+    scores = {True: [], False: []}
+    for rate in rng.choice(rates, 1000):
+        exact = rng.normal(0, compute_widths(rate))
+        values = rng.normal(rows @ exact)
+        for is_averaged, own in scores.items():
+            fit = fit_surface(
+                basis, rows, values, compute_widths, [rates], lambda x: [x], is_averaged
+            )
+            miss = slope.apply(fit.surface) - slope.apply(basis) @ exact
+            own.append(miss / np.sqrt(fit.surface.variance(slope)))
+    assert made_up_phases.rms(scores[True]) == pytest.approx(1, abs=0.1)
+    assert made_up_phases.rms(scores[False]) > 1.3
+
+
+@pytest.mark.parametrize("has_swaps", [True, False])
+def test_only_a_melt_without_swaps_averages_its_priors(monkeypatch, tmp_path, has_swaps):
+    models = {
+        "fcc": made_up_phases.Model(lambda T, P, x: -3.5),
+        "melt": made_up_phases.Model(lambda T, P, x: -3.35 - 1e-4 * T - 0.3 * x * (1 - x)),
+    }
+    choices = set()
+
+    def run_state(context, state, number, n_steps, _):
+        model = models[context.store.phase.name]
+        return made_up_phases.state_block(model, context, state, number, n_steps, has_swaps)
+
+    def note_choice(*arguments, averages_priors=False):
+        choices.add(averages_priors)
+        return fit_surface(*arguments, averages_priors=averages_priors)
+
+    made_up_phases.use_in_memory(monkeypatch, models)
+    monkeypatch.setattr(job_kinds, "run_state", run_state)
+    made_up_phases.diagram_of(tmp_path, CRYSTAL_AND_MELT, "temperatures_K = [1190, 1380]")
+    monkeypatch.setattr(free_energy, "fit_surface", note_choice)
+    assert analyse(tmp_path / "phases.toml").phases
+    assert choices == {False, not has_swaps}  # the crystal never does
 
 
 def test_one_state_with_swaps_spares_a_column_its_reference_state(monkeypatch, tmp_path):
