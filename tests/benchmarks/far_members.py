@@ -1,8 +1,9 @@
-"""Model errors of averages against runs of every member: python far_members.py FOLDER [Cu Fe].
+"""Model errors of averages against runs of every member: python far_members.py FOLDER [Fe Al].
 
 Committees of two to four rippled EAMs (`rippled_runs.py`) are judged in three runs of their mean,
-in the crystal and in the melt. The rules were developed on copper, and iron tests them. A model
-error is wrong if it is off by a factor of 1.5. Each material takes four minutes of one core.
+in the crystal, the melt, and a crystal near melting. The rules were developed on copper (Cu), and
+the other metals test them. A model error is wrong if it is off by a factor of 1.5. Each material
+takes about twenty minutes of one core.
 """
 
 import sys
@@ -15,8 +16,10 @@ from rippled_runs import simulate_committees
 
 from quorum_md.analysis._member_runs import OwnAverage, take_own_averages
 from quorum_md.averages._distance import find_far_members
+from quorum_md.runs._softening import _find_soft_members
 
-COUNTS = {"Cu": {0.1: 3, 0.3: 12, 0.45: 6}, "Fe": {0.1: 6, 0.3: 12, 0.45: 6}}
+# committees at each distance in the three states; few members of a hot crystal melt
+COUNTS = {0.1: (6, 6, 6), 0.2: (12, 12, 12), 0.3: (12, 12, 36), 0.45: (6, 6, 6)}
 OBSERVABLES = "Volume", "PotEng", "rdf"  # the energy is the enthalpy, as the pressure is 0
 FACTOR = 1.5
 
@@ -42,10 +45,8 @@ def measure_truth(runs, name):
 
 
 def list_trials(folder, symbol):
-    """Yield the distance, the name of the observable, its true model error, and the runs."""
-    for distance, _, heights_eV, means, members in simulate_committees(
-        folder, symbol, COUNTS[symbol]
-    ):
+    """Yield distance, state and name of the observable, its true model error, and the runs."""
+    for distance, state, heights_eV, means, members in simulate_committees(folder, symbol, COUNTS):
         # trained members agree on the mean energy; other zeros would make the enthalpy easy
         zeros_eV = means[0][1].mean(axis=0) @ heights_eV
         own = [
@@ -55,7 +56,7 @@ def list_trials(folder, symbol):
         for name in OBSERVABLES:
             truth = measure_truth(own, name)
             for mean in means:
-                yield distance, name, truth, with_members(mean, heights_eV, zeros_eV), own
+                yield distance, state, name, truth, with_members(mean, heights_eV, zeros_eV), own
 
 
 def is_right(result, truth):
@@ -69,23 +70,25 @@ def follow_advice(run, name, result, own):
     """Return the average with the runs of the members that its reason names."""
     if "far_members" not in result.reason_kinds:
         return result
-    averages = {
-        k: OwnAverage(own[k], own[k].reweight(name)) for k in find_far_members(result.distances)
-    }
+    named = (
+        *find_far_members(result.distances),
+        *_find_soft_members(run, run.observable(name), result),
+    )
+    averages = {k: OwnAverage(own[k], own[k].reweight(name)) for k in named}
     run = replace(run, _own_runs=(*averages,))
     return take_own_averages(run, run.reweight(name), averages)
 
 
 def print_table(folder, symbol):
     counts = defaultdict(Counter)
-    for distance, name, truth, run, own in list_trials(folder, symbol):
+    for distance, state, name, truth, run, own in list_trials(folder, symbol):
         first = run.reweight(name)
         second = follow_advice(run, name, first, own)
         for runs, result in (("mean", first), ("mean and named members", second)):
-            for observable in (name, "all"):
+            for part in (state, name, "all"):
                 outcome = is_right(result, truth), result.verdict == "ok"
-                counts[runs, distance, observable][outcome] += 1
-    print(f"{symbol}: runs, ε, observable, trials, right but doubted, wrong but ok")
+                counts[runs, distance, part][outcome] += 1
+    print(f"{symbol}: runs, ε, state or observable, trials, right but doubted, wrong but ok")
     for (runs, distance, name), n in sorted(counts.items()):
         n_right, n_ok = n[True, True] + n[True, False], n[True, True] + n[False, True]
         print(
@@ -96,5 +99,5 @@ def print_table(folder, symbol):
 
 if __name__ == "__main__":
     Path(sys.argv[1]).mkdir(exist_ok=True)
-    for material in sys.argv[2:] or COUNTS:
+    for material in sys.argv[2:] or ("Fe", "Al"):
         print_table(Path(sys.argv[1]), material)

@@ -46,7 +46,10 @@ run {steps}
 
 
 class Material(NamedTuple):
-    """A potential of LAMMPS, its crystal, and the temperatures of both phases."""
+    """A potential of LAMMPS, its crystal, and the temperatures of its states.
+
+    The crystal is 15 % below its melting point, and the hot one 2 %.
+    """
 
     file: str
     lattice: str
@@ -57,8 +60,11 @@ class Material(NamedTuple):
 
 
 MATERIALS = {
-    "Cu": Material("Cu_mishin1.eam.alloy", "fcc", 3.69, 4, {"crystal": 1150, "melt": 1500}, 1),
-    "Fe": Material("Fe_mm.eam.fs", "bcc", 2.92, 5, {"crystal": 1500, "melt": 2000}, 2),
+    "Cu": Material(
+        "Cu_mishin1.eam.alloy", "fcc", 3.69, 4, {"crystal": 1150, "melt": 1500, "hot": 1300}, 1
+    ),
+    "Fe": Material("Fe_mm.eam.fs", "bcc", 2.92, 5, {"crystal": 1500, "melt": 2000, "hot": 1740}, 2),
+    "Al": Material("Al_mm.eam.fs", "fcc", 4.13, 4, {"crystal": 790, "melt": 1050, "hot": 910}, 3),
 }
 
 
@@ -145,11 +151,11 @@ def draw_committee(number, distance, run, ripples_eV, rng):
 def simulate_committees(folder, symbol, counts):
     """Yield the distance, the phase, the heights, the runs of the mean and those of the members.
 
-    `counts` has the number of committees in each phase for each distance.
+    `counts` has the numbers of committees for each distance, in the order of the states.
     """
     material = MATERIALS[symbol]
-    for distance, count in counts.items():
-        for place, phase in enumerate(material.kelvins):
+    for distance, of_states in counts.items():
+        for place, (phase, count) in enumerate(zip(material.kelvins, of_states, strict=True)):
             flat, seeds = np.zeros(len(CENTRES_A)), 10 * material.seed + np.arange(3)
             means = [
                 simulate(folder, f"{symbol}-{phase}-{seed}", material, phase, flat, 8000, seed)

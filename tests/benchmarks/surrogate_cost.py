@@ -135,7 +135,7 @@ def describe(folder: Path) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path)
-    parser.add_argument("--materials", nargs="+", default=[*rippled_runs.MATERIALS])
+    parser.add_argument("--materials", nargs="+", default=["Cu", "Fe"])
     parser.add_argument("--seeds", nargs="+", type=int, default=[1, 2, 3])
     parser.add_argument("--distance", type=float, default=0.15, help="ε of the farthest member")
     parser.add_argument("--source", type=Path, default=Path(__file__).parents[2] / "driver")

@@ -203,7 +203,6 @@ def _judge_own_average(run: Run, result: Reweighted, member: int, own: OwnAverag
 
 def _describe_motion(run: Run) -> str:
     """Return "vibrate" or "flow" if a run shows that all of its atoms do so, else ""."""
-    states = {motion.state for motion in run._relaxation.motions} if run._relaxation else set()
-    if states == {"vibrates"}:
+    if run._relaxation and run._relaxation.is_solid:
         return "vibrate"
-    return "flow" if states == {"flows"} else ""
+    return "flow" if run._relaxation and run._relaxation.is_liquid else ""

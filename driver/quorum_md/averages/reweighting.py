@@ -213,14 +213,18 @@ def _add_distances(
     if not n_atoms or run.n_members < 2:
         return result
     distances = compute_distances(result.sigma_h, n_atoms)
-    is_exact = result.method == "direct" and Kind.FEW_EFFECTIVE_SAMPLES not in result.reason_kinds
-    if is_exact or run._is_linear or n_atoms < FEWEST_ATOMS or _is_spread_static(result):
+    if _is_exact(result) or run._is_linear or n_atoms < FEWEST_ATOMS or _is_spread_static(result):
         return replace(result, distances=distances)
     reweighted = np.where(np.isin(range(run.n_members), run._own_runs), 0.0, distances)
     doubts = judge_distances(reweighted, _RUN_FAR_MEMBERS, names=names)
     reasons = [*doubts, *(x for x in full_reasons(result) if kind_of(x) != Kind.FAR_MEMBERS)]
     verdict = verdict_of(doubts, result.verdict)
     return replace(result, distances=distances, verdict=verdict, reasons=reasons)
+
+
+def _is_exact(result: Reweighted) -> bool:
+    """True for direct reweighting that leaves enough effective samples."""
+    return result.method == "direct" and Kind.FEW_EFFECTIVE_SAMPLES not in result.reason_kinds
 
 
 def _is_spread_static(result: Reweighted) -> bool:

@@ -216,8 +216,9 @@ def _facts(section: Section, default: bool) -> list[str]:
     if first.n_members > 1:
         names = {"direct": "direct reweighting", "cumulant": "cumulant expansion"}
         names["lattice"] = "a lattice model"
-        method = "members by " + " or ".join(dict.fromkeys(names[x.method] for x in averages))
-        method = ", ".join(filter(None, [method, second_order(averages)]))
+        reweighted = [x for x in averages if len(x.own_runs) < x.n_members]
+        method = " or ".join(dict.fromkeys(names[x.method] for x in reweighted)) or "their own runs"
+        method = ", ".join(filter(None, [f"members by {method}", second_order(reweighted)]))
     lines = [
         f"{method}; {first.n_frames} frames, steps {frames.steps[0]} to {frames.steps[-1]} every "
         f"{frames.stride}, {frames.n_discarded}\u00a0discarded; T = {frames.temperature_K:g} K",

@@ -133,6 +133,11 @@ class Relaxation(Restorable):
         """True if the run shows that all of its atoms only vibrate."""
         return {motion.state for motion in self.motions} == {"vibrates"}
 
+    @property
+    def is_liquid(self) -> bool:
+        """True if the run shows that all of its atoms flow."""
+        return {motion.state for motion in self.motions} == {"flows"}
+
     def judged(self, result: _Judged, is_of_cell: bool = False) -> _Judged:
         """A result with one reason on the length of the run at most, which names the steps needed.
 

@@ -46,6 +46,7 @@ from ._fluctuations import MODULI, Fluctuation, converted, fluctuation_named
 from ._momenta import Momenta, describe_momenta
 from ._relaxation import Relaxation
 from ._sampling import Sampling
+from ._softening import judge_softening
 from ._stages import Stages
 from ._swaps import SwapHistory
 
@@ -347,6 +348,7 @@ class Run(PlainText):
         result = replace(result, origin=origin)
         if self.n_atoms and result.n_members > 1:
             result = _add_distances(result, self._committee_run(), self.n_atoms, self.potentials)
+            result = judge_softening(self, observable, result)
         if outside := reason_of(self.departures, self.steps):
             return overruled(result, outside)  # all other reasons would advise to run longer
         if observable.fault:

@@ -1,0 +1,115 @@
+"""Members under which a hot crystal may soften or melt, although they lie within the limit of ε.
+
+The run of the mean has no frames of that state, so no order of the expansion shows it. It is
+likely for a member that raises the entropy, or that differs by more than its volume. The effect on
+an average is taken to be that of further heat. The constants were chosen on copper, and
+tests/benchmarks/far_members.py tests them on other metals.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import numpy as np
+
+from .._io.tables import fluctuates
+from .._messages.reasons import Kind, Reason, doubted, full_reasons, kind_of
+from ..arrays import Array
+from ..averages._distance import find_far_members, measure_distances, name_members
+from ..averages._uniformity import FEWEST_ATOMS, select_heaviest_run
+from ..averages.reweighting import _RUN_FAR_MEMBERS, Reweighted, _is_exact
+from ..averages.timeseries import block_length
+from ..averages.verdict import _ADDS_A_QUARTER
+from ..units import EV_A3_BAR
+from ._fluctuations import converted
+
+if TYPE_CHECKING:
+    from .run import Observable, Run
+
+_HEAT_OF_DISTANCE_KT = 12.0  # per atom, over the squared ε at constant volume
+_MARGIN_KT = 0.2  # the heat per atom that a crystal at its melting point takes without harm
+_HOT = 0.007  # least kT/(B v) at melting: that of gold and platinum; copper has 0.015
+_HEAT_CAPACITY_KB = 3.0
+_SHOW_MOTION = "for a liquid, a trajectory or each element's mean square displacement will do"
+
+
+def judge_softening(run: Run, observable: Observable, result: Reweighted) -> Reweighted:
+    """Return an average with a reason that names the members whose softening would change it."""
+    members = _find_soft_members(run, observable, result)
+    earlier = [x for x in full_reasons(result) if kind_of(x) == Kind.FAR_MEMBERS]
+    far = find_far_members(result.distances) if earlier and result.distances is not None else []
+    far = [k for k in far if k not in run._own_runs]
+    members = [k for k in members if k not in far]
+    if not members:
+        return result
+    is_crystal = bool(run._relaxation and run._relaxation.is_solid)
+    fact = (
+        f"{'this hot crystal' if is_crystal else 'if this is a crystal, it'} may soften or melt "
+        f"under {name_members(members, run.potentials)}, which reweighting would miss"
+    )
+    fact = ", and ".join([*(x.fact for x in result.reason_details if x in earlier), fact])
+    advice = _RUN_FAR_MEMBERS.format(members=name_members([*far, *members]))
+    advice += "" if is_crystal or far else f" ({_SHOW_MOTION})"
+    # of the reasons of several observables, the table shows that with the most members
+    reason = Reason(Kind.FAR_MEMBERS, fact, advice, shortfall=1 + len(members))
+    others = [x for x in full_reasons(result) if x not in earlier]
+    return doubted(replace(result, reasons=others), reason)
+
+
+def _find_soft_members(run: Run, observable: Observable, result: Reweighted) -> list[int]:
+    """Return the members whose hidden heat would add a quarter to a model error; most first."""
+    if not _may_soften(run, result) or run._fluctuation(observable.name):
+        return []
+    committee = run._committee_run()
+    rows = select_heaviest_run(committee)
+    rows = slice(rows.start, rows.stop, block_length(rows.stop - rows.start))
+    volumes_A3 = converted(run.table, run.roles.volume, "volume")[rows]
+    if committee._is_linear or not np.ptp(volumes_A3):
+        return []
+    n_atoms = run.n_atoms or 0
+    enthalpies_eV = committee.driving_eV[rows] + (run.pressure_bar or 0) / EV_A3_BAR * volumes_A3
+    enthalpies_kT = enthalpies_eV / run.kT_eV
+    h = committee.reduced(rows)[:, :-1]
+    heats_kT = _estimate_hidden_heats_kT(h, enthalpies_kT, volumes_A3, n_atoms)
+    values = observable.values[rows]
+    values = values.mean(axis=1) if observable.committee else values
+    slopes = _fit_slopes(values.reshape(len(values), -1), enthalpies_kT)
+    # one member that moves by x spreads K of them by x/√K
+    spreads = n_atoms * heats_kT * np.sqrt(np.mean(slopes**2) / result.n_members)
+    error = result.model_error if np.any(result.model_error) else result.model_error_bound
+    limit = _ADDS_A_QUARTER * np.sqrt(np.mean(np.square(error)))
+    order = np.argsort(-spreads, kind="stable")
+    return [int(k) for k in order if spreads[k] > limit > 0 and k not in run._own_runs]
+
+
+def _may_soften(run: Run, result: Reweighted) -> bool:
+    """True if members are expanded in a box that has a barostat, and is not known to be liquid."""
+    volume = run.table.get(run.roles.volume)
+    is_liquid = bool(run._relaxation and run._relaxation.is_liquid)
+    has_barostat = bool(volume and volume.unit and fluctuates(volume))
+    is_expanded = result.n_members > 1 and not _is_exact(result)
+    is_bulk = (run.n_atoms or 0) >= FEWEST_ATOMS
+    return has_barostat and is_expanded and is_bulk and not is_liquid
+
+
+def _estimate_hidden_heats_kT(
+    h: Array, enthalpies_kT: Array, volumes_A3: Array, n_atoms: int
+) -> Array:
+    """Return the enthalpy per atom (K,) that each member may gain beyond the first order.
+
+    `h` (n, K) are the members' energies less the sampled one, over kT. A result below 0 is the
+    member's margin.
+    """
+    entropies_kB = -_fit_slopes(h, enthalpies_kT) * enthalpies_kT.var() / n_atoms
+    at_constant_volume = h - np.outer(volumes_A3, _fit_slopes(h, volumes_A3))
+    distances = measure_distances(at_constant_volume, 1.0, n_atoms)
+    softness = n_atoms * volumes_A3.var() / volumes_A3.mean() ** 2  # kT/(B v), which grows as T
+    margin_kT = _MARGIN_KT + _HEAT_CAPACITY_KB * max(np.log(_HOT / softness), 0.0)
+    return np.asarray(entropies_kB + _HEAT_OF_DISTANCE_KT * distances**2 - margin_kT)
+
+
+def _fit_slopes(values: Array, variable: Array) -> Array:
+    """Return the slopes (m,) of straight lines through columns (n, m) against a variable (n,)."""
+    centred = variable - variable.mean()
+    return np.asarray(centred @ (values - values.mean(axis=0)) / max(centred @ centred, 1e-300))

@@ -1,0 +1,168 @@
+"""Members under which a hot crystal may soften, although they lie within the limit of ε.
+
+The made-up runs are Gaussian, and so show no sign of softening, like the real one at the end.
+"""
+
+import re
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import lammps_like as like
+from lammps_tools import LMP
+from quorum_md import average, load_runs
+from quorum_md.cli import main
+from quorum_md.units import EV_A3_BAR, thermal_energy_eV
+
+KT_EV, N_ATOMS, N_ROWS, VOLUME_A3 = thermal_energy_eV(1300), 216, 2000, 2750.0
+HEAD = "units metal\ncreate_box 1 box\ncompute motion all msd com yes\n"
+
+
+def write_log(folder, members, *, softness=0.015, motion="vibrates", pressure_bar=0.0):
+    """Write a run of the mean; `softness` is kT/(B v).
+
+    Each member has three parts of its ε: along the volume, along the enthalpy at constant volume,
+    and along neither.
+    """
+    rng = np.random.default_rng(0)
+    modes = rng.normal(size=(N_ROWS, 3))
+    volumes_A3 = VOLUME_A3 * (1 + np.sqrt(softness / N_ATOMS) * modes[:, 0])
+    enthalpies_eV = KT_EV * np.sqrt(N_ATOMS) * modes @ [0.8, 1.25, 0.0]
+    energies_eV = enthalpies_eV - pressure_bar / EV_A3_BAR * volumes_A3
+    columns = {"Temp": np.full(N_ROWS, 1300.0), "PotEng": energies_eV, "Volume": volumes_A3}
+    squares_A2 = {"vibrates": rng.normal(0.2, 0.01, N_ROWS), "flows": np.linspace(1, 60, N_ROWS)}
+    if motion:
+        columns["c_motion[4]"] = squares_A2[motion]
+    for k, parts in enumerate(members):
+        columns[f"c_members[{k + 1}]"] = (
+            energies_eV + KT_EV * np.sqrt(1.5 * N_ATOMS) * modes @ parts
+        )
+    table = f"run {N_ROWS - 1}\n" + like.one(None, range(N_ROWS), table=columns)
+    barostat = f"fix md all npt temp 1300 1300 0.1 iso {pressure_bar} {pressure_bar} 1\n"
+    return str(like.write(folder, table, script=HEAD, thermostat=barostat))
+
+
+def pair(*parts):
+    return [np.array(parts), -np.array(parts)]
+
+
+def find_named_members(result):
+    advice = [x.advice for x in result.reason_details if x.kind == "far_members"]
+    return [[int(k) for k in re.findall(r"\d", text)] for text in advice]
+
+
+def average_volume(*arguments, **options):
+    return average(load_runs(write_log(*arguments, **options), discard=0), "vol")
+
+
+@pytest.mark.parametrize("pressure_bar", [0.0, 1e5])
+@pytest.mark.parametrize(
+    ("parts", "named"),
+    [
+        ((0.06, -0.04, 0.23), [0, 1]),  # both differ by much that the run cannot interpret
+        ((0.08, 0.2, 0.0), [1]),  # one has the higher entropy
+        ((-0.08, -0.2, 0.0), [0]),
+        ((0.3, 0.0, 0.0), []),  # they differ by their volume alone
+        ((0.03, -0.02, 0.115), []),  # half of the first
+    ],
+)
+def test_the_members_that_may_soften_are_named(tmp_path, parts, named, pressure_bar):
+    found = average_volume(tmp_path, pair(*parts), pressure_bar=pressure_bar)
+    assert [*map(sorted, find_named_members(found))] == ([named] if named else [])
+    assert found.verdict == ("doubtful" if named else "ok")
+
+
+@pytest.mark.parametrize("options", [{"softness": 0.003}, {"motion": "flows"}])
+def test_a_cold_crystal_and_a_liquid_are_not_doubted(tmp_path, options):
+    assert average_volume(tmp_path, pair(0.06, -0.04, 0.23), **options).verdict == "ok"
+
+
+def test_a_run_without_displacements_may_be_a_crystal(tmp_path):
+    (reason,) = average_volume(tmp_path, pair(0.06, -0.04, 0.23), motion="").reasons
+    assert reason.startswith("if this is a crystal") and "for a liquid, a traj" in reason
+
+
+def test_an_energy_that_differs_mostly_by_constants_is_not_doubted(tmp_path):
+    (run,) = load_runs(write_log(tmp_path, pair(0.06, -0.04, 0.23)), discard=0)
+    assert average(run, "pe").reason_kinds[0] == "far_members"
+    shifted = replace(run, energies_eV=run.energies_eV + [20.0, -20.0])
+    assert average(shifted, "pe").verdict == "ok"
+
+
+def test_far_and_soft_members_are_named_at_once(tmp_path):
+    members = [[0.05, 0.0, -0.4], [-0.1, -0.1, 0.25], [0.05, 0.1, 0.15]]
+    found = average_volume(tmp_path, np.array(members))
+    assert find_named_members(found) == [[0, 1]]
+    assert "member 0 is too far" in found.reasons[0] and "under member 1," in found.reasons[0]
+    (run,) = load_runs(str(tmp_path / "log.lammps"), discard=0)
+    assert find_named_members(replace(run, _own_runs=(0,)).reweight("Volume")) == [[1]]
+    assert not find_named_members(replace(run, _own_runs=(0, 1)).reweight("Volume"))
+
+
+RIPPLE_EV = [
+    *(0.0248, 0.0107, 0.0083, 0.0117, 0.0413, -0.0671, -0.0115, -0.0943, -0.0282),
+    *(-0.0096, 0.0529, -0.0015, -0.0759, -0.0719, 0.0544, -0.0333, -0.0532),
+]
+COPPER = """units metal
+lattice fcc 3.69
+region box block 0 4 0 4 0 4
+create_box 1 box
+create_atoms 1 box
+pair_style hybrid/scaled {} eam/alloy {} eam/alloy
+pair_coeff * * eam/alloy 1 soft.eam.alloy Cu
+pair_coeff * * eam/alloy 2 stiff.eam.alloy Cu
+compute e1 all pair eam/alloy 1
+compute e2 all pair eam/alloy 2
+compute motion all msd com yes
+neighbor 1.0 bin
+timestep 0.005
+velocity all create 2600 1 mom yes dist gaussian
+fix move all nph iso 0 0 1.0 ptemp 1300
+fix bath all langevin 1300 1300 0.1 1 zero yes
+thermo_style custom step temp pe vol press c_motion[4] c_e1 c_e2
+thermo_modify norm no format float %.15g
+thermo 10
+run 10000
+"""
+
+
+def write_rippled_coppers():
+    """Write Mishin's copper with a ripple in its pair function, once added and once subtracted."""
+    import lammps
+
+    source = Path(lammps.__file__).parent / "share/lammps/potentials/Cu_mishin1.eam.alloy"
+    lines = source.read_text().splitlines()
+    _, d_rho, _, d_r, cutoff_A = map(float, lines[4].split())
+    numbers = np.array(" ".join(lines[6:]).split()[:30003], float)
+    embedding, density, r_phi = numbers.reshape(3, -1)[:, ::5]
+    r_A = 5 * d_r * np.arange(len(r_phi))
+    centres_A = np.linspace(2.0, 5.2, len(RIPPLE_EV))
+    end = np.clip((5.45 - r_A) / 0.8, 0, 1)
+    shapes = np.exp(-((r_A[:, None] - centres_A) ** 2) / 0.08) * (2.5 / centres_A) ** 3
+    ripple_eV = shapes @ RIPPLE_EV * end**2 * (3 - 2 * end)
+    head = f"\n\n\n1 Cu\n{len(r_A)} {5 * d_rho} {len(r_A)} {5 * d_r} {cutoff_A}\n{lines[5]}"
+    for name, sign in (("soft", 1), ("stiff", -1)):
+        table = np.r_[embedding, density, r_phi + sign * r_A * ripple_eV]
+        np.savetxt(f"{name}.eam.alloy", table, header=head, comments="")
+
+
+@pytest.mark.slow
+def test_the_runs_of_the_named_members_give_the_model_error_of_hot_copper(
+    tmp_path, monkeypatch, capsys
+):
+    """Alone, the members have 3348 ± 6 and 3221 ± 1 Å³; the first is superheated by 13 %."""
+    monkeypatch.chdir(tmp_path)
+    write_rippled_coppers()
+    for name, factors in {"mean": (0.5, 0.5), "soft": (1, 0), "stiff": (0, 1)}.items():
+        Path("in.copper").write_text(COPPER.format(*factors))
+        subprocess.run([LMP, "-in", "in.copper", "-log", name, "-screen", "none"], check=True)
+    alone = average("mean", "vol")
+    assert alone.distances == pytest.approx([0.24, 0.24], abs=0.02) and alone.model_error < 60
+    assert [*map(sorted, find_named_members(alone))] == [[0, 1]]
+    found = average(load_runs("mean", pool=["soft", "stiff"]), "vol")
+    assert found.model_error == pytest.approx(90, rel=0.2) and found.verdict == "ok"
+    main(["reweight", "mean", "--pool", "soft", "--pool", "stiff"])
+    assert "members by their own runs;" in capsys.readouterr().out
