@@ -1,7 +1,7 @@
-"""Model errors of averages against runs of every member: python far_members.py FOLDER [Fe Al].
+"""Model errors of averages against runs of every member: python far_members.py FOLDER [Al Zr].
 
 Committees of two to four rippled EAMs (`rippled_runs.py`) are judged in three runs of their mean,
-in the crystal, the melt, and a crystal near melting. The rules were developed on copper (Cu), and
+in the crystal, the melt, and a crystal near melting. The rules were developed on Cu and Fe, and
 the other metals test them. A model error is wrong if it is off by a factor of 1.5. Each material
 takes about twenty minutes of one core.
 """
@@ -99,5 +99,5 @@ def print_table(folder, symbol):
 
 if __name__ == "__main__":
     Path(sys.argv[1]).mkdir(exist_ok=True)
-    for material in sys.argv[2:] or ("Fe", "Al"):
+    for material in sys.argv[2:] or ("Al", "Zr"):
         print_table(Path(sys.argv[1]), material)

@@ -65,6 +65,7 @@ MATERIALS = {
     ),
     "Fe": Material("Fe_mm.eam.fs", "bcc", 2.92, 5, {"crystal": 1500, "melt": 2000, "hot": 1740}, 2),
     "Al": Material("Al_mm.eam.fs", "fcc", 4.13, 4, {"crystal": 790, "melt": 1050, "hot": 910}, 3),
+    "Zr": Material("Zr_mm.eam.fs", "bcc", 3.62, 5, {"crystal": 1160, "melt": 1550, "hot": 1340}, 4),
 }
 
 

@@ -62,7 +62,7 @@ def average_volume(*arguments, **options):
 @pytest.mark.parametrize(
     ("parts", "named"),
     [
-        ((0.06, -0.04, 0.23), [0, 1]),  # both differ by much that the run cannot interpret
+        ((0.06, -0.04, 0.23), [1]),  # most of ε is neither; a softer member 0 would join member 1
         ((0.08, 0.2, 0.0), [1]),  # one has the higher entropy
         ((-0.08, -0.2, 0.0), [0]),
         ((0.3, 0.0, 0.0), []),  # they differ by their volume alone
@@ -71,7 +71,7 @@ def average_volume(*arguments, **options):
 )
 def test_the_members_that_may_soften_are_named(tmp_path, parts, named, pressure_bar):
     found = average_volume(tmp_path, pair(*parts), pressure_bar=pressure_bar)
-    assert [*map(sorted, find_named_members(found))] == ([named] if named else [])
+    assert find_named_members(found) == ([named] if named else [])
     assert found.verdict == ("doubtful" if named else "ok")
 
 
@@ -161,8 +161,8 @@ def test_the_runs_of_the_named_members_give_the_model_error_of_hot_copper(
         subprocess.run([LMP, "-in", "in.copper", "-log", name, "-screen", "none"], check=True)
     alone = average("mean", "vol")
     assert alone.distances == pytest.approx([0.24, 0.24], abs=0.02) and alone.model_error < 60
-    assert [*map(sorted, find_named_members(alone))] == [[0, 1]]
-    found = average(load_runs("mean", pool=["soft", "stiff"]), "vol")
+    assert find_named_members(alone) == [[0]]
+    found = average(load_runs("mean", pool=["soft"]), "vol")
     assert found.model_error == pytest.approx(90, rel=0.2) and found.verdict == "ok"
     main(["reweight", "mean", "--pool", "soft", "--pool", "stiff"])
     assert "members by their own runs;" in capsys.readouterr().out

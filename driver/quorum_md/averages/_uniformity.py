@@ -17,17 +17,20 @@ from .verdict import _ADDS_A_QUARTER
 _MOST_HEAT = 4.5  # configurational k per atom, beyond which a transition is near; liquids: 2 to 3.5
 _USUAL_HEAT = 3.0  # the same, up to which the limit of the distance holds as it stands
 FEWEST_ATOMS = 30
+_FEWEST_BINS = 50  # of a curve
 _SHAPE, _SIGMAS = 0.5, 4.0  # skewness and kurtosis count beyond this size, and these errors
 
 
 def thermal_share(values: Array, run: CommitteeRun) -> float:
     """The part of that second order which an observable (n, m) has, by how it follows the energy.
 
-    A volume hardly does, and was measured to have a third of it.
+    A volume hardly does, and was measured to have a third of it. The bins of g(r), which
+    fluctuate mostly by their counts, have less than a fifth.
     """
+    least = 0.25 if values.shape[1] >= _FEWEST_BINS else 0.5
     energies_eV, values = run.driving_eV - run.driving_eV.mean(), values - values.mean(axis=0)
     scale = np.linalg.norm(energies_eV) * np.linalg.norm(values)
-    return max(0.5, float(np.linalg.norm(energies_eV @ values) / scale)) if scale else 1.0
+    return max(least, float(np.linalg.norm(energies_eV @ values) / scale)) if scale else 1.0
 
 
 def harmonic_size(run: CommitteeRun, n_atoms: int) -> float:

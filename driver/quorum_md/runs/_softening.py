@@ -2,8 +2,8 @@
 
 The run of the mean has no frames of that state, so no order of the expansion shows it. It is
 likely for a member that raises the entropy, or that differs by more than its volume. The effect on
-an average is taken to be that of further heat. The constants were chosen on copper, and
-tests/benchmarks/far_members.py tests them on other metals.
+an average is taken to be that of further heat. The constants were chosen on copper, iron and
+tungsten, and tests/benchmarks/far_members.py tests them on other metals.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from ..averages._distance import find_far_members, measure_distances, name_membe
 from ..averages._uniformity import FEWEST_ATOMS, select_heaviest_run
 from ..averages.reweighting import _RUN_FAR_MEMBERS, Reweighted, _is_exact
 from ..averages.timeseries import block_length
-from ..averages.verdict import _ADDS_A_QUARTER
 from ..units import EV_A3_BAR
 from ._fluctuations import converted
 
 if TYPE_CHECKING:
     from .run import Observable, Run
 
-_HEAT_OF_DISTANCE_KT = 12.0  # per atom, over the squared ε at constant volume
-_MARGIN_KT = 0.2  # the heat per atom that a crystal at its melting point takes without harm
+_HEAT_OF_DISTANCE_KT = 8.0  # per atom, over the squared ε at constant volume
+_MARGIN_KT = 0.25  # the heat per atom that a crystal at its melting point takes without harm
 _HOT = 0.007  # least kT/(B v) at melting: that of gold and platinum; copper has 0.015
 _HEAT_CAPACITY_KB = 3.0
+_MOST_GROWTH = 1.25  # of the members' spread
 _SHOW_MOTION = "for a liquid, a trajectory or each element's mean square displacement will do"
 
 
@@ -58,7 +58,7 @@ def judge_softening(run: Run, observable: Observable, result: Reweighted) -> Rew
 
 
 def _find_soft_members(run: Run, observable: Observable, result: Reweighted) -> list[int]:
-    """Return the members whose hidden heat would add a quarter to a model error; most first."""
+    """Return the members whose hidden heat would add a quarter to the spread of an average."""
     if not _may_soften(run, result) or run._fluctuation(observable.name):
         return []
     committee = run._committee_run()
@@ -74,13 +74,23 @@ def _find_soft_members(run: Run, observable: Observable, result: Reweighted) -> 
     heats_kT = _estimate_hidden_heats_kT(h, enthalpies_kT, volumes_A3, n_atoms)
     values = observable.values[rows]
     values = values.mean(axis=1) if observable.committee else values
-    slopes = _fit_slopes(values.reshape(len(values), -1), enthalpies_kT)
-    # one member that moves by x spreads K of them by x/√K
-    spreads = n_atoms * heats_kT * np.sqrt(np.mean(slopes**2) / result.n_members)
-    error = result.model_error if np.any(result.model_error) else result.model_error_bound
-    limit = _ADDS_A_QUARTER * np.sqrt(np.mean(np.square(error)))
-    order = np.argsort(-spreads, kind="stable")
-    return [int(k) for k in order if spreads[k] > limit > 0 and k not in run._own_runs]
+    slopes = n_atoms * _fit_slopes(values.reshape(len(values), -1), enthalpies_kT)
+    members = (
+        result.members.mean(axis=1) if observable.committee == "independent" else result.members
+    )
+    members = members.reshape(result.n_members, -1)
+    # of a model error that noise hides, only the bound is stated
+    bound2 = 0.0 if np.any(result.model_error) else np.sum(np.square(result.model_error_bound))
+    limit2 = max(_MOST_GROWTH**2 * members.var(axis=0, ddof=1).sum(), bound2)
+
+    def widens_spread(member: int) -> bool:
+        heated = members.copy()
+        heated[member] += heats_kT[member] * slopes
+        return bool(heated.var(axis=0, ddof=1).sum() > limit2)
+
+    return [
+        int(k) for k in np.flatnonzero(heats_kT > 0) if k not in run._own_runs and widens_spread(k)
+    ]
 
 
 def _may_soften(run: Run, result: Reweighted) -> bool:
