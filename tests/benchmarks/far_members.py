@@ -72,7 +72,7 @@ def follow_advice(run, name, result, own):
         return result
     named = (
         *find_far_members(result.distances),
-        *_find_soft_members(run, run.observable(name), result),
+        *_find_soft_members(run, run._committee_run(), run.observable(name), result),
     )
     averages = {k: OwnAverage(own[k], own[k].reweight(name)) for k in named}
     run = replace(run, _own_runs=(*averages,))

@@ -156,6 +156,7 @@ def simulate_committees(folder, symbol, counts):
     """
     material = MATERIALS[symbol]
     for distance, of_states in counts.items():
+        steps = 3000 if distance > 0.15 else 12000  # else the noise of a member hides its shift
         for place, (phase, count) in enumerate(zip(material.kelvins, of_states, strict=True)):
             flat, seeds = np.zeros(len(CENTRES_A)), 10 * material.seed + np.arange(3)
             means = [
@@ -169,7 +170,7 @@ def simulate_committees(folder, symbol, counts):
                 name = f"{symbol}-{phase}-{distance}-{number}"
                 members = [
                     simulate(
-                        folder, f"{name}-{k}", material, phase, own, 3000, rng.integers(1, 9999)
+                        folder, f"{name}-{k}", material, phase, own, steps, rng.integers(1, 9999)
                     )
                     for k, own in enumerate(heights_eV.T)
                 ]

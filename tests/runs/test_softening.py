@@ -14,6 +14,8 @@ import pytest
 import lammps_like as like
 from lammps_tools import LMP
 from quorum_md import average, load_runs
+from quorum_md.averages._uniformity import thermal_share
+from quorum_md.averages.ensemble import ensemble
 from quorum_md.cli import main
 from quorum_md.units import EV_A3_BAR, thermal_energy_eV
 
@@ -90,6 +92,26 @@ def test_an_energy_that_differs_mostly_by_constants_is_not_doubted(tmp_path):
     assert average(run, "pe").reason_kinds[0] == "far_members"
     shifted = replace(run, energies_eV=run.energies_eV + [20.0, -20.0])
     assert average(shifted, "pe").verdict == "ok"
+
+
+@pytest.mark.parametrize(
+    ("committee", "shape"), [(None, (3,)), ("paired", (2,)), ("independent", (5, 3))]
+)
+def test_observables_of_any_shape_and_their_functions_are_judged(tmp_path, committee, shape):
+    (run,) = load_runs(write_log(tmp_path, pair(0.06, -0.04, 0.23)), discard=0)
+    volume = run.observable("Volume")
+    values = np.multiply.outer(volume.values, np.ones(shape))
+    observable = replace(volume, name="copies", values=values, committee=committee)
+    for result in (run.average(observable), run.function(np.cbrt, observable)[1]):
+        assert find_named_members(result) == [[1]]
+
+
+def test_the_bins_of_a_curve_have_less_of_the_second_order_than_a_number():
+    rng = np.random.default_rng(0)
+    run = ensemble(rng.normal(size=(2000, 2)), KT_EV, "mean", None)
+    noise = rng.normal(size=(2000, 100))
+    assert (thermal_share(noise[:, :9], run), thermal_share(noise, run)) == (0.5, 0.25)
+    assert thermal_share(noise + run.driving_eV[:, None], run) == pytest.approx(3**-0.5, abs=0.02)
 
 
 def test_far_and_soft_members_are_named_at_once(tmp_path):

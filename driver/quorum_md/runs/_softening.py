@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from .._io.tables import fluctuates
 from .._messages.reasons import Kind, Reason, doubted, full_reasons, kind_of
 from ..arrays import Array
 from ..averages._distance import find_far_members, measure_distances, name_members
 from ..averages._uniformity import FEWEST_ATOMS, select_heaviest_run
+from ..averages.ensemble import CommitteeRun
 from ..averages.reweighting import _RUN_FAR_MEMBERS, Reweighted, _is_exact
 from ..averages.timeseries import block_length
-from ..units import EV_A3_BAR
+from ..units import EV_A3_BAR, ipi_unit
 from ._fluctuations import converted
 
 if TYPE_CHECKING:
@@ -34,9 +34,11 @@ _MOST_GROWTH = 1.25  # of the members' spread
 _SHOW_MOTION = "for a liquid, a trajectory or each element's mean square displacement will do"
 
 
-def judge_softening(run: Run, observable: Observable, result: Reweighted) -> Reweighted:
+def judge_softening(
+    run: Run, committee: CommitteeRun, observable: Observable, result: Reweighted
+) -> Reweighted:
     """Return an average with a reason that names the members whose softening would change it."""
-    members = _find_soft_members(run, observable, result)
+    members = _find_soft_members(run, committee, observable, result)
     earlier = [x for x in full_reasons(result) if kind_of(x) == Kind.FAR_MEMBERS]
     far = find_far_members(result.distances) if earlier and result.distances is not None else []
     far = [k for k in far if k not in run._own_runs]
@@ -51,21 +53,22 @@ def judge_softening(run: Run, observable: Observable, result: Reweighted) -> Rew
     fact = ", and ".join([*(x.fact for x in result.reason_details if x in earlier), fact])
     advice = _RUN_FAR_MEMBERS.format(members=name_members([*far, *members]))
     advice += "" if is_crystal or far else f" ({_SHOW_MOTION})"
-    # of the reasons of several observables, the table shows that with the most members
+    # of such reasons for several observables, the table shows that with the largest shortfall
     reason = Reason(Kind.FAR_MEMBERS, fact, advice, shortfall=1 + len(members))
     others = [x for x in full_reasons(result) if x not in earlier]
     return doubted(replace(result, reasons=others), reason)
 
 
-def _find_soft_members(run: Run, observable: Observable, result: Reweighted) -> list[int]:
+def _find_soft_members(
+    run: Run, committee: CommitteeRun, observable: Observable, result: Reweighted
+) -> list[int]:
     """Return the members whose hidden heat would add a quarter to the spread of an average."""
-    if not _may_soften(run, result) or run._fluctuation(observable.name):
+    if not _may_soften(run, result) or committee._is_linear or run._fluctuation(observable.name):
         return []
-    committee = run._committee_run()
     rows = select_heaviest_run(committee)
     rows = slice(rows.start, rows.stop, block_length(rows.stop - rows.start))
     volumes_A3 = converted(run.table, run.roles.volume, "volume")[rows]
-    if committee._is_linear or not np.ptp(volumes_A3):
+    if not 0 < np.ptp(volumes_A3) < np.inf:
         return []
     n_atoms = run.n_atoms or 0
     enthalpies_eV = committee.driving_eV[rows] + (run.pressure_bar or 0) / EV_A3_BAR * volumes_A3
@@ -75,10 +78,8 @@ def _find_soft_members(run: Run, observable: Observable, result: Reweighted) -> 
     values = observable.values[rows]
     values = values.mean(axis=1) if observable.committee else values
     slopes = n_atoms * _fit_slopes(values.reshape(len(values), -1), enthalpies_kT)
-    members = (
-        result.members.mean(axis=1) if observable.committee == "independent" else result.members
-    )
-    members = members.reshape(result.n_members, -1)
+    # an observable with a committee of its own has a further axis
+    members = result.members.reshape(result.n_members, -1, len(slopes)).mean(axis=1)
     # of a model error that noise hides, only the bound is stated
     bound2 = 0.0 if np.any(result.model_error) else np.sum(np.square(result.model_error_bound))
     limit2 = max(_MOST_GROWTH**2 * members.var(axis=0, ddof=1).sum(), bound2)
@@ -97,7 +98,8 @@ def _may_soften(run: Run, result: Reweighted) -> bool:
     """True if members are expanded in a box that has a barostat, and is not known to be liquid."""
     volume = run.table.get(run.roles.volume)
     is_liquid = bool(run._relaxation and run._relaxation.is_liquid)
-    has_barostat = bool(volume and volume.unit and fluctuates(volume))
+    has_volume = bool(volume and volume.unit and ipi_unit("volume", volume.unit))
+    has_barostat = has_volume and not run.constant_volume
     is_expanded = result.n_members > 1 and not _is_exact(result)
     is_bulk = (run.n_atoms or 0) >= FEWEST_ATOMS
     return has_barostat and is_expanded and is_bulk and not is_liquid

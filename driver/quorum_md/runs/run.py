@@ -347,8 +347,9 @@ class Run(PlainText):
         origin = replace(self._origin(observable.name, unit), parts=observable.names, axes=axes)
         result = replace(result, origin=origin)
         if self.n_atoms and result.n_members > 1:
-            result = _add_distances(result, self._committee_run(), self.n_atoms, self.potentials)
-            result = judge_softening(self, observable, result)
+            committee = self._committee_run()
+            result = _add_distances(result, committee, self.n_atoms, self.potentials)
+            result = judge_softening(self, committee, observable, result)
         if outside := reason_of(self.departures, self.steps):
             return overruled(result, outside)  # all other reasons would advise to run longer
         if observable.fault:
