@@ -132,6 +132,20 @@ def test_a_run_of_a_member_that_is_short_or_has_another_zero_is_doubted(mean, tm
     assert average([first, own.part(slice(15))], "vol").reason_kinds == ["member_runs"]
 
 
+@pytest.mark.parametrize("members", [[1], [0, 1, 2, 3]])
+def test_a_member_in_another_phase_is_doubted_without_displacements(mean, tmp_path, members):
+    runs = load(mean, *(write_log(tmp_path, f"log.{k}", k) for k in members))
+    assert "member_runs" not in average(runs, "vol").reason_kinds
+    own = runs[1 + members.index(1)]
+    # σ_a σ_h is 8 Å³ for this member, and it has the distance 0.1
+    columns = [
+        replace(x, values=x.values + 6) if x.name == "Volume" else x for x in own.table.columns
+    ]
+    runs[1 + members.index(1)] = replace(own, table=replace(own.table, columns=columns))
+    (reason,) = (x for x in average(runs, "vol").reason_details if x.kind == "member_runs")
+    assert "member 1 (b.eam)" in reason.fact and "displacements" in reason.advice
+
+
 def test_runs_that_do_not_fit_are_refused(mean, tmp_path):
     unnamed = write_log(tmp_path, "log.unnamed", 0, file="unnamed.eam")
     first, own = load(mean, write_log(tmp_path, "log.own", 0))

@@ -76,7 +76,9 @@ def follow_advice(run, name, result, own):
     )
     averages = {k: OwnAverage(own[k], own[k].reweight(name)) for k in named}
     run = replace(run, _own_runs=(*averages,))
-    return take_own_averages(run, run.reweight(name), averages)
+    return take_own_averages(
+        run, run.reweight(name), averages, run.reweight(name, method="cumulant")
+    )
 
 
 def print_table(folder, symbol):

@@ -49,6 +49,7 @@ def test_clear_values(plain, typed):
         ("reweight l --at-pressure 0.1 1100 bar", '"1100 bar", expected one word; write 1100bar'),
         ("reweight l --at-pressure -5 bar", "write --at-pressure=-5bar"),
         ("reweight l --temperature=300 K", "write 300K"),
+        ("reweight l --discard atuo", 'got "atuo", expected "auto", a number of rows'),
         ("reweight l --at-pressure 1 K", 'got "K", expected a number of GPa'),
         ("reweight l --temperature nan", 'got "nan", expected a number of K'),
         ("reweight l --at-temperature 300,350", "may be 300350 or 300.350 or 300 350"),

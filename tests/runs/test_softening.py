@@ -180,7 +180,8 @@ def test_the_runs_of_the_named_members_give_the_model_error_of_hot_copper(
     write_rippled_coppers()
     for name, factors in {"mean": (0.5, 0.5), "soft": (1, 0), "stiff": (0, 1)}.items():
         Path("in.copper").write_text(COPPER.format(*factors))
-        subprocess.run([LMP, "-in", "in.copper", "-log", name, "-screen", "none"], check=True)
+        words = f"-in in.copper -log {name} -screen none".split()
+        subprocess.run([LMP, *words], check=True)
     alone = average("mean", "vol")
     assert alone.distances == pytest.approx([0.24, 0.24], abs=0.02) and alone.model_error < 60
     assert find_named_members(alone) == [[0]]

@@ -9,7 +9,7 @@ from ase.build import bulk
 import forked
 import remd_tools
 from lammps_tools import LMP
-from quorum_md import QuorumError, average
+from quorum_md import QuorumError, average, load_runs
 from quorum_md._messages.reasons import full_sentences
 from quorum_md.observables._spacing import measure_atomic_volume_A3
 from quorum_md.runs.lammps import load_run
@@ -183,6 +183,28 @@ def test_files_of_single_frames_and_of_restarts_are_one_trajectory(run):
     assert {(x.mean, x.sampling_error) for x in others} == {(whole.mean, whole.sampling_error)}
     with pytest.raises(QuorumError, match="both begin at step 0"):
         average("log.lammps", "density", trajectories="*.dump")
+
+
+def test_pooled_runs_with_other_boxes_share_the_default_range_of_rdf(run):
+    style = "pair_style hybrid/scaled {0} morse 4.2 {1} morse 4.2\n"
+    style += "pair_coeff * * morse 1 0.45 1.5 2.6\npair_coeff * * morse 2 0.46 1.5 2.6\n"
+    style += "compute e1 all pair morse 1\ncompute e2 all pair morse 2\n"
+    names = "mean", "again", "member"
+    for seed, (name, weight) in enumerate(zip(names, (0.5, 0.5, 1.0), strict=True), 1):
+        Path("in.own").write_text(
+            "units metal\nlattice fcc 3.6\nregion box block 0 2 0 2 0 2\ncreate_box 1 box\n"
+            f"create_atoms 1 box\nmass 1 63.546\n{style.format(weight, 1 - weight)}"
+            f"velocity all create 600 {seed}\nfix md all npt temp 300 300 0.1 iso 0 0 0.5\n"
+            "timestep 0.005\nthermo_style custom step temp pe vol c_e1 c_e2\nthermo 10\n"
+            "thermo_modify format float %.15g\nrun 200\n"
+            f"dump d all atom 10 {name}.dump\nrun 600\n"
+        )
+        forked.run([LMP, "-in", "in.own", "-log", name, "-screen", "none"], check=True)
+    runs = load_runs("mean", pool=names[1:], discard=0)
+    pooled = average(runs, "rdf", trajectories=[f"{name}.dump" for name in names])
+    alone = average(runs[:1], "rdf", trajectories="mean.dump")
+    assert pooled.own_runs == (0,) and pooled.n_frames == 2 * alone.n_frames
+    assert pooled.origin.axes[0]["values"] == pytest.approx(alone.origin.axes[0]["values"])
 
 
 @pytest.mark.parametrize("name", ["${name}.dump", "run.dump"])

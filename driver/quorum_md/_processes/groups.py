@@ -85,7 +85,7 @@ def check_ranks(file: InputFile[Any], n_ranks: int) -> None:
     if size != "auto" and n_ranks % size:
         text = (
             f"ranks_per_job: {size} does not divide the {n_ranks} ranks; "
-            f'start a multiple of {size} ranks, or give "auto"'
+            f'start a multiple of {size} ranks, or give ranks_per_job = "auto"'
         )
         raise file.error("potential", text)
 

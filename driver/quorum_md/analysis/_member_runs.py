@@ -132,11 +132,14 @@ def _check_run(run: Run, committees: Sequence[Run]) -> None:
         )
 
 
-def take_own_averages(run: Run, result: Reweighted, own: Mapping[int, OwnAverage]) -> Reweighted:
+def take_own_averages(
+    run: Run, result: Reweighted, own: Mapping[int, OwnAverage], expanded: Reweighted
+) -> Reweighted:
     """Return an average in which some members have the values of their own runs.
 
     `result` is from `run`, whose `_own_runs` are these members. So its verdict does not concern
-    them, and its noise lacks only their sampling errors.
+    them, and its noise lacks only their sampling errors. Their runs are compared with it and with
+    `expanded`, which is the same average by the cumulant expansion.
     """
     members, errors = result.members.copy(), result.members_statistical_error.copy()
     noise2 = np.square(result.model_error_noise)
@@ -145,7 +148,7 @@ def take_own_averages(run: Run, result: Reweighted, own: Mapping[int, OwnAverage
         reasons = [x for x in reasons if kind_of(x) not in OF_MEMBERS]
     for member, average in own.items():
         _check_axes(result, average)
-        doubts = _judge_own_average(run, result, member, average)
+        doubts = _judge_own_average(run, result, expanded, member, average)
         reasons += [x.about(f"the run of {name_members([member], run.potentials)}") for x in doubts]
         members[member] = average.result.mean
         errors[member] = average.result.sampling_error
@@ -175,30 +178,36 @@ def _check_axes(result: Reweighted, own: OwnAverage) -> None:
     if result.unit != own.result.unit or not _same_axes(result, own.result):
         raise QuorumError(
             f"{result.origin.name}: has other units or axes in {own.run.table.path}, expected "
-            "those of the committee's run; give both runs the same options, and a curve its range"
+            "those of the committee's run; state its range and its bins in --observable"
         )
 
 
-def _judge_own_average(run: Run, result: Reweighted, member: int, own: OwnAverage) -> list[Reason]:
+def _judge_own_average(
+    run: Run, result: Reweighted, expanded: Reweighted, member: int, own: OwnAverage
+) -> list[Reason]:
     """Return the reasons against a member's own average; they concern the model error only."""
+    motions = _describe_motion(run), _describe_motion(own.run)
+    if {*motions} == {"vibrate", "flow"}:  # all other reasons would advise to run longer
+        fact = f"its atoms {motions[1]}, unlike those of the committee's run"
+        return [Reason(Kind.MEMBER_RUNS, fact, "take a state in which all members have one phase")]
     doubts = [
         Reason(Kind.MEMBER_RUNS, x.fact, x.advice, x.level) for x in own.result.reason_details
     ]
-    advice = "see if it is in the same phase"
-    if {_describe_motion(run), _describe_motion(own.run)} == {"vibrate", "flow"}:
-        fact = f"its atoms {_describe_motion(own.run)}, unlike those of the committee's run"
-        return [*doubts, Reason(Kind.MEMBER_RUNS, fact, advice)]
-    if result.method != "cumulant" or result.distances is None or (run.n_atoms or 0) < FEWEST_ATOMS:
+    if expanded.distances is None or (run.n_atoms or 0) < FEWEST_ATOMS:
         return doubts
-    # the first order is σ_a σ_h at most, and within one phase the others add ε times as much
-    width = rms(result.sampling_error) * np.sqrt(result.independent_frames)
-    allowed = width * result.sigma_h[member] * max(1.0, 2 * result.distances[member])
-    noise = rms(np.hypot(result.members_statistical_error[member], own.result.sampling_error))
-    miss = rms(own.result.mean - result.members[member])
-    if miss > allowed + _SIGMAS * noise:
-        fact = f"its average is {miss:.3g} from the reweighted one, too far for higher orders"
-        doubts.append(Reason(Kind.MEMBER_RUNS, fact, f"{advice}, and has the same zero of energy"))
-    return doubts
+    # The first order is σ_a σ_h at most, and within one phase the others add ε times as much.
+    # Melting adds hardly more than σ_a σ_h, so that is allowed only if both runs show their phase.
+    width = rms(expanded.sampling_error) * np.sqrt(expanded.independent_frames)
+    share = max(2 * expanded.distances[member], 1.0 if all(motions) else 0.0)
+    noise = rms(np.hypot(expanded.members_statistical_error[member], own.result.sampling_error))
+    miss = min(rms(own.result.mean - x.members[member]) for x in (result, expanded))
+    if miss <= share * width * expanded.sigma_h[member] + _SIGMAS * noise:
+        return doubts
+    fact = f"its average is {miss:.3g} from the reweighted one, too far for higher orders"
+    advice = "see if it is in the same phase, and has the same zero of energy"
+    if not all(motions):
+        advice += " (trajectories or mean square displacements of both runs show whether it melts)"
+    return [Reason(Kind.MEMBER_RUNS, fact, advice), *doubts]
 
 
 def _describe_motion(run: Run) -> str:

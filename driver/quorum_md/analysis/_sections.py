@@ -159,9 +159,9 @@ def averages_of(
     if per:  # refuse before any trajectory is read
         per.counts([(run.table.path, run.n_atoms) for run in runs])
 
-    def follow(numbers: Sequence[int], own: TrajectoryFiles) -> _Group:
+    def follow(numbers: Sequence[int], own: TrajectoryFiles, like: _Group | None = None) -> _Group:
         chosen = [runs[k] for k in numbers]
-        along = along_trajectories(chosen, names, own, reading, timestep_fs)
+        along = along_trajectories(chosen, names, own, reading, timestep_fs, like and like.along)
         return _Group(along.runs if along else chosen, along)
 
     @cache
@@ -177,11 +177,13 @@ def averages_of(
                 f"--trajectory: got {len(own)} for {len(numbers)} runs; give one for each"
             )
 
-        def select(places: list[int]) -> _Group:
-            return follow([numbers[k] for k in places], [own[k] for k in places] if own else [])
+        def select(places: list[int], like: _Group | None = None) -> _Group:
+            chosen_files = [own[k] for k in places] if own else []
+            return follow([numbers[k] for k in places], chosen_files, like)
 
-        members = ((member, select(places)) for member, places in of_members.items())
-        return select(shared)._replace(of_members=(*members,))
+        of_committee = select(shared)
+        members = ((member, select(places, of_committee)) for member, places in of_members.items())
+        return of_committee._replace(of_members=(*members,))
 
     def section(
         group: _Group, temperature_K: float | None = None, pressure_GPa: float | None = None
@@ -300,7 +302,10 @@ def _section(
         if potential is not None:
             result = potential.judged(part, observable, result)
         if averages:
-            result = take_own_averages(part, result, averages)
+            expanded = (
+                result if result.method == "cumulant" else _expand(part, observable, function)
+            )
+            result = take_own_averages(part, result, averages, expanded)
         if others := [member for member in of_members if member not in averages]:
             note = f"it is reweighted to {name_members(others)}, whose own run cannot give it"
             result = replace(result, notes=[*result.notes, note])
@@ -314,6 +319,13 @@ def _section(
             for note in (*own.frames.notes, rule):
                 frames = frames.with_note(f"member {member}: {note}")
     return Section(frames, parts, results, potential.name if potential else "")
+
+
+def _expand(run: Run, observable: Observable, function: Callable[[Any], Any] | None) -> Reweighted:
+    """Return an average, or a function of it, with the members to first order."""
+    if function is None:
+        return run.average(observable, method="cumulant")
+    return run.function(function, observable, method="cumulant")[1]
 
 
 def _state_of(frames: Run) -> tuple[float, float | None]:

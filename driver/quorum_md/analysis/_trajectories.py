@@ -30,6 +30,7 @@ from ..observables import (
 )
 from ..observables._dipoles import OF_IONS, Source
 from ..observables.diffusion import DYNAMICS
+from ..observables.structure import _choose_rdf_cutoff_A
 from ..runs._conditions import Trait
 from ..runs._dielectric import CONSTANT, TENSOR, column_of, sources_in, without_crystal
 from ..runs._fluctuations import fluctuation_named
@@ -79,6 +80,7 @@ class TrajectoryObservables:
         names: Sequence[str],
         trajectories: Sequence[Sequence[Trajectory]],
         timestep_fs: float | None = None,
+        _like: TrajectoryObservables | None = None,
     ) -> None:
         if len(runs) == 1 < len(trajectories):
             trajectories = [[file for files in trajectories for file in files]]
@@ -89,6 +91,8 @@ class TrajectoryObservables:
             )
         self._faults: dict[str, str] = {}  # by observable, see `Observable.fault`
         self.runs: list[Run] = []  # with what their trajectories show
+        # the default range of g(r) is that of the first run, also for the runs of its members
+        self._rdf_cutoff_A: float | None = _like._rdf_cutoff_A if _like else None
         self.controls: ControlVariates | None = None
         self._with_sources: dict[str, list[tuple[Run, tuple[str, ...]]]] = {}  # runs with notes
         plain = [name for name in names if not fluctuation_named(name)]
@@ -102,14 +106,17 @@ class TrajectoryObservables:
             run = doubt_unsorted_frames(run, files)
             step_fs = run.timestep_fs if timestep_fs is None else timestep_fs
             sources = _computed_sources(names, run)
-            requests = [_request(name, step_fs, run.temperature_K, function) for name in plain]
+            first = files[0].first()
+            if self._rdf_cutoff_A is None and first.pbc.all():
+                self._rdf_cutoff_A = _choose_rdf_cutoff_A(first)
+            of_run = step_fs, run.temperature_K, self._rdf_cutoff_A
+            requests = [_request(name, *of_run, function) for name in plain]
             for quantity, text in sources:
                 of, crystal = without_crystal(text)
                 requests.append(Source(function(of), quantity, crystal))
             moving = [x for x in names if RECIPES.get(x.partition(":")[0]) in MOVING]
             if moving and run.n_beads > 1 and not files[0].first().centroid:
                 raise QuorumError(f"{moving[0]}: needs the trajectory of the centroid (x_centroid)")
-            first = files[0].first()
             has_volume = bool(first.pbc.all() and (first.volumes_A3 > 0).all())
             watched = Survey(files[0], run, for_lattice=has_order)
             requests += ["volume"] if has_volume else []
@@ -264,7 +271,11 @@ def _function(text: str) -> Any:
 
 
 def _request(
-    name: str, timestep_fs: float | None, temperature_K: float, function: Callable[[str], Any]
+    name: str,
+    timestep_fs: float | None,
+    temperature_K: float,
+    rdf_cutoff_A: float | None,
+    function: Callable[[str], Any],
 ) -> ObservableRequest:
     """An observable with its options, including those of `OF_RUN` that it needs. `function` opens
     the output of a model."""
@@ -277,6 +288,8 @@ def _request(
     parameters = inspect.signature(RECIPES[recipe]).parameters if recipe in RECIPES else {}
     if "temperature_K" in parameters and "temperature_K" not in stated:
         options["temperature_K"] = temperature_K
+    if recipe == "rdf" and "cutoff_A" not in stated:
+        options["cutoff_A"] = rdf_cutoff_A
     needed = parameters.get("timestep_fs")
     if needed and "timestep_fs" not in stated:
         if timestep_fs is not None:
@@ -436,6 +449,7 @@ def along_trajectories(
     trajectories: TrajectoryFiles = (),
     reading: Mapping[str, Any] | None = None,
     timestep_fs: float | None = None,
+    _like: TrajectoryObservables | None = None,
 ) -> TrajectoryObservables | None:
     """Compute those of the observables that need positions; None without them and without files.
 
@@ -460,7 +474,7 @@ def along_trajectories(
         raise QuorumError(f"--observable {name}: needs positions, but there is no --trajectory")
     reading = {**(reading or {}), "_together": paths_in(files)}
     beads = [_open_all(paths, reading) for paths in files]
-    return TrajectoryObservables(runs, names, beads, timestep_fs)
+    return TrajectoryObservables(runs, names, beads, timestep_fs, _like)
 
 
 def _merged(notes_of_runs: Sequence[Sequence[str]]) -> list[str]:

@@ -33,7 +33,8 @@ MOST_OF_ALL = 0.7  # largest part of a sum of squares that one frame may contrib
 _HARMLESS_NOISE = 0.5  # of the members' differences, over the sampling error; one frame may make it
 _SPOILT = 0.98  # a frame with this part of that noise is no chance event, however small the noise
 AT_THE_START = 0.1  # part of a run in which a frame that contributes more is one of its start
-_OWN_RUNS = "run single members (`quorum import --member`), or fit the committee to more data"
+_OWN_RUNS = "run single members in this state, and add each such run with --pool"
+_MORE_DATA = "fit the committee to more data of this state"
 _CONSTANT_GAPS = Reason(
     Kind.CONSTANT_GAPS,
     "the members' energies differ only by constants, up to rounding, so that this run says nothing "
@@ -249,7 +250,7 @@ def _expansion(e: Evidence) -> Reason | None:
             Kind.HIGHER_ORDERS,
             f"cumulant expansion: the {largest.name} order is {100 * e.ratio(largest):.0f} % of "
             f"the first (limit {100 * limit:.0f} %), {spread}",
-            "fit the committee to more data of this state" if e._is_linear else _OWN_RUNS,
+            _MORE_DATA if e._is_linear else f"{_OWN_RUNS}, or {_MORE_DATA}",
             level="invalid" if is_invalid else "doubtful",
         )
     if e._nonlinearity < 1 or e._is_linear:
@@ -260,7 +261,7 @@ def _expansion(e: Evidence) -> Reason | None:
                 Kind.UNRESOLVED_ORDER,
                 f"cumulant expansion: the run does not show how large the {order.name} order is, "
                 f"{spread}",
-                "run longer, or take a smaller box",
+                f"run longer, take a smaller box, or {_OWN_RUNS}",
             )
     return None
 

@@ -69,7 +69,11 @@ def _observable(text: str) -> str:
 
 def _discarded(text: str) -> str:
     """Normalise the value of --discard: "0,1" becomes "0.1"."""
-    return text.lower() if text.lower() == "auto" else f"{convert(float, text):.15g}"
+    if text.lower() == "auto":
+        return "auto"
+    if text.isalpha():
+        raise QuorumError(f'got "{text}", expected "auto", a number of rows or a fraction')
+    return f"{convert(float, text):.15g}"
 
 
 def _seconds(text: str) -> float:

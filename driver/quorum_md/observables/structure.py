@@ -246,6 +246,11 @@ def _alike(frames: Frames) -> Frames:
     return replace(frames, elements=("all",), species=codes)
 
 
+def _choose_rdf_cutoff_A(first: Frames) -> float:
+    """Return the default range of g(r) for a trajectory with this first frame."""
+    return min(_LARGEST_DEFAULT_A, float(perpendicular_widths(first.cells[:1]).min()) / 2)
+
+
 def rdf(
     first: Frames,
     pair: Pair | None = None,
@@ -264,8 +269,7 @@ def rdf(
     """
     check_periodic(first, "rdf")
     if cutoff_A is None:
-        half = float(perpendicular_widths(first.cells[:1]).min()) / 2
-        cutoff_A = min(_LARGEST_DEFAULT_A, half)
+        cutoff_A = _choose_rdf_cutoff_A(first)
     check_cutoff(first, "cutoff_A", cutoff_A)
     good = isinstance(bins, int) and 0 < bins <= _MOST_BINS
     expect(good, "bins", bins, f"a whole number from 1 to {_MOST_BINS}")

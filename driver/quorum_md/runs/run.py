@@ -515,7 +515,9 @@ class Run(PlainText):
         if energy_unit is not None and own_eV is not None:
             wanted_eV = energy_unit_eV(energy_unit)
             if wanted_eV is None:
-                raise QuorumError(f"units: got {energy_unit!r}, expected one of energy (kj/mol)")
+                raise QuorumError(
+                    f"units: got {energy_unit!r}, expected a unit of energy, as kj/mol"
+                )
             factor, unit = own_eV / wanted_eV, energy_unit
         if column.name == self.roles.driving and own_eV is not None:
             # `factor` converts the column's unit to `energy_unit`, `own_eV` converts it to eV
