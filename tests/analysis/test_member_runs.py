@@ -146,6 +146,17 @@ def test_a_member_in_another_phase_is_doubted_without_displacements(mean, tmp_pa
     assert "member 1 (b.eam)" in reason.fact and "displacements" in reason.advice
 
 
+def test_the_runs_of_all_members_of_a_large_box_agree_with_the_expansion(tmp_path, monkeypatch):
+    """Direct reweighting could not reach them, as it stays within the sampled volumes."""
+    monkeypatch.setitem(globals(), "N_ATOMS", 21600)
+    monkeypatch.setitem(globals(), "HEAD", HEAD.replace("216", "21600"))
+    monkeypatch.setattr(like, "AFTER", like.AFTER.replace("216", "21600"))
+    runs = load(*(write_log(tmp_path, f"log.{k}", k) for k in (None, 0, 1, 2, 3)))
+    found = average(runs, "vol")
+    assert found.model_error == pytest.approx(100 * VOLUMES_A3.std(ddof=1), rel=0.01)
+    assert found.verdict == "ok"
+
+
 def test_runs_that_do_not_fit_are_refused(mean, tmp_path):
     unnamed = write_log(tmp_path, "log.unnamed", 0, file="unnamed.eam")
     first, own = load(mean, write_log(tmp_path, "log.own", 0))

@@ -15,7 +15,7 @@ import lammps_like as like
 from lammps_tools import LMP
 from quorum_md import average, load_runs
 from quorum_md.averages._uniformity import thermal_share
-from quorum_md.averages.ensemble import ensemble
+from quorum_md.averages.ensemble import CommitteeRun, ensemble
 from quorum_md.cli import main
 from quorum_md.units import EV_A3_BAR, thermal_energy_eV
 
@@ -30,7 +30,7 @@ def write_log(folder, members, *, softness=0.015, motion="vibrates", pressure_ba
     and along neither.
     """
     rng = np.random.default_rng(0)
-    modes = rng.normal(size=(N_ROWS, 3))
+    modes = np.sqrt(N_ROWS) * np.linalg.qr(rng.normal(size=(N_ROWS, 3)))[0]  # uncorrelated
     volumes_A3 = VOLUME_A3 * (1 + np.sqrt(softness / N_ATOMS) * modes[:, 0])
     enthalpies_eV = KT_EV * np.sqrt(N_ATOMS) * modes @ [0.8, 1.25, 0.0]
     energies_eV = enthalpies_eV - pressure_bar / EV_A3_BAR * volumes_A3
@@ -82,13 +82,23 @@ def test_a_cold_crystal_and_a_liquid_are_not_doubted(tmp_path, options):
     assert average_volume(tmp_path, pair(0.06, -0.04, 0.23), **options).verdict == "ok"
 
 
+def test_a_bound_that_covers_the_softening_is_not_doubted(tmp_path):
+    found = average_volume(tmp_path, pair(0.005, 0.0, 0.22))
+    assert found.model_error == 0 and not find_named_members(found)
+
+
+def test_a_linear_response_is_not_doubted(tmp_path, monkeypatch):
+    monkeypatch.setattr(CommitteeRun, "_is_linear", True)
+    assert average_volume(tmp_path, pair(0.06, -0.04, 0.23)).verdict == "ok"
+
+
 def test_a_run_without_displacements_may_be_a_crystal(tmp_path):
     (reason,) = average_volume(tmp_path, pair(0.06, -0.04, 0.23), motion="").reasons
     assert reason.startswith("if this is a crystal") and "for a liquid, a traj" in reason
 
 
 def test_an_energy_that_differs_mostly_by_constants_is_not_doubted(tmp_path):
-    (run,) = load_runs(write_log(tmp_path, pair(0.06, -0.04, 0.23)), discard=0)
+    (run,) = load_runs(write_log(tmp_path, pair(0.08, 0.2, 0.0)), discard=0)
     assert average(run, "pe").reason_kinds[0] == "far_members"
     shifted = replace(run, energies_eV=run.energies_eV + [20.0, -20.0])
     assert average(shifted, "pe").verdict == "ok"

@@ -89,9 +89,8 @@ def _find_soft_members(
         heated[member] += heats_kT[member] * slopes
         return bool(heated.var(axis=0, ddof=1).sum() > limit2)
 
-    return [
-        int(k) for k in np.flatnonzero(heats_kT > 0) if k not in run._own_runs and widens_spread(k)
-    ]
+    heated_members = np.flatnonzero(heats_kT > 0).tolist()
+    return [k for k in heated_members if k not in run._own_runs and widens_spread(k)]
 
 
 def _may_soften(run: Run, result: Reweighted) -> bool:
