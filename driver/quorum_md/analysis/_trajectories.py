@@ -107,7 +107,8 @@ class TrajectoryObservables:
             step_fs = run.timestep_fs if timestep_fs is None else timestep_fs
             sources = _computed_sources(names, run)
             first = files[0].first()
-            if self._rdf_cutoff_A is None and first.pbc.all():
+            has_volume = bool(first.pbc.all() and (first.volumes_A3 > 0).all())
+            if self._rdf_cutoff_A is None and has_volume:
                 self._rdf_cutoff_A = _choose_rdf_cutoff_A(first)
             of_run = step_fs, run.temperature_K, self._rdf_cutoff_A
             requests = [_request(name, *of_run, function) for name in plain]
@@ -117,7 +118,6 @@ class TrajectoryObservables:
             moving = [x for x in names if RECIPES.get(x.partition(":")[0]) in MOVING]
             if moving and run.n_beads > 1 and not files[0].first().centroid:
                 raise QuorumError(f"{moving[0]}: needs the trajectory of the centroid (x_centroid)")
-            has_volume = bool(first.pbc.all() and (first.volumes_A3 > 0).all())
             watched = Survey(files[0], run, for_lattice=has_order)
             requests += ["volume"] if has_volume else []
             dynamics = None  # steps from --stride are checked by the end of the whole file
