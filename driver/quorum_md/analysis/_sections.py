@@ -302,9 +302,7 @@ def _section(
         if potential is not None:
             result = potential.judged(part, observable, result)
         if averages:
-            expanded = (
-                result if result.method == "cumulant" else _expand(part, observable, function)
-            )
+            expanded = _expand(part, observable, function, result)
             result = take_own_averages(part, result, averages, expanded)
         if others := [member for member in of_members if member not in averages]:
             note = f"it is reweighted to {name_members(others)}, whose own run cannot give it"
@@ -321,11 +319,18 @@ def _section(
     return Section(frames, parts, results, potential.name if potential else "")
 
 
-def _expand(run: Run, observable: Observable, function: Callable[[Any], Any] | None) -> Reweighted:
-    """Return an average, or a function of it, with the members to first order."""
+def _expand(
+    run: Run, observable: Observable, function: Callable[[Any], Any] | None, result: Reweighted
+) -> Reweighted:
+    """Return a result, which is an average or a function of it, by the cumulant expansion."""
+    if result.method == "cumulant":
+        return result
     if function is None:
         return run.average(observable, method="cumulant")
-    return run.function(function, observable, method="cumulant")[1]
+    try:
+        return run.function(function, observable, method="cumulant")[1]
+    except QuorumError:  # the first order may leave the domain of the function
+        return result
 
 
 def _state_of(frames: Run) -> tuple[float, float | None]:
