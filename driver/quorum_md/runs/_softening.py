@@ -9,7 +9,7 @@ tungsten, and tests/benchmarks/far_members.py tests them on other metals.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import numpy as np
 
@@ -21,10 +21,8 @@ from ..averages.ensemble import CommitteeRun
 from ..averages.reweighting import _RUN_FAR_MEMBERS, Reweighted, _is_exact
 from ..averages.timeseries import block_length
 from ..units import EV_A3_BAR, ipi_unit
-from ._fluctuations import converted
-
-if TYPE_CHECKING:
-    from .run import Observable, Run
+from ._fluctuations import _Run, converted
+from ._relaxation import Relaxation
 
 _HEAT_OF_DISTANCE_KT = 8.0  # per atom, over the squared ε at constant volume
 _MARGIN_KT = 0.25  # the heat per atom that a crystal at its melting point takes without harm
@@ -34,14 +32,34 @@ _MOST_GROWTH = 1.25  # of the members' spread
 _SHOW_MOTION = "for a liquid, a trajectory or each element's mean square displacement will do"
 
 
+class _Crystal(_Run, Protocol):
+    """The further attributes of `run.Run` that are used here."""
+
+    @property
+    def n_atoms(self) -> int | None: ...
+    @property
+    def potentials(self) -> tuple[str, ...]: ...
+    @property
+    def _relaxation(self) -> Relaxation | None: ...
+
+
+class _Observable(Protocol):
+    """The attributes of `run.Observable` that are used here."""
+
+    @property
+    def values(self) -> Array: ...
+    @property
+    def committee(self) -> str | None: ...
+
+
 def judge_softening(
-    run: Run, committee: CommitteeRun, observable: Observable, result: Reweighted
+    run: _Crystal, committee: CommitteeRun, observable: _Observable, result: Reweighted
 ) -> Reweighted:
     """Return an average with a reason that names the members whose softening would change it."""
     members = _find_soft_members(run, committee, observable, result)
     earlier = [x for x in full_reasons(result) if kind_of(x) == Kind.FAR_MEMBERS]
     far = find_far_members(result.distances) if earlier and result.distances is not None else []
-    far = [k for k in far if k not in run._own_runs]
+    far = [k for k in far if k not in committee._own_runs]
     members = [k for k in members if k not in far]
     if not members:
         return result
@@ -60,10 +78,10 @@ def judge_softening(
 
 
 def _find_soft_members(
-    run: Run, committee: CommitteeRun, observable: Observable, result: Reweighted
+    run: _Crystal, committee: CommitteeRun, observable: _Observable, result: Reweighted
 ) -> list[int]:
     """Return the members whose hidden heat would add a quarter to the spread of an average."""
-    if not _may_soften(run, result) or committee._is_linear or run._fluctuation(observable.name):
+    if not _may_soften(run, result) or committee._is_linear:
         return []
     rows = select_heaviest_run(committee)
     rows = slice(rows.start, rows.stop, block_length(rows.stop - rows.start))
@@ -90,10 +108,10 @@ def _find_soft_members(
         return bool(heated.var(axis=0, ddof=1).sum() > limit2)
 
     heated_members = np.flatnonzero(heats_kT > 0).tolist()
-    return [k for k in heated_members if k not in run._own_runs and widens_spread(k)]
+    return [k for k in heated_members if k not in committee._own_runs and widens_spread(k)]
 
 
-def _may_soften(run: Run, result: Reweighted) -> bool:
+def _may_soften(run: _Crystal, result: Reweighted) -> bool:
     """True if members are expanded in a box that has a barostat, and is not known to be liquid."""
     volume = run.table.get(run.roles.volume)
     is_liquid = bool(run._relaxation and run._relaxation.is_liquid)

@@ -349,7 +349,8 @@ class Run(PlainText):
         if self.n_atoms and result.n_members > 1:
             committee = self._committee_run()
             result = _add_distances(result, committee, self.n_atoms, self.potentials)
-            result = judge_softening(self, committee, observable, result)
+            if not self._fluctuation(observable.name):
+                result = judge_softening(self, committee, observable, result)
         if outside := reason_of(self.departures, self.steps):
             return overruled(result, outside)  # all other reasons would advise to run longer
         if observable.fault:
