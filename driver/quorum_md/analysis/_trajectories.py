@@ -47,6 +47,7 @@ from ..runs._overlaps import Group
 from ..runs.pool import _choose_group, _pool_group, pooled_order
 from ..runs.run import Observable, Run
 from ..structures._sequences import join_files
+from ..structures.frames import Frames
 from ._control_variates import ControlVariates
 from ._lattice_members import LatticeMembers
 from ._motion import Survey, along_replicas
@@ -57,6 +58,7 @@ TrajectoryFiles = Sequence[Sequence[PathLike | Trajectory]]  # for each run, a f
 OF_RUN = ("timestep_fs", "temperature_K")  # options of observables that a run supplies
 _SPECTRA = ("vibrations", "spectrum", "infrared", "raman")
 _ORDER = "short_range_order"
+_SIMILAR_WIDTHS = 0.1  # relative difference between two boxes
 _FROZEN_ORDER = Reason(
     Kind.FEW_SWAPS,
     "the atoms neither swap nor diffuse, so the chemical order is that of the first frame",
@@ -91,7 +93,7 @@ class TrajectoryObservables:
             )
         self._faults: dict[str, str] = {}  # by observable, see `Observable.fault`
         self.runs: list[Run] = []  # with what their trajectories show
-        # the default range of g(r) is that of the first run, also for the runs of its members
+        # the runs of members follow that of their committee
         self._rdf_cutoff_A: float | None = _like._rdf_cutoff_A if _like else None
         self.controls: ControlVariates | None = None
         self._with_sources: dict[str, list[tuple[Run, tuple[str, ...]]]] = {}  # runs with notes
@@ -108,9 +110,8 @@ class TrajectoryObservables:
             sources = _computed_sources(names, run)
             first = files[0].first()
             has_volume = bool(first.pbc.all() and (first.volumes_A3 > 0).all())
-            if self._rdf_cutoff_A is None and has_volume:
-                self._rdf_cutoff_A = _choose_rdf_cutoff_A(first)
-            of_run = step_fs, run.temperature_K, self._rdf_cutoff_A
+            rdf_cutoff_A = self._share_rdf_cutoff_A(first) if has_volume else None
+            of_run = step_fs, run.temperature_K, rdf_cutoff_A
             requests = [_request(name, *of_run, function) for name in plain]
             for quantity, text in sources:
                 of, crystal = without_crystal(text)
@@ -181,6 +182,16 @@ class TrajectoryObservables:
 
     def __contains__(self, name: str) -> bool:
         return name in self._series or name in self._with_sources
+
+    def _share_rdf_cutoff_A(self, first: Frames) -> float:
+        """Return the default range of g(r): that of the first run, if the boxes are similar.
+
+        A range far beyond half of a box would count the periodic images of its atoms.
+        """
+        own_A = _choose_rdf_cutoff_A(first)
+        self._rdf_cutoff_A = self._rdf_cutoff_A or own_A
+        is_similar = abs(own_A / self._rdf_cutoff_A - 1) < _SIMILAR_WIDTHS
+        return self._rdf_cutoff_A if is_similar else own_A
 
     def pooled(
         self,
