@@ -61,6 +61,8 @@ def test_a_second_order_within_its_noise_is_not_called_zero():
     result = reweight(x, energies, kT_eV=KT, method="cumulant")
     notes = [second_order([replace(result, second_to_first_order=ratio)]) for ratio in (0.0, 0.1)]
     assert notes == ["2nd order not resolved", "2nd/1st order ≤ 0.10"]
+    text = flat(explain(replace(result, second_to_first_order=0.0), "x"))
+    assert "here it is not resolved." in text
 
 
 def test_a_model_error_below_the_noise():

@@ -63,7 +63,8 @@ def test_a_cell_that_relaxes_into_a_left_out_crystal_is_left_out():
 
 def test_a_check_and_a_faulty_script_write_nothing():
     change("in.lj", "20", "7.5")
-    assert "as it occurs in nature" in "\n".join(describe_input("phases.toml", MPI.COMM_SELF))
+    text = "\n".join(describe_input("phases.toml", MPI.COMM_SELF))
+    assert "as it occurs in nature" in text and "the run will begin with the range" in text
     change("in.lj", "lj/cut", "lj/cat")
     with pytest.raises(QuorumError, match=r"\[potential\].*lj/cat"):
         search()

@@ -81,10 +81,12 @@ def explain(
     else:
         method = f"a cumulant expansion to {'second' if result.order == 2 else 'first'} order"
         method = "direct reweighting" if result.method == "direct" else method
+        ratio = _second_to_first(result)
+        found = f"{100 * ratio:.0f} %" if ratio else "not resolved"
         limits = (
             f"Direct reweighting needs {EFFECTIVE_DOUBTFUL:.0f} independent ones, the expansion a "
             f"second order below {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} % of the first, or within "
-            f"the sampling error: here it is {100 * _second_to_first(result):.0f} %."
+            f"the sampling error: here it is {found}."
         )
         if result.method == "lattice":
             method = "Monte Carlo on a lattice model of the frames"

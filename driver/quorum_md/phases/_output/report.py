@@ -104,7 +104,7 @@ def describe(
             for phase in system.untried
         ),
         *box_notes(system),
-        *chosen_notes(system),
+        *chosen_notes(system, has_runs),
         *(
             ["that is a guess, which the run moves until it has the transition"]
             if system.finds_range and not has_runs
@@ -459,10 +459,11 @@ def _phase_numbers(diagram: FittedDiagram, runs: PhaseRuns) -> dict[str, Any]:
     }
 
 
-def chosen_notes(system: System) -> Iterator[str]:
-    """Sentences on what the run has chosen."""
+def chosen_notes(system: System, has_runs: bool = True) -> Iterator[str]:
+    """Sentences on what the run has chosen, or will begin with."""
     if system.finds_range and system.choices.middles_K:
-        yield "the run has chosen the range {:g} to {:g} K".format(*system.temperatures_K)
+        verb = "has chosen" if has_runs else "will begin with"
+        yield "the run {} the range {:g} to {:g} K".format(verb, *system.temperatures_K)
     for phase in (
         phase
         for phase in system.phases
