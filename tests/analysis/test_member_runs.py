@@ -12,7 +12,9 @@ import pytest
 
 import lammps_like as like
 from quorum_md import QuorumError, average, load_runs
+from quorum_md._messages.reasons import Kind, Reason, doubted
 from quorum_md.cli import main
+from quorum_md.cli.table import _select_reasons
 from quorum_md.units import thermal_energy_eV
 
 KT_EV, N_ATOMS, STEPS = thermal_energy_eV(300), 216, range(0, 8000, 10)
@@ -189,6 +191,25 @@ def test_two_members_after_one_pool_option_are_not_taken_silently(mean, tmp_path
     main(["reweight", mean, "--temperature", "300", "--observable", "vol", "--pool", *own])
     text = " ".join(capsys.readouterr().out.split())
     assert "member 2: left out: run 1" in text and "repeat the option for each run" in text
+
+
+@pytest.mark.parametrize("members", [[0], [0, 1, 2, 3]])
+def test_the_explanation_has_limits_of_reweighting_only_if_a_member_needs_it(
+    mean, tmp_path, capsys, members
+):
+    pool = [x for k in members for x in ("--pool", write_log(tmp_path, f"log.{k}", k))]
+    main(["reweight", mean, *pool, "--temperature", "300", "--observable", "vol", "--explain"])
+    text = " ".join(capsys.readouterr().out.split())
+    assert "from runs of their own" in text
+    assert ("Direct reweighting needs" in text) == (len(members) < 4)
+
+
+def test_the_table_shows_why_a_row_with_a_far_member_is_invalid(mean):
+    found = average(load(mean), "vol")
+    assert [x.kind for x in _select_reasons(found)] == ["far_members"]
+    for level, expected in ("doubtful", []), ("invalid", ["higher_orders"]):
+        result = doubted(found, Reason(Kind.HIGHER_ORDERS, "it diverges", level=level))
+        assert [x.kind for x in _select_reasons(result)] == ["far_members", *expected]
 
 
 def test_runs_of_the_mean_are_still_pooled(mean, tmp_path):

@@ -79,37 +79,51 @@ def explain(
     if K == 1:
         texts.append("Model error: not known. There is no committee; it is not 0.")
     else:
-        method = f"a cumulant expansion to {'second' if result.order == 2 else 'first'} order"
-        method = "direct reweighting" if result.method == "direct" else method
-        ratio = _second_to_first(result)
-        found = f"{100 * ratio:.0f} %" if ratio else "not resolved"
-        limits = (
-            f"Direct reweighting needs {EFFECTIVE_DOUBTFUL:.0f} independent ones, the expansion a "
-            f"second order below {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} % of the first, or within "
-            f"the sampling error: here it is {found}."
-        )
-        if result.method == "lattice":
-            method = "Monte Carlo on a lattice model of the frames"
-            limits = "The lattice model needs neither these nor a small second order."
-        if result.own_runs:
-            method += f", or from runs of their own for {name_members(result.own_runs)}"
-        driving = f"member {reference}" if reference.isdecimal() else reference
-        driving = "the mean of the members" if reference == "mean" else driving
-        samples = result.effective_samples
+        source, limits = _describe_method(result, reference)
         texts += [
             f"Model error, {size(model) if model > 0 else 'below what this run resolves'}: the "
-            f"standard deviation of the {K} members' averages, from a run driven by {driving}, by "
-            f"{method}; sampling noise of {size(noise)} is taken out (in squares). A spread of {K} "
+            f"standard deviation of the {K} members' averages, {source}; sampling noise of "
+            f"{size(noise)} is taken out (in squares). A spread of {K} "
             f"members is itself known to {100 / math.sqrt(2 * (K - 1)):.0f} %, and an error of the "
             "model only if the committee is calibrated (quorum calibrate).",
-            f"Members differ from what drove the run by up to {_number(result.sigma_h.max())} kT, "
-            f"which leaves {_number(samples.min())} to {_number(samples.max())} of {n} frames as "
-            f"effective samples. {limits}",
+            limits,
             f"{relative} A longer run reduces only the sampling error, with the root of its "
             "length. A better model reduces only the model error: add training data where the "
             "members disagree, and calibrate.",
         ]
     return _filled(texts)
+
+
+def _describe_method(result: Reweighted, reference: str) -> tuple[str, str]:
+    """Return words on where the members' averages are from, and a paragraph on its limits."""
+    if len(result.own_runs) == result.n_members:
+        return (
+            "from runs of their own",
+            "No member is reweighted, so they may differ by any amount.",
+        )
+    method = f"a cumulant expansion to {'second' if result.order == 2 else 'first'} order"
+    method = "direct reweighting" if result.method == "direct" else method
+    ratio = _second_to_first(result)
+    found = f"{100 * ratio:.0f} %" if ratio else "not resolved"
+    limits = (
+        f"Direct reweighting needs {EFFECTIVE_DOUBTFUL:.0f} independent ones, the expansion a "
+        f"second order below {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} % of the first, or within "
+        f"the sampling error: here it is {found}."
+    )
+    if result.method == "lattice":
+        method = "Monte Carlo on a lattice model of the frames"
+        limits = "The lattice model needs neither these nor a small second order."
+    if result.own_runs:
+        method += f", or from runs of their own for {name_members(result.own_runs)}"
+    driving = f"member {reference}" if reference.isdecimal() else reference
+    driving = "the mean of the members" if reference == "mean" else driving
+    samples = result.effective_samples
+    return (
+        f"from a run driven by {driving}, by {method}",
+        f"Members differ from what drove the run by up to {_number(result.sigma_h.max())} kT, "
+        f"which leaves {_number(samples.min())} to {_number(samples.max())} of {result.n_frames} "
+        f"frames as effective samples. {limits}",
+    )
 
 
 def _filled(texts: Iterable[str]) -> str:

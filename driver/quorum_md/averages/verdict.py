@@ -33,7 +33,7 @@ MOST_OF_ALL = 0.7  # largest part of a sum of squares that one frame may contrib
 _HARMLESS_NOISE = 0.5  # of the members' differences, over the sampling error; one frame may make it
 _SPOILT = 0.98  # a frame with this part of that noise is no chance event, however small the noise
 AT_THE_START = 0.1  # part of a run in which a frame that contributes more is one of its start
-_OWN_RUNS = "run single members in this state, and add each such run with --pool"
+_OWN_RUNS = "run each member alone in this state, and add these runs with --pool"
 _MORE_DATA = "fit the committee to more data of this state"
 _CONSTANT_GAPS = Reason(
     Kind.CONSTANT_GAPS,

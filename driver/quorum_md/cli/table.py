@@ -95,9 +95,7 @@ def _reasons(sections: Sequence[Section]) -> list[str]:
             row, kinds = (observable.name, section.name), {*map(kind_of, full_reasons(result))}
             if kinds and kinds <= OF_MEMBERS and result.n_members > 1:
                 standing += [row] if section.frames.reference_name == "mean" else []
-            for reason in map(as_reason, full_reasons(result)):
-                if not kinds.isdisjoint(_IMPLIED_BY.get(reason.kind, ())):
-                    continue
+            for reason in _select_reasons(result):
                 key = reason.kind if reason.kind in CURED_BY_LENGTH | OF_MEMBERS else reason
                 alike.setdefault(key, []).append((reason, *row))
     lines = []
@@ -111,6 +109,16 @@ def _reasons(sections: Sequence[Section]) -> list[str]:
         text = "the mean and its sampling error stand; only the model error is in doubt"
         lines.append(f"{_named(standing, sections)}: {text}")
     return _wrapped(["", *lines]) if lines else []
+
+
+def _select_reasons(result: Reweighted) -> list[Reason]:
+    """Return the reasons that others do not imply; at least one of them explains the verdict."""
+    reasons = [*map(as_reason, full_reasons(result))]
+    kinds = {x.kind for x in reasons}
+    shown = [x for x in reasons if kinds.isdisjoint(_IMPLIED_BY.get(x.kind, ()))]
+    if any(x.level == result.verdict for x in shown):
+        return shown
+    return shown + [x for x in reasons if x.level == result.verdict][:1]
 
 
 def _named(rows: Sequence[Sequence[str]], sections: Sequence[Section]) -> str:
