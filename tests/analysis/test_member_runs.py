@@ -5,6 +5,7 @@ The members are harmonic crystals of different stiffness, whose volume follows t
 
 import json
 import pickle
+import re
 from dataclasses import replace
 
 import numpy as np
@@ -146,6 +147,28 @@ def test_a_member_in_another_phase_is_doubted_without_displacements(mean, tmp_pa
     runs[1 + members.index(1)] = replace(own, table=replace(own.table, columns=columns))
     (reason,) = (x for x in average(runs, "vol").reason_details if x.kind == "member_runs")
     assert "member 1 (b.eam)" in reason.fact and "displacements" in reason.advice
+
+
+@pytest.mark.parametrize(
+    ("heat_kT", "is_doubted"), [(0.55, True), (-0.65, True), (0.35, False), (6.0, False)]
+)
+def test_a_latent_heat_in_the_run_of_a_member_doubts_its_other_averages(
+    mean, tmp_path, heat_kT, is_doubted
+):
+    """The higher orders add 1.5 ε² kT per atom, and this member has ε = 0.2."""
+    own = write_log(tmp_path, "log.own", 3, file="d.eam", zero_eV=heat_kT * N_ATOMS * KT_EV)
+    found = average(load(mean, own), "vol")
+    facts = [x.fact for x in found.reason_details if x.kind == "member_runs"]
+    assert len(facts) == is_doubted
+    stated_kT = [float(re.search(r"([\d.]+) kT per atom", x)[1]) for x in facts]
+    assert stated_kT == pytest.approx([abs(heat_kT + 0.06)] * is_doubted, abs=0.04)
+
+
+def test_the_higher_orders_of_a_far_member_are_no_latent_heat(tmp_path, monkeypatch):
+    """At ε = 0.7, they are 0.74 kT per atom."""
+    monkeypatch.setitem(globals(), "STIFFNESSES", np.array([1.7, 0.85, 0.75, 0.7]))
+    runs = load(*(write_log(tmp_path, f"log.{k}", k) for k in (None, 0)))
+    assert "member_runs" not in average(runs, "vol").reason_kinds
 
 
 def test_the_runs_of_all_members_of_a_large_box_agree_with_the_expansion(tmp_path, monkeypatch):

@@ -33,6 +33,9 @@ from ..runs.pool import _problem, check_models
 from ..runs.run import ALLOWED_KT, Run, rms
 
 _SIGMAS = 4.0  # a member's run contradicts the committee's beyond so many standard errors
+# Per atom; metals have about 1, and silicon 3.6. A larger excess is another zero of energy.
+_LATENT_HEATS_KT = 0.5, 5.0
+_HIGHER_ORDERS_KT = 2.5  # the most that they add to the energy per atom of one phase, over ε²
 
 
 class OwnAverage(NamedTuple):
@@ -195,6 +198,14 @@ def _judge_own_average(
     ]
     if expanded.distances is None or (run.n_atoms or 0) < FEWEST_ATOMS:
         return doubts
+    advice = "see if it is in the same phase, and has the same zero of energy"
+    if not all(motions):
+        advice += " (trajectories or mean square displacements of both runs show whether it melts)"
+        heat_kT = abs(_measure_excess_energy_kT(run, member, own.run))
+        least_kT, most_kT = _LATENT_HEATS_KT
+        if max(least_kT, _HIGHER_ORDERS_KT * expanded.distances[member] ** 2) < heat_kT < most_kT:
+            fact = f"its energy is {heat_kT:.2g} kT per atom from the reweighted one, a latent heat"
+            return [Reason(Kind.MEMBER_RUNS, fact, advice), *doubts]
     # The first order is σ_a σ_h at most, and within one phase the others add ε times as much.
     # Melting adds hardly more than σ_a σ_h, so that is allowed only if both runs show their phase.
     width = rms(expanded.sampling_error) * np.sqrt(expanded.independent_frames)
@@ -204,10 +215,18 @@ def _judge_own_average(
     if miss <= share * width * expanded.sigma_h[member] + _SIGMAS * noise:
         return doubts
     fact = f"its average is {miss:.3g} from the reweighted one, too far for higher orders"
-    advice = "see if it is in the same phase, and has the same zero of energy"
-    if not all(motions):
-        advice += " (trajectories or mean square displacements of both runs show whether it melts)"
     return [Reason(Kind.MEMBER_RUNS, fact, advice), *doubts]
+
+
+def _measure_excess_energy_kT(run: Run, member: int, own: Run) -> float:
+    """Return a member's energy per atom in its own run, less that reweighted to first order."""
+    committee, alone = run._committee_run(), own._committee_run()
+    energies_eV, weights = committee.energies_eV[:, member], committee.weights.values
+    mean_eV = weights @ energies_eV
+    h = committee.reduced(slice(None))[:, member]
+    reweighted_eV = mean_eV - weights @ (h * (energies_eV - mean_eV))
+    excess_eV = alone.weights.values @ alone.driving_eV - reweighted_eV
+    return float(excess_eV / (run.kT_eV * (run.n_atoms or 1)))
 
 
 def _describe_motion(run: Run) -> str:
