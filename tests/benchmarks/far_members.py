@@ -1,9 +1,9 @@
-"""Model errors of averages against runs of every member: python far_members.py FOLDER [Al Zr].
+"""Model errors of averages against runs of every member: python far_members.py FOLDER [Al Ag].
 
 Committees of two to four rippled EAMs (`rippled_runs.py`) are judged in three runs of their mean,
-in the crystal, the melt, and a crystal near melting. The rules were developed on Cu and Fe, and
-the other metals test them. A model error is wrong if it is off by a factor of 1.5. Each material
-takes about half an hour of one core.
+in the crystal, the melt, and a crystal near melting. The rules were developed on Cu, Fe, Ni and
+Zr, and the other metals test them. A model error is wrong if it is off by a factor of 1.5. Each
+material takes about half an hour of one core.
 """
 
 import sys
@@ -101,5 +101,5 @@ def print_table(folder, symbol):
 
 if __name__ == "__main__":
     Path(sys.argv[1]).mkdir(exist_ok=True)
-    for material in sys.argv[2:] or ("Al", "Zr"):
+    for material in sys.argv[2:] or ("Al", "Ag"):
         print_table(Path(sys.argv[1]), material)

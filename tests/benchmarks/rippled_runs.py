@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
+from scipy.interpolate import CubicSpline
 
 import quorum_md
 from quorum_md._io.tables import Column
@@ -66,6 +67,10 @@ MATERIALS = {
     "Fe": Material("Fe_mm.eam.fs", "bcc", 2.92, 5, {"crystal": 1500, "melt": 2000, "hot": 1740}, 2),
     "Al": Material("Al_mm.eam.fs", "fcc", 4.13, 4, {"crystal": 790, "melt": 1050, "hot": 910}, 3),
     "Zr": Material("Zr_mm.eam.fs", "bcc", 3.62, 5, {"crystal": 1160, "melt": 1550, "hot": 1340}, 4),
+    "Ni": Material("Ni_u3.eam", "fcc", 3.61, 4, {"crystal": 1470, "melt": 1960, "hot": 1700}, 5),
+    "Ag": Material("Ag_u3.eam", "fcc", 4.19, 4, {"crystal": 995, "melt": 1320, "hot": 1145}, 6),
+    "Au": Material("Au_u3.eam", "fcc", 4.16, 4, {"crystal": 925, "melt": 1230, "hot": 1065}, 7),
+    "Pd": Material("Pd_u3.eam", "fcc", 3.98, 4, {"crystal": 1180, "melt": 1570, "hot": 1360}, 8),
 }
 
 
@@ -76,17 +81,31 @@ def compute_gaussians(r_A):
     return shapes * (end**2 * (3 - 2 * end))[:, None]
 
 
-def write_table(path, material, heights_eV):
-    """Write the potential with a ripple, on a fifth of its points."""
+def read_potential(file):
+    """Return F(ρ), ρ(r) and r φ(r) on a coarser or finer grid, its steps, cutoff and element."""
     folder = Path(distribution("lammps").locate_file("lammps/share/lammps/potentials"))
-    lines = (folder / material.file).read_text().splitlines()
-    n_points, d_rho, _, d_r, cutoff_A = map(float, lines[4].split())
-    numbers = np.array(" ".join(lines[6:]).split()[: 3 * int(n_points)], float)
-    embedding, density, r_phi = numbers.reshape(3, -1)[:, ::5]
-    r_A = 5 * d_r * np.arange(len(r_phi))
+    lines = (folder / file).read_text().splitlines()
+    is_funcfl = file.endswith(".eam")
+    n_points, d_rho, _, d_r, cutoff_A = map(float, lines[2 if is_funcfl else 4].split())
+    numbers = " ".join(lines[3 if is_funcfl else 6 :]).split()[: 3 * int(n_points)]
+    tables = np.array(numbers, float).reshape(3, -1)
+    if not is_funcfl:
+        return tables[:, ::5], 5 * d_rho, 5 * d_r, cutoff_A, lines[5]
+    spline = CubicSpline(np.arange(n_points), tables, axis=1)
+    embedding, charge, density = spline(np.arange(0, n_points - 1, 0.5))
+    r_phi = 27.2 * 0.529 * charge**2  # Hartree times Bohr, as LAMMPS rounds them
+    return (embedding, density, r_phi), d_rho / 2, d_r / 2, cutoff_A, lines[1]
+
+
+def write_table(path, material, heights_eV):
+    """Write the potential with a ripple."""
+    tables, d_rho, d_r, cutoff_A, element = read_potential(material.file)
+    n_more = round((END_A - cutoff_A) / d_r) if cutoff_A < END_A else 0  # for the ripple's end
+    embedding, density, r_phi = np.pad(tables, ((0, 0), (0, n_more)), mode="edge")
+    r_A = d_r * np.arange(len(r_phi))
     table = np.r_[embedding, density, r_phi + r_A * (compute_gaussians(r_A) @ heights_eV)]
-    sizes = f"{len(r_A)} {5 * d_rho} {len(r_A)} {5 * d_r} {cutoff_A}"
-    np.savetxt(path, table, header=f"\n\n\n1 X\n{sizes}\n{lines[5]}", comments="")
+    sizes = f"{len(r_A)} {d_rho} {len(r_A)} {d_r} {max(cutoff_A, END_A)}"
+    np.savetxt(path, table, header=f"\n\n\n1 X\n{sizes}\n{element}", comments="")
 
 
 def count_pairs(dump):

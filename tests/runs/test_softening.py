@@ -23,8 +23,12 @@ KT_EV, N_ATOMS, N_ROWS, VOLUME_A3 = thermal_energy_eV(1300), 216, 2000, 2750.0
 HEAD = "units metal\ncreate_box 1 box\ncompute motion all msd com yes\n"
 
 
-def write_log(folder, members, *, softness=0.015, motion="vibrates", pressure_bar=0.0):
+def write_log(
+    folder, members, *, softness=0.015, motion="vibrates", pressure_bar=0.0, heats_kB=(0.64, 1.56)
+):
     """Write a run of the mean; `softness` is kT/(B v).
+
+    `heats_kB` are the parts of the heat capacity per atom that follow the volume, and that do not.
 
     Each member has three parts of its ε: along the volume, along the enthalpy at constant volume,
     and along neither.
@@ -32,7 +36,7 @@ def write_log(folder, members, *, softness=0.015, motion="vibrates", pressure_ba
     rng = np.random.default_rng(0)
     modes = np.sqrt(N_ROWS) * np.linalg.qr(rng.normal(size=(N_ROWS, 3)))[0]  # uncorrelated
     volumes_A3 = VOLUME_A3 * (1 + np.sqrt(softness / N_ATOMS) * modes[:, 0])
-    enthalpies_eV = KT_EV * np.sqrt(N_ATOMS) * modes @ [0.8, 1.25, 0.0]
+    enthalpies_eV = KT_EV * np.sqrt(N_ATOMS) * modes @ np.sqrt([*heats_kB, 0.0])
     energies_eV = enthalpies_eV - pressure_bar / EV_A3_BAR * volumes_A3
     columns = {"Temp": np.full(N_ROWS, 1300.0), "PotEng": energies_eV, "Volume": volumes_A3}
     squares_A2 = {"vibrates": rng.normal(0.2, 0.01, N_ROWS), "flows": np.linspace(1, 60, N_ROWS)}
@@ -82,6 +86,18 @@ def test_a_cold_crystal_and_a_liquid_are_not_doubted(tmp_path, options):
     assert average_volume(tmp_path, pair(0.06, -0.04, 0.23), **options).verdict == "ok"
 
 
+@pytest.mark.parametrize(
+    ("along_enthalpy", "softness", "named"),
+    [(0.08, 0.015, [[1]]), (0.04, 0.015, []), (0.08, 0.0065, [])],
+)
+def test_a_member_that_may_melt_is_named_although_the_spread_is_wide(
+    tmp_path, along_enthalpy, softness, named
+):
+    """Member 1 gains 0.42 or 0.36 k of entropy per atom; only a latent heat widens this spread."""
+    found = average_volume(tmp_path, pair(0.3, along_enthalpy, 0.0), softness=softness)
+    assert find_named_members(found) == named
+
+
 def test_a_bound_that_covers_the_softening_is_not_doubted(tmp_path):
     found = average_volume(tmp_path, pair(0.005, 0.0, 0.22))
     assert found.model_error == 0 and not find_named_members(found)
@@ -122,6 +138,20 @@ def test_the_bins_of_a_curve_have_less_of_the_second_order_than_a_number():
     noise = rng.normal(size=(2000, 100))
     assert (thermal_share(noise[:, :9], run), thermal_share(noise, run)) == (0.5, 0.25)
     assert thermal_share(noise + run.driving_eV[:, None], run) == pytest.approx(3**-0.5, abs=0.02)
+
+
+@pytest.mark.parametrize(
+    ("motion", "heats_kB", "is_ok"),
+    [("flows", (2.0, 1.5), True), ("flows", (0.2, 3.3), False), ("vibrates", (2.0, 1.5), False)],
+)
+def test_the_expansion_of_a_liquid_is_no_sign_of_a_transition(
+    tmp_path, monkeypatch, motion, heats_kB, is_ok
+):
+    """All have the heat capacity of molten silver, and too few frames to show the second order."""
+    monkeypatch.setitem(globals(), "N_ROWS", 200)
+    options = {"motion": motion, "heats_kB": heats_kB, "softness": 0.003}
+    found = average_volume(tmp_path, pair(0.08, 0.0, 0.28), **options)
+    assert found.reason_kinds == ([] if is_ok else ["unresolved_order"])
 
 
 def test_far_and_soft_members_are_named_at_once(tmp_path):

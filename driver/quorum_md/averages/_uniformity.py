@@ -33,20 +33,24 @@ def thermal_share(values: Array, run: CommitteeRun) -> float:
     return max(least, float(np.linalg.norm(energies_eV @ values) / scale)) if scale else 1.0
 
 
-def harmonic_size(run: CommitteeRun, n_atoms: int) -> float:
+def harmonic_size(run: CommitteeRun, n_atoms: int, liquid_volumes: Array | None = None) -> float:
     """1.5 N of a harmonic crystal that is as uniform as this system; 0 if it is not uniform.
 
     Sums over many independent atoms are Gaussian, unlike energies that a defect or two phases
     dominate. Atoms that fluctuate together, as they do near a transition, raise the heat capacity.
+    So does the thermal expansion of a liquid, which its volumes (n,) tell apart.
     """
     if n_atoms < FEWEST_ATOMS or not run.weights.one_state and len(run.weights.lengths) > 1:
         return 0.0
-    heat = (run.driving_eV[:: block_length(run.n_frames)] / run.kT_eV).var() / n_atoms
+    rows = slice(None, None, block_length(run.n_frames))
+    heat = (run.driving_eV[rows] / run.kT_eV).var() / n_atoms
     if heat > _MOST_HEAT or not has_gaussian_energies(run):
         return 0.0
     size = float(HARMONIC_HEAT_KB * n_atoms * HARMONIC_HEAT_KB / max(heat, HARMONIC_HEAT_KB))
+    if heat > _USUAL_HEAT and liquid_volumes is not None and 0 < np.ptp(liquid_volumes[rows]):
+        heat *= 1 - np.corrcoef(run.driving_eV[rows], liquid_volumes[rows])[0, 1] ** 2
     if heat > _USUAL_HEAT:  # domains may fluctuate together, and count as fewer atoms
-        h = run.reduced(slice(None, None, block_length(run.n_frames)))
+        h = run.reduced(rows)
         if np.delete(h, run._own_runs, axis=1).std(axis=0).max() > DISTANCE_LIMIT * np.sqrt(size):
             return 0.0
     return size

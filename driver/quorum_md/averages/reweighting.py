@@ -132,6 +132,7 @@ def reweight(
     committee: str | None = None,
     n_atoms: int | None = None,
     _own_runs: tuple[int, ...] = (),
+    _liquid_volumes: Array | None = None,
 ) -> Reweighted:
     """Average of an observable with its sampling error, its model error and a verdict.
 
@@ -170,9 +171,8 @@ def reweight(
     overlaps = overlap(run)
     if n_atoms and run.n_members > 1:
         share = 1.0 if committee else thermal_share(values.reshape(len(values), -1), run)
-        overlaps = replace(
-            overlaps, _harmonic_size=harmonic_size(run, n_atoms), _thermal_share=share
-        )
+        size = harmonic_size(run, n_atoms, _liquid_volumes)
+        overlaps = replace(overlaps, _harmonic_size=size, _thermal_share=share)
     if committee == "paired":
         source, shape = with_mean(values), values.shape[2:]
     else:

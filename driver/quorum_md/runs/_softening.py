@@ -2,8 +2,8 @@
 
 The run of the mean has no frames of that state, so no order of the expansion shows it. It is
 likely for a member that raises the entropy, or that differs by more than its volume. The effect on
-an average is taken to be that of further heat. The constants were chosen on copper, iron and
-tungsten, and tests/benchmarks/far_members.py tests them on other metals.
+an average is taken to be that of further heat. The constants were chosen on copper, iron,
+nickel and zirconium, and tests/benchmarks/far_members.py tests them on other metals.
 """
 
 from __future__ import annotations
@@ -24,8 +24,11 @@ from ..units import EV_A3_BAR, ipi_unit
 from ._fluctuations import _Run, converted
 from ._relaxation import Relaxation
 
-_HEAT_OF_DISTANCE_KT = 8.0  # per atom, over the squared ε at constant volume
-_MARGIN_KT = 0.25  # the heat per atom that a crystal at its melting point takes without harm
+_SHARE_OF_ENTROPY = 0.5  # of T Δs, which the higher orders add to the heat of the first
+_HEAT_OF_DISTANCE_KT = 7.0  # per atom, over the squared ε at constant volume
+_MARGIN_KT = 0.2  # the heat per atom that a crystal at its melting point takes without harm
+_MELTING_ENTROPY_KB = 0.4  # a member that gains more per atom in such a crystal may melt it
+_LATENT_HEAT_KT = 0.9  # per atom
 _HOT = 0.007  # least kT/(B v) at melting: that of gold and platinum; copper has 0.015
 _HEAT_CAPACITY_KB = 3.0
 _MOST_GROWTH = 1.25  # of the members' spread
@@ -134,8 +137,11 @@ def _estimate_hidden_heats_kT(
     at_constant_volume = h - np.outer(volumes_A3, _fit_slopes(h, volumes_A3))
     distances = measure_distances(at_constant_volume, 1.0, n_atoms)
     softness = n_atoms * volumes_A3.var() / volumes_A3.mean() ** 2  # kT/(B v), which grows as T
-    margin_kT = _MARGIN_KT + _HEAT_CAPACITY_KB * max(np.log(_HOT / softness), 0.0)
-    return np.asarray(entropies_kB + _HEAT_OF_DISTANCE_KT * distances**2 - margin_kT)
+    coldness_kB = _HEAT_CAPACITY_KB * max(np.log(_HOT / softness), 0.0)  # entropy up to melting
+    gains_kT = _SHARE_OF_ENTROPY * entropies_kB + _HEAT_OF_DISTANCE_KT * distances**2
+    heats_kT = gains_kT - _MARGIN_KT - coldness_kB
+    may_melt = entropies_kB - coldness_kB > _MELTING_ENTROPY_KB
+    return np.where(may_melt, np.maximum(heats_kT, _LATENT_HEAT_KT), heats_kT)
 
 
 def _fit_slopes(values: Array, variable: Array) -> Array:

@@ -424,9 +424,16 @@ class Run(PlainText):
                 committee=observable.committee,
                 n_atoms=self.n_atoms if is_of_all else None,
                 _own_runs=self._own_runs,
+                _liquid_volumes=self._get_liquid_volumes(),
             )
         except QuorumError as error:
             raise QuorumError(f"{self.table.path}: {error}") from error
+
+    def _get_liquid_volumes(self) -> Array | None:
+        """Return the volumes (n,) if the run shows a liquid, and has them in every frame."""
+        volume = self.table.get(self.roles.volume)
+        is_liquid = self._relaxation and self._relaxation.is_liquid
+        return volume.values if is_liquid and volume and np.isfinite(volume.values).all() else None
 
     def names(self) -> list[str]:
         """Columns to average by default: those that fluctuate, without copies of the energy."""
