@@ -193,7 +193,8 @@ def test_a_bad_committee_is_doubted(tmp_path, monkeypatch, capsys):
     assert lines[1].endswith("doubtful")
     reason = " ".join(line.strip() for line in lines[3 : lines.index("", 3)])
     assert "second order is" in reason and "(limit 30 %)" in reason
-    assert "run single members" in reason and "sampling error stand" in reason
+    assert "run each member alone" in reason and "--pool" in reason
+    assert "sampling error stand" in reason
     assert max(map(len, lines)) <= 98
 
 
