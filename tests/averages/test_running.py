@@ -2,11 +2,13 @@
 
 import numpy as np
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from exact_series import KT, ar1
 from quorum_md.averages import RunningAverage, convergence, reweight
+from quorum_md.averages.equilibration import drift
+from quorum_md.averages.timeseries import variance_of_mean
 from quorum_md.errors import QuorumError
 
 
@@ -26,6 +28,9 @@ def run(n, seed=0):
     reference=st.sampled_from(["mean", 2]),
     weighted=st.booleans(),
     paired=st.booleans(),
+)
+@example(  # a run that drifts by chance
+    seed=577, cuts=[], method="cumulant", order=1, reference="mean", weighted=False, paired=True
 )
 @settings(max_examples=25, deadline=None)
 def test_equals_the_whole(seed, cuts, method, order, reference, weighted, paired):
@@ -50,6 +55,23 @@ def test_equals_the_whole(seed, cuts, method, order, reference, weighted, paired
             getattr(result, name), getattr(whole, name), rtol=1e-7, atol=1e-10, err_msg=name
         )
     assert result.verdict == whole.verdict
+
+
+@pytest.mark.parametrize("weight", [1e-6, 1.0, 1e3])
+def test_a_possible_drift_adds_its_bias_to_the_error_at_any_scale_of_the_weights(weight):
+    """Independent frames relax by 3.5 standard errors, so that the whole bias counts."""
+    n = 4000
+    relaxation = np.exp(-3 * (np.arange(n) + 0.5) / n)
+    shape = relaxation - relaxation.mean()
+    noise = np.random.default_rng(0).normal(size=n)
+    noise -= shape * (shape @ noise) / (shape @ shape)
+    excess = 3.5 * np.sqrt(drift([noise[:, None] / n])[1, 0]) * relaxation
+    growing = RunningAverage(kT_eV=KT)
+    growing.add(noise + excess, np.zeros((n, 1)), np.full(n, weight))
+    result = growing.result()
+    assert result.verdict == "ok"
+    expected = np.sqrt(variance_of_mean(noise + excess) + excess.mean() ** 2)
+    assert result.sampling_error == pytest.approx(expected, rel=1e-4)
 
 
 def test_a_long_run_is_kept_short(monkeypatch):

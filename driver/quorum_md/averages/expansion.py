@@ -295,6 +295,7 @@ def _relaxations_of_runs(values: Array, run: CommitteeRun) -> float:
 def _stationarity(moments: Moments, mean_a: Array, mean_h: Array) -> dict[str, Array]:
     """`trend` and `heaviest` of `MemberAverages`; the replicas of an exchange drift together."""
     of_mean, of_members, in_time = list[Array](), list[Array](), list[Array]()
+    whole_weight = moments.total.w[0]  # not 1 for a run that is still going on
     for series in moments.series:
         w, linear, square, _ = series.blocks.h[:, :, :-1].swapaxes(0, 1)
         blocks = series.blocks.a[:, 1] - mean_a * series.blocks.w[:, None]
@@ -305,7 +306,7 @@ def _stationarity(moments: Moments, mean_a: Array, mean_h: Array) -> dict[str, A
         if (sampled := series.sampled) is not None:
             states = series.length * (sampled.a[:, 1] - mean_a * sampled.w[:, None])
             blocks = by_replica(series, blocks, states).sum(axis=1)
-        in_time.append(blocks)
+        in_time.append(blocks / whole_weight)
     return {
         "trend": drift(in_time),
         "heaviest": np.array([heaviest(of_mean), heaviest(of_members)]),
