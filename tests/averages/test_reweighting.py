@@ -347,7 +347,7 @@ def test_observables_of_any_shape():
 numbers = st.integers(0, 2**31)
 
 
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=25, deadline=None, derandomize=True)
 @given(
     seed=numbers,
     shift=st.floats(-100, 100),
@@ -384,7 +384,7 @@ def test_invariances(seed, shift, scale, stretch, method, order):
     same(reweight(x, energies[:, order_of_members], **options), members=order_of_members)
 
 
-@settings(max_examples=10, deadline=None)
+@settings(max_examples=10, deadline=None, derandomize=True)
 @given(seed=numbers)
 def test_two_halves_make_the_whole(seed):
     """Averages and covariances of a run follow from those of its halves."""

@@ -32,7 +32,7 @@ def run(n, seed=0):
 @example(  # a run that drifts by chance
     seed=577, cuts=[], method="cumulant", order=1, reference="mean", weighted=False, paired=True
 )
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=25, deadline=None, derandomize=True)
 def test_equals_the_whole(seed, cuts, method, order, reference, weighted, paired):
     x, energies, rng = run(700, seed)
     observable = energies if paired else x.reshape(700, 3, 1)

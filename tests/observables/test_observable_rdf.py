@@ -140,7 +140,7 @@ def test_as_ase_where_ase_can():
     np.testing.assert_allclose(made.evaluate(frames)[0], theirs, rtol=1e-9)
 
 
-@settings(max_examples=25, deadline=None)
+@settings(max_examples=25, deadline=None, derandomize=True)
 @given(st.integers(0, 2**32 - 1), st.sampled_from([None, "all", "A-B"]))
 def test_invariances(seed, pair):
     """Rotation, translation, wrapping, order of the atoms; and a repeated cell."""

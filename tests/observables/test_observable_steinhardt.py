@@ -85,7 +85,7 @@ def test_definitions_on_random_atoms(averaged):
             assert values[row, column] == pytest.approx(found.mean())
 
 
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=20, deadline=None, derandomize=True)
 @given(st.integers(0, 2**32 - 1), st.booleans(), st.booleans())
 def test_invariances(seed, averaged, by_number):
     rng = np.random.default_rng(seed)
