@@ -2,8 +2,8 @@
 
 Committees of two to four rippled EAMs (`rippled_runs.py`) are judged in three runs of their mean,
 in the crystal, the melt, and a crystal near melting. The rules were developed on Cu, Fe, Ni and
-Zr, and the other metals test them. A model error is wrong if it is off by a factor of 1.5. Each
-material takes about half an hour of one core.
+Zr, and influenced by Al and Ag; only Au and Pd are independent tests. A model error is wrong if it
+is off by a factor of 1.5. Each material takes about half an hour of one core.
 """
 
 import sys
