@@ -40,6 +40,7 @@ EARLY = ("c219a29", "ba2aae3")
 SMALL = "--members 4 --radial 4 --alchemical 2 --channels 6 --partners 2 --hidden 8"
 FIT = f"fit data.extxyz -o mine.pt --cutoff 4.0 --epochs 12 --threads 1 {SMALL}"
 LEARNING_TRIALS = 1000
+N_SINGLE_POINTS, N_CHECKED = 20, 3  # the verification of `quorum learn`, and its last check
 VERIFY = "verify phases.toml --dft dft.py:calculator -n 8"
 
 
@@ -200,13 +201,28 @@ def average_of(entry):
     return [entry["values"][0][key] for key in ("mean", "sampling_error", "model_error")]
 
 
+def count_saved_single_points(entry):
+    """Return the calculations that a last round has saved, if it could not be verified.
+
+    The run of four atoms comes close to the limit of its data, and the processor's rounding in the
+    fit decides whether it is halted. The last check must then take the place of the single points.
+    """
+    record = entry.get("verification")
+    if not record or not record["uncovered"]:
+        return 0
+    (mark,) = Path().glob("learn/round-*/verify-4-300K/left.txt")
+    assert mark.read_text().split()[-1] == "outside_data"
+    assert entry["n_calculations"] == record["n_before"] + N_CHECKED and entry["check"] > 0
+    return N_SINGLE_POINTS - N_CHECKED
+
+
 def half():
     """A loop that was killed in the DFT of its second round ends, and computes nothing twice."""
     before, after, (n_known, n_now, n_again) = learn_on()
     return {
         "first_round": near(average_of(after[0]), 1e-9),
         "kept": near([len(before), n_known, n_again], 0),
-        "calculations": near(n_now, 12),
+        "calculations": near(n_now + count_saved_single_points(after[-1]), 12),
         "result": near(average_of(after[-1])[0], 0.02),
     }
 
@@ -305,6 +321,19 @@ def test_stored_data_open(version, name, unpacked, tmp_path):
     found = read(name, shutil.copytree(unpacked(version), tmp_path / version))
     for key, one in EXPECTED[version][name].items():
         assert len(found[key]["values"]) == len(one["values"]), key
+        np.testing.assert_allclose(found[key]["values"], one["values"], 1e-9, one["atol"], key)
+
+
+@pytest.mark.slow
+def test_a_stored_loop_ends_with_its_check_if_the_small_run_is_halted(unpacked, tmp_path):
+    folder = shutil.copytree(unpacked("0.3.0"), tmp_path / "0.3.0")
+    small = folder / "half/learn/round-02/verify-4-300K"
+    small.mkdir()
+    (small / "left.txt").write_text("the run reached structures far from the data\noutside_data\n")
+    found, expected = read("half", folder), EXPECTED["0.3.0"]["half"]
+    rounds = json.loads((small.parents[1] / "rounds.json").read_text())["rounds"]
+    assert rounds[-1]["verification"]["uncovered"]
+    for key, one in expected.items():
         np.testing.assert_allclose(found[key]["values"], one["values"], 1e-9, one["atol"], key)
 
 
