@@ -192,6 +192,8 @@ def test_reference_is_checked_and_the_remedy_fits(files):
     assert load_run(out, committee, temperature_K=300, reference=2).checked
     with pytest.raises(QuorumError, match="a member below 6"):
         load_run(out, committee, temperature_K=300, reference=6)
+    with pytest.raises(QuorumError, match='did you mean "mean"'):
+        load_run(out, committee, temperature_K=300, reference="maen")
     run = load_run(out, committee, temperature_K=300, reference="potential")
     np.testing.assert_allclose(run.reference, RUN["potential"][::10], rtol=1e-8)
     committee.write_text(extras_rows(RUN["energies"] * HARTREE_EV, range(0, 200, 5)))

@@ -565,3 +565,35 @@ def test_tables_know_where_they_are(log):
     (table,) = read_log(log)
     assert table.command == "run" and table.n_atoms == 216
     assert log.read_text().splitlines()[table.line - 1].split()[0] == "Step"
+
+
+def cut_off(table):
+    """Return a table as a killed run leaves it."""
+    return table[: table.index("Loop time")]
+
+
+@pytest.mark.parametrize("style", [like.one, like.yaml, like.multi])
+def test_a_log_that_ends_within_its_run_gets_a_note(style, tmp_path):
+    run = load_run(write(tmp_path, DYNAMICS, cut_off(style(RUN, STEPS))))
+    assert run.notes == ("the log ends within run 1, after step 1990",)
+    np.testing.assert_array_equal(run.steps, STEPS)
+
+
+@pytest.mark.parametrize(
+    ("steps", "thermostat"), [([0], like.NVT), (STEPS, "fix nvt all nvt temp 100 300 0.1\n")]
+)
+def test_a_log_that_ends_before_the_production_advises_to_go_on(steps, thermostat, tmp_path):
+    whole = like.one(RUN, steps)
+    with pytest.raises(QuorumError, match="; the log ends within this run, so let LAMMPS go on"):
+        load_run(write(tmp_path, DYNAMICS, cut_off(whole), thermostat=thermostat))
+    with pytest.raises(QuorumError, match="; choose .* by --runs"):
+        load_run(write(tmp_path, DYNAMICS, whole, thermostat=thermostat))
+
+
+@pytest.mark.parametrize(
+    ("word", "advice"),
+    [("maen", 'did you mean "mean"'), ("PotEgn", 'did you mean "PotEng"'), ("c_base", "add it to")],
+)
+def test_a_misspelt_driving_potential_gets_the_nearest_word(log, word, advice):
+    with pytest.raises(QuorumError, match=advice):
+        load_run(log, reference=word)

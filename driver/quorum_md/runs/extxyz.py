@@ -20,6 +20,7 @@ from ..structures.scan import scan
 from ..structures.trajectory import Trajectory
 from ..units import LAMMPS_UNITS
 from ._assembly import assemble
+from ._driving_column import find_driving_column
 from ._frame_atoms import FrameAtoms
 from ._frame_rows import match_intervals
 from ._sampling import Sampling
@@ -300,8 +301,9 @@ def _with_reference(run: Run, reference: str | int | None) -> Run:
     ):
         reference = SCORED
     if isinstance(reference, str) and reference != "mean":
-        tables.check_finite(table.path, run.steps, table.column(reference).values, f"a {reference}")
-        return replace(run, reference=table.column(reference).values, reference_name=reference)
+        driving_eV = find_driving_column(table, reference).values
+        tables.check_finite(table.path, run.steps, driving_eV, f"a {reference}")
+        return replace(run, reference=driving_eV, reference_name=reference)
     if reference is None and not table.has(key):
         raise QuorumError(
             f"{table.path}: has no {key} in every frame, so it is not known what drove them; "

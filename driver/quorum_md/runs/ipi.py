@@ -23,6 +23,7 @@ from ..units import HARTREE_EV, ipi_unit
 from . import _departures, ipi_files
 from ._assembly import assemble
 from ._conditions import Trait
+from ._driving_column import find_driving_column
 from ._ipi_biases import add_ipi_biases
 from ._ipi_clients import add_findings
 from ._ipi_forces import RELATIVE_DIGITS, average_orientations, find_owners
@@ -393,7 +394,8 @@ def _with_reference(run: Run, wanted: str | int | None, forces: Sequence[Force])
             f"({', '.join(force.name for force in forces)}); {table.how_to_add.format(DRIVING)}"
         )
     if isinstance(reference, str) and reference != "mean":
-        return replace(run, reference=table.energy_eV(reference), reference_name=reference)
+        driving_eV = table.energy_eV(find_driving_column(table, reference).name)
+        return replace(run, reference=driving_eV, reference_name=reference)
     expected_eV, name = reference_energies(run.energies_eV, reference), str(reference)
     run = replace(run, reference=reference, reference_name=name if paths else DRIVING)
     if not table.has(DRIVING):

@@ -146,7 +146,8 @@ def _run_in(
     ensemble = log.script.ensemble
     if ensemble.problem:
         raise QuorumError(
-            f"{log.where}: {ensemble.problem}; choose canonical runs at one temperature by --runs"
+            f"{log.where}: {ensemble.problem}; {log._how_to_proceed}choose canonical runs at one "
+            "temperature by --runs"
         )
     kelvin = temperature_K or ensemble.temperature_K
     if kelvin is None:

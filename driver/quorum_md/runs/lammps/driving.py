@@ -10,6 +10,7 @@ import numpy as np
 from ...arrays import Array
 from ...averages.ensemble import reference_energies
 from ...errors import QuorumError
+from .._driving_column import find_driving_column
 from .._member_kind import ONE_DRIVES
 from ..run import ALLOWED_KT, Run, rms
 from .log import ThermoTable
@@ -106,7 +107,7 @@ class _Energies:
         self._run, self.stated, self.log, self.rerun = run, stated, log, rerun
         is_column = isinstance(stated, str) and stated != "mean"
         self.potential_eV = self._column_eV(DRIVING)
-        self.column = run.table.column(str(stated)).name if is_column else None
+        self.column = find_driving_column(run.table, str(stated)).name if is_column else None
         self.candidate = "mean" if stated is None or is_column else stated
         columns = log.script.member_columns
         # members other than those of `pair_style quorum` and `fix external` are whole potentials

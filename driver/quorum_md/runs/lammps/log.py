@@ -88,6 +88,7 @@ class ThermoTable:
     unread: str = ""  # the reason why it has no rows, with advice
     _numbers: tuple[int, ...] = ()  # of the tables whose rows were joined in it
     _is_integrated_twice: bool = False  # by a warning of LAMMPS
+    _is_cut_off: bool = False  # the log ends within it, as LAMMPS still runs or was stopped
 
     def column(self, name: str) -> Array:
         """(n,) values of the first column with that name."""
@@ -102,6 +103,11 @@ class ThermoTable:
     def where(self) -> str:
         """The run's number, file and line, for messages."""
         return f"run {self.number} ({self.path}, line {self.line})"
+
+    @property
+    def _how_to_proceed(self) -> str:
+        """The first advice if the run cannot be averaged; "" unless the log ends within it."""
+        return "the log ends within this run, so let LAMMPS go on, or " if self._is_cut_off else ""
 
     def joined(self, tables: Sequence[ThermoTable], rows: list[NDArray[np.bool_]]) -> ThermoTable:
         """This table with selected rows of several tables, in the columns that all have."""
@@ -278,7 +284,9 @@ class _Reader:
             for place, line in enumerate(text[:-1].split("\n"), first):
                 if words := line.split():
                     self._take(place, line, words)
+        n_ended = len(self.tables)
         self._close()
+        self.tables[n_ended:] = [replace(x, _is_cut_off=True) for x in self.tables[n_ended:]]
 
     def forget_rows(self) -> bool:
         """Drop the tables and keep their commands; returns True if these set up a system."""

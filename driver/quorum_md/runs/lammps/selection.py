@@ -290,7 +290,12 @@ def _join(path: str, same: list[ThermoTable], last: ThermoTable, notes: list[str
         keep &= ~odd
         notes.append(f"left out: {odd.sum()} rows between the regular output every {stride} steps")
     if keep.sum() < 2:
-        raise QuorumError(f"{last.where} has {keep.sum()} row(s) of thermo output; see --runs")
+        raise QuorumError(
+            f"{last.where} has {keep.sum()} row(s) of thermo output, expected at least 2; "
+            f"{last._how_to_proceed}choose another run by --runs"
+        )
+    if last._is_cut_off:
+        notes.append(f"the log ends within run {last.number}, after step {last.steps[-1]}")
     parts = np.split(keep, ends)
     pairs = pairwise(same)
     returns = tuple(int(b.steps[0]) for a, b in pairs if b.number > a.number + 1)
