@@ -1,12 +1,12 @@
-"""Model errors of averages against runs of every member: python far_members.py FOLDER [Al Ag].
+"""Model errors of averages against runs of every member: python far_members.py FOLDER [Pt V].
 
-Committees of two to four rippled EAMs (`rippled_runs.py`) are judged in three runs of their mean,
-in the crystal, the melt, and a crystal near melting. The rules were developed on Cu, Fe, Ni and
-Zr, and influenced by Al and Ag; only Au and Pd are independent tests. A model error is wrong if it
-is off by a factor of 1.5. Each material takes about half an hour of one core.
+Committees of two to four rippled EAMs (`rippled_runs.py`) are judged in three runs of their mean in
+each state. The rules were chosen on Cu, Fe, Al, Zr, Ni, Ag, Au and Pd; the other materials are
+independent tests. A model error is wrong if it is off by a factor of 1.5. Each material takes about
+half an hour of one core, and a third of that with --distances 0.3.
 """
 
-import sys
+import argparse
 from collections import Counter, defaultdict
 from dataclasses import replace
 from pathlib import Path
@@ -18,8 +18,9 @@ from quorum_md.analysis._member_runs import OwnAverage, take_own_averages
 from quorum_md.averages._distance import find_far_members
 from quorum_md.runs._softening import _find_soft_members
 
-# committees at each distance in the three states; few members of a hot crystal melt
-COUNTS = {0.1: (6, 6, 6), 0.2: (12, 12, 12), 0.3: (12, 12, 36), 0.45: (6, 6, 6)}
+# committees at each distance in the four states; few members of a hot crystal melt
+COUNTS = {0.1: (6, 6, 6, 0), 0.2: (12, 12, 12, 0), 0.3: (12, 12, 36, 18), 0.45: (6, 6, 6, 0)}
+INDEPENDENT = "Pt", "V", "Ta", "Ni-Onat"
 OBSERVABLES = "Volume", "PotEng", "rdf"  # the energy is the enthalpy, as the pressure is 0
 FACTOR = 1.5
 
@@ -44,16 +45,16 @@ def measure_truth(runs, name):
     return max(rms(means.std(axis=0, ddof=1)) ** 2 - noise**2, 0.0) ** 0.5
 
 
-def list_trials(folder, symbol):
+def list_trials(folder, symbol, counts):
     """Yield distance, state and name of the observable, its true model error, and the runs."""
-    for distance, state, heights_eV, means, members in simulate_committees(folder, symbol, COUNTS):
+    for distance, state, heights_eV, means, members in simulate_committees(folder, symbol, counts):
         # trained members agree on the mean energy; other zeros would make the enthalpy easy
         zeros_eV = means[0][1].mean(axis=0) @ heights_eV
         own = [
             replace(run, energies_eV=run.energies_eV - zero_eV)
             for (run, _), zero_eV in zip(members, zeros_eV, strict=True)
         ]
-        for name in OBSERVABLES:
+        for name in OBSERVABLES[1:] if state == "clamped" else OBSERVABLES:
             truth = measure_truth(own, name)
             for mean in means:
                 yield distance, state, name, truth, with_members(mean, heights_eV, zeros_eV), own
@@ -81,13 +82,14 @@ def follow_advice(run, name, result, own):
     )
 
 
-def print_table(folder, symbol):
+def print_table(folder, symbol, distances):
     counts = defaultdict(Counter)
-    for distance, state, name, truth, run, own in list_trials(folder, symbol):
+    chosen = {distance: COUNTS[distance] for distance in distances}
+    for distance, state, name, truth, run, own in list_trials(folder, symbol, chosen):
         first = run.reweight(name)
         second = follow_advice(run, name, first, own)
         for runs, result in (("mean", first), ("mean and named members", second)):
-            for part in (state, name, "all"):
+            for part in (state,) if state == "clamped" else (state, name, "barostat"):
                 outcome = is_right(result, truth), result.verdict == "ok"
                 counts[runs, distance, part][outcome] += 1
     print(f"{symbol}: runs, ε, state or observable, trials, right but doubted, wrong but ok")
@@ -100,6 +102,11 @@ def print_table(folder, symbol):
 
 
 if __name__ == "__main__":
-    Path(sys.argv[1]).mkdir(exist_ok=True)
-    for material in sys.argv[2:] or ("Al", "Ag"):
-        print_table(Path(sys.argv[1]), material)
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", type=Path)
+    parser.add_argument("materials", nargs="*", default=INDEPENDENT)
+    parser.add_argument("--distances", nargs="+", type=float, choices=COUNTS, default=COUNTS)
+    args = parser.parse_args()
+    args.folder.mkdir(exist_ok=True)
+    for material in args.materials:
+        print_table(args.folder, material, args.distances)

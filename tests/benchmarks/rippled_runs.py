@@ -12,7 +12,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
+from ase.calculators.eam import EAM
 from scipy.interpolate import CubicSpline
+from scipy.spatial.distance import pdist
 
 import quorum_md
 from quorum_md._io.tables import Column
@@ -21,18 +23,21 @@ from quorum_md.averages._distance import measure_distances
 CENTRES_A, END_A = np.linspace(2.0, 5.2, 17), 5.25
 BIN_A, RDF_BINS = 0.002, 25  # the bins of the energies, and how many of them make one of g(r)
 ROW_STEPS = 10
+MELTING_STEPS = 1000  # at twice the temperature; with fewer, a stiff member may stay a crystal
 SCRIPT = """units metal
 lattice {lattice} {edge_A}
 region box block 0 {cells} 0 {cells} 0 {cells}
 create_box 1 box
 create_atoms 1 box
-pair_style eam/alloy
+pair_style eam/alloy/opt
 pair_coeff * * {name}.eam X
 neighbor 0.8 bin
 neigh_modify every 2 delay 0
 timestep 0.005
 velocity all create {start_K} {seed} mom yes dist gaussian
-fix move all nph iso 0 0 0.5 ptemp {kelvin}
+fix move all {integrator}
+fix bath all langevin {first_K} {first_K} 0.1 {seed}2 zero yes
+run {melting_steps}
 fix bath all langevin {first_K} {kelvin} 0.1 {seed} zero yes
 run 500
 fix bath all langevin {kelvin} {kelvin} 0.1 {seed}1 zero yes
@@ -47,30 +52,32 @@ run {steps}
 
 
 class Material(NamedTuple):
-    """A potential of LAMMPS, its crystal, and the temperatures of its states.
+    """A potential of LAMMPS, its crystal, and the temperatures of its `STATES`."""
 
-    The crystal is 15 % below its melting point, and the hot one 2 %.
-    """
-
+    symbol: str
     file: str
     lattice: str
     edge_A: float
     cells: int
-    kelvins: dict[str, float]
+    kelvins: tuple[float, float, float]
     seed: int
 
 
+# 15 % below the melting point, 13 % above it, 2 % below it, and the last at constant volume
+STATES = {"crystal": 0, "melt": 1, "hot": 2, "clamped": 2}  # with the place of their temperature
 MATERIALS = {
-    "Cu": Material(
-        "Cu_mishin1.eam.alloy", "fcc", 3.69, 4, {"crystal": 1150, "melt": 1500, "hot": 1300}, 1
-    ),
-    "Fe": Material("Fe_mm.eam.fs", "bcc", 2.92, 5, {"crystal": 1500, "melt": 2000, "hot": 1740}, 2),
-    "Al": Material("Al_mm.eam.fs", "fcc", 4.13, 4, {"crystal": 790, "melt": 1050, "hot": 910}, 3),
-    "Zr": Material("Zr_mm.eam.fs", "bcc", 3.62, 5, {"crystal": 1160, "melt": 1550, "hot": 1340}, 4),
-    "Ni": Material("Ni_u3.eam", "fcc", 3.61, 4, {"crystal": 1470, "melt": 1960, "hot": 1700}, 5),
-    "Ag": Material("Ag_u3.eam", "fcc", 4.19, 4, {"crystal": 995, "melt": 1320, "hot": 1145}, 6),
-    "Au": Material("Au_u3.eam", "fcc", 4.16, 4, {"crystal": 925, "melt": 1230, "hot": 1065}, 7),
-    "Pd": Material("Pd_u3.eam", "fcc", 3.98, 4, {"crystal": 1180, "melt": 1570, "hot": 1360}, 8),
+    "Cu": Material("Cu", "Cu_mishin1.eam.alloy", "fcc", 3.69, 4, (1150, 1500, 1300), 1),
+    "Fe": Material("Fe", "Fe_mm.eam.fs", "bcc", 2.92, 5, (1500, 2000, 1740), 2),
+    "Al": Material("Al", "Al_mm.eam.fs", "fcc", 4.13, 4, (790, 1050, 910), 3),
+    "Zr": Material("Zr", "Zr_mm.eam.fs", "bcc", 3.62, 5, (1160, 1550, 1340), 4),
+    "Ni": Material("Ni", "Ni_u3.eam", "fcc", 3.61, 4, (1470, 1960, 1700), 5),
+    "Ag": Material("Ag", "Ag_u3.eam", "fcc", 4.19, 4, (995, 1320, 1145), 6),
+    "Au": Material("Au", "Au_u3.eam", "fcc", 4.16, 4, (925, 1230, 1065), 7),
+    "Pd": Material("Pd", "Pd_u3.eam", "fcc", 3.98, 4, (1180, 1570, 1360), 8),
+    "Pt": Material("Pt", "Pt_u3.eam", "fcc", 3.98, 4, (1305, 1735, 1505), 9),
+    "Ni-Onat": Material("Ni", "CuNi.eam.alloy", "fcc", 3.60, 4, (1315, 1750, 1515), 10),
+    "V": Material("V", "VFe_mm.eam.fs", "bcc", 3.14, 5, (2640, 3510, 3045), 11),
+    "Ta": Material("Ta", "CuTa.eam.alloy", "bcc", 3.39, 5, (2740, 3640, 3160), 12),
 }
 
 
@@ -81,25 +88,30 @@ def compute_gaussians(r_A):
     return shapes * (end**2 * (3 - 2 * end))[:, None]
 
 
-def read_potential(file):
+@cache
+def read_potential(file, symbol):
     """Return F(ρ), ρ(r) and r φ(r) on a coarser or finer grid, its steps, cutoff and element."""
-    folder = Path(distribution("lammps").locate_file("lammps/share/lammps/potentials"))
-    lines = (folder / file).read_text().splitlines()
-    is_funcfl = file.endswith(".eam")
-    n_points, d_rho, _, d_r, cutoff_A = map(float, lines[2 if is_funcfl else 4].split())
-    numbers = " ".join(lines[3 if is_funcfl else 6 :]).split()[: 3 * int(n_points)]
-    tables = np.array(numbers, float).reshape(3, -1)
-    if not is_funcfl:
-        return tables[:, ::5], 5 * d_rho, 5 * d_r, cutoff_A, lines[5]
-    spline = CubicSpline(np.arange(n_points), tables, axis=1)
-    embedding, charge, density = spline(np.arange(0, n_points - 1, 0.5))
-    r_phi = 27.2 * 0.529 * charge**2  # Hartree times Bohr, as LAMMPS rounds them
-    return (embedding, density, r_phi), d_rho / 2, d_r / 2, cutoff_A, lines[1]
+    path = Path(distribution("lammps").locate_file("lammps/share/lammps/potentials")) / file
+    if file.endswith(".eam"):
+        lines = path.read_text().splitlines()
+        n_points, d_rho, _, d_r, cutoff_A = map(float, lines[2].split())
+        numbers = " ".join(lines[3:]).split()[: 3 * int(n_points)]
+        spline = CubicSpline(np.arange(n_points), np.array(numbers, float).reshape(3, -1), axis=1)
+        embedding, charge, density = spline(np.arange(0, n_points - 1, 0.5))
+        r_phi = 27.2 * 0.529 * charge**2  # Hartree times Bohr, as LAMMPS rounds them
+        return (embedding, density, r_phi), d_rho / 2, d_r / 2, cutoff_A, lines[1]
+    eam = EAM(potential=str(path))
+    k = eam.elements.index(symbol)
+    density = eam.density_data[k, k] if eam.form == "fs" else eam.density_data[k]
+    tables = np.array([eam.embedded_data[k], density, eam.rphi_data[k, k]])
+    stride = max(1, len(density) // 2000)
+    element = f"{eam.Z[k]} {eam.mass[k]} 0 none"
+    return tables[:, ::stride], stride * eam.drho, stride * eam.dr, eam.cutoff, element
 
 
 def write_table(path, material, heights_eV):
     """Write the potential with a ripple."""
-    tables, d_rho, d_r, cutoff_A, element = read_potential(material.file)
+    tables, d_rho, d_r, cutoff_A, element = read_potential(material.file, material.symbol)
     n_more = round((END_A - cutoff_A) / d_r) if cutoff_A < END_A else 0  # for the ripple's end
     embedding, density, r_phi = np.pad(tables, ((0, 0), (0, n_more)), mode="edge")
     r_A = d_r * np.arange(len(r_phi))
@@ -114,22 +126,22 @@ def count_pairs(dump):
     for text in dump.read_text().split("ITEM: TIMESTEP")[1:]:
         *head, atoms = text.split("\n", 9)
         low_A, high_A = map(float, head[5].split())
-        scaled = np.array(atoms.split(), np.float32).reshape(-1, 3).T
-        steps = scaled[:, :, None] - scaled[:, None, :]
-        r_A = (high_A - low_A) * np.sqrt(np.square(steps - np.rint(steps)).sum(axis=0))
-        counts.append(
-            np.bincount((r_A[(r_A > 0) & (r_A < END_A)] / BIN_A).astype(int), None, n_bins)
-        )
-    return np.array([row[:n_bins] for row in counts]) / 2
+        scaled = np.array(atoms.split(), float).reshape(-1, 3)
+        steps = np.array([pdist(axis[:, None], "cityblock") for axis in scaled.T])
+        r_A = (high_A - low_A) * np.linalg.norm(steps - np.rint(steps), axis=0)
+        counts.append(np.bincount((r_A[r_A < END_A] / BIN_A).astype(int), None, n_bins))
+    return np.array([row[:n_bins] for row in counts])
 
 
 def simulate(folder, name, material, phase, heights_eV, steps, seed):
     """Return a run with g(r) as a column, and the energies (n, 17) of the unit ripples in it."""
-    stem, kelvin = folder / name, material.kelvins[phase]
+    stem, kelvin = folder / name, material.kelvins[STATES[phase]]
     if not Path(f"{stem}.npz").exists():
         write_table(f"{stem}.eam", material, heights_eV)
         first_K = kelvin * (2.0 if phase == "melt" else 1.0)
         numbers = {"kelvin": kelvin, "first_K": first_K, "start_K": 2 * first_K, "seed": seed}
+        numbers["integrator"] = "nve" if phase == "clamped" else f"nph iso 0 0 0.5 ptemp {kelvin}"
+        numbers["melting_steps"] = MELTING_STEPS if phase == "melt" else 0
         script = SCRIPT.format(
             **material._asdict() | numbers, name=name, steps=steps, row_steps=ROW_STEPS
         )
@@ -147,7 +159,7 @@ def simulate(folder, name, material, phase, heights_eV, steps, seed):
 @cache
 def read_run(stem):
     """Return the results of `simulate` from its files."""
-    (run,) = quorum_md.load_runs(f"{stem}.log", run_numbers=[3])
+    (run,) = quorum_md.load_runs(f"{stem}.log", run_numbers=[4])
     stored = np.load(f"{stem}.npz")
     rows = slice(run.n_discarded, None)
     rdf = stored["shells"][rows] * run.table.column("Volume").values[:, None] / run.n_atoms**2
@@ -173,11 +185,18 @@ def simulate_committees(folder, symbol, counts):
 
     `counts` has the numbers of committees for each distance, in the order of the states.
     """
-    material = MATERIALS[symbol]
     for distance, of_states in counts.items():
         steps = 3000 if distance > 0.15 else 12000  # else the noise of a member hides its shift
-        for place, (phase, count) in enumerate(zip(material.kelvins, of_states, strict=True)):
+        for place, (phase, count) in enumerate(zip(STATES, of_states, strict=True)):
+            if not count:
+                continue
+            material = MATERIALS[symbol]
             flat, seeds = np.zeros(len(CENTRES_A)), 10 * material.seed + np.arange(3)
+            if phase == "clamped":
+                name = f"{symbol}-hot-{seeds[0]}"
+                hot, _ = simulate(folder, name, material, "hot", flat, 8000, seeds[0])
+                edge_A = np.cbrt(hot.table.column("Volume").values.mean()) / material.cells
+                material = material._replace(edge_A=edge_A)
             means = [
                 simulate(folder, f"{symbol}-{phase}-{seed}", material, phase, flat, 8000, seed)
                 for seed in seeds
