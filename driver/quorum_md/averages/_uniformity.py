@@ -85,6 +85,11 @@ def _is_gaussian(scaled: Array) -> bool:
     return bool((shapes < np.maximum(_SHAPE, _SIGMAS * np.sqrt(np.outer([6, 24], error2)))).all())
 
 
+def estimate_second_orders(size: float, sigma_h: Array, sigma_a: float) -> Array:
+    """Return the second order (K,) of each member; the arguments are those of `nonlinearity`."""
+    return np.asarray(sigma_a * sigma_h**2 / np.sqrt(size or np.inf))
+
+
 def nonlinearity(size: float, sigma_h: Array, sigma_a: float, model_error: float) -> float:
     """Estimate of the spread of the higher orders over its limit; infinite if there is none.
 
@@ -102,7 +107,7 @@ def nonlinearity(size: float, sigma_h: Array, sigma_a: float, model_error: float
     """
     if not (size and model_error > 0):
         return np.inf
-    second = sigma_a * sigma_h**2 / np.sqrt(size)
+    second = estimate_second_orders(size, sigma_h, sigma_a)
     third = second * sigma_h / np.sqrt(size)
     hidden2 = second.var() + (third**2).sum() / (len(third) - 1)
     return float(np.sqrt(hidden2) / model_error / _ADDS_A_QUARTER)

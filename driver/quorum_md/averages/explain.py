@@ -107,8 +107,8 @@ def _describe_method(result: Reweighted, reference: str) -> tuple[str, str]:
     found = f"{100 * ratio:.0f} %" if ratio else "not resolved"
     limits = (
         f"Direct reweighting needs {EFFECTIVE_DOUBTFUL:.0f} independent ones, the expansion a "
-        f"second order below {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} % of the first, or within "
-        f"the sampling error: here it is {found}."
+        f"second order below {100 * SECOND_TO_FIRST_DOUBTFUL:.0f} % of the first, shared by "
+        f"the members, or within the sampling error: here it is {found}."
     )
     if result.method == "lattice":
         method = "Monte Carlo on a lattice model of the frames"
@@ -138,13 +138,13 @@ def second_order(results: Iterable[Reweighted]) -> str:
     """Short note on the largest ratio of second to first order; "" without a cumulant expansion."""
     expanded = [result for result in results if result.method == "cumulant"]
     ratios = [(_second_to_first(result), result.verdict) for result in expanded]
-    # a ratio beyond the limit is noise if the verdict is "ok" all the same
+    # a ratio beyond the limit is noise, or shared by the members, if the verdict is "ok"
     significant = [x for x, verdict in ratios if x <= SECOND_TO_FIRST_DOUBTFUL or verdict != "ok"]
     if significant and not max(significant):  # all of it was taken for noise
         return "2nd order not resolved"
     if significant:
         return f"2nd/1st order ≤ {max(significant):.2f}"
-    return "2nd order below the sampling error" if ratios else ""
+    return "2nd order does not widen the spread" if ratios else ""
 
 
 def _second_to_first(result: Reweighted) -> float:

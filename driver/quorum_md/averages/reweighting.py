@@ -18,7 +18,13 @@ from ._distance import compute_distances, judge_distances
 from ._model_error import widen_skewed_noise
 from ._origin import Origin
 from ._result import Result, added_model_errors
-from ._uniformity import FEWEST_ATOMS, harmonic_size, nonlinearity, thermal_share
+from ._uniformity import (
+    FEWEST_ATOMS,
+    estimate_second_orders,
+    harmonic_size,
+    nonlinearity,
+    thermal_share,
+)
 from .ensemble import CommitteeRun, FrameWeights, check_method, ensemble, finite
 from .equilibration import _MEAN_OF_RELAXATION
 from .expansion import (
@@ -319,6 +325,8 @@ def summarise(
     bias2, drift = _estimate_drift(result.trend, n_frames / inefficiency)
     errors = np.sqrt(scatter**2 * result.sampling + bias2)
     notes: list[str] = [_OF_DRIFT] if bias2 > result.sampling[-1].mean() else []
+    sigma_a = overlap._thermal_share * float(np.sqrt(result.variance.mean()))
+    harmonic = overlap._harmonic_size, sigma_h, sigma_a
     evidence = Evidence(
         method=method,
         n_frames=n_frames,
@@ -342,12 +350,8 @@ def summarise(
         _is_linear=overlap._is_linear,
         _has_constant_gaps=_has_only_constant_gaps(result, overlap),
         _advice_on_weights=overlap._advice_on_weights,
-        _nonlinearity=nonlinearity(
-            overlap._harmonic_size,
-            sigma_h,
-            overlap._thermal_share * float(np.sqrt(result.variance.mean())),
-            float(np.sqrt(np.mean(model**2))),
-        ),
+        _nonlinearity=nonlinearity(*harmonic, float(np.sqrt(np.mean(model**2)))),
+        _harmonic_order=float(np.sqrt(np.mean(estimate_second_orders(*harmonic) ** 2))),
     )
     verdict, reasons = judge(evidence)
 

@@ -87,6 +87,7 @@ class Evidence:
     _has_constant_gaps: bool = False  # nothing but such gaps could set the members' averages apart
     _advice_on_weights: str = _CLOSER
     _noise: float = np.inf  # sampling noise of the differences between the members' averages
+    _harmonic_order: float = 0.0  # the second order on which `_nonlinearity` rests
 
     def ratio(self, order: Order) -> float:
         """Size of a higher order over that of the first."""
@@ -242,8 +243,11 @@ def _expansion(e: Evidence) -> Reason | None:
         and (order.size > 0.5 * e.sampling or e.ratio(order) > SECOND_TO_FIRST_INVALID)
     ]
     largest = max(significant, key=lambda order: order.size, default=None)
-    # the value of a single linear member is no prediction: only their spread must hold
-    limit = _ADDS_A_QUARTER if e._is_linear else SECOND_TO_FIRST_DOUBTFUL
+    # Only the spread must hold: the value of a single linear member is no prediction, and members
+    # share most of the second order of a uniform phase, unless the run refutes its estimate.
+    is_refuted = any(order.size > e._harmonic_order + 2 * order.noise for order in significant)
+    is_harmless = e._is_linear or (e._nonlinearity < 1 and not is_refuted)
+    limit = _ADDS_A_QUARTER if is_harmless else SECOND_TO_FIRST_DOUBTFUL
     if largest and e.ratio(largest) > limit:
         is_invalid = e.ratio(largest) > SECOND_TO_FIRST_INVALID and not e._is_linear
         return Reason(

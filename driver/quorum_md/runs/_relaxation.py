@@ -52,6 +52,7 @@ class Motion(NamedTuple):
     name: str
     state: Literal["vibrates", "creeps", "flows", "unknown"]
     moved: float  # growth of their mean square displacement, in squared atomic spacings
+    amplitude2: float = 0.0  # that displacement early in the run; 0 if they flow
 
 
 def motion_of(name: str, displacements_A2: Array, volume_per_atom_A3: float) -> Motion:
@@ -66,8 +67,8 @@ def motion_of(name: str, displacements_A2: Array, volume_per_atom_A3: float) -> 
         return Motion(name, "unknown", moved)
     early, late = longest[n // 16 : n // 4].mean(), longest[-n // 4 :].mean()
     if late - early > max(_GROWTH * min(early, _PLATEAU), _SIGNIFICANT * _measure_noise(longest)):
-        return Motion(name, "creeps", max(moved, float(late - early)))
-    return Motion(name, "vibrates" if late < _PLATEAU else "unknown", moved)
+        return Motion(name, "creeps", max(moved, float(late - early)), float(early))
+    return Motion(name, "vibrates" if late < _PLATEAU else "unknown", moved, float(early))
 
 
 def _measure_noise(squares: Array) -> float:
@@ -183,7 +184,7 @@ class Relaxation(Restorable):
         if self.has_transient and (ratio := self.n_discarded_steps / self.n_steps) > _TRANSIENT:
             fact = f"the first {100 * ratio / (1 + ratio):.0f} % of the run differ from the rest"
             yield Reason(Kind.SHORT_RUN, fact, shortfall=ratio / _TRANSIENT)
-        for name, state, moved in self.motions:
+        for name, state, moved, _ in self.motions:
             if state == "creeps":
                 fact = f"atoms diffuse, but only by {moved**0.5:.2f} of their spacing ({name})"
                 unless = "" if atomic_number(name) else "unless a trajectory shows a crystal"

@@ -1,9 +1,9 @@
 """Members under which a hot crystal may soften or melt, although they lie within the limit of ε.
 
-The run of the mean has no frames of that state, so no order of the expansion shows it. It is
-likely for a member that raises the entropy, or that differs by more than its volume. The effect on
-an average is taken to be that of further heat. The constants were chosen on copper, iron,
-nickel and zirconium, and tests/benchmarks/far_members.py tests them on other metals.
+The run of the mean has no frames of that state, so no order of the expansion shows it. Such a
+member has gained more entropy than the crystal's margin allows, and its average then moves by up to
+a latent heat. The constants were chosen on eight metals, and tests/benchmarks/far_members.py tests
+them on others.
 """
 
 from __future__ import annotations
@@ -24,14 +24,13 @@ from ..units import EV_A3_BAR, ipi_unit
 from ._fluctuations import _Run, converted
 from ._relaxation import Relaxation
 
-_SHARE_OF_ENTROPY = 0.5  # of T Δs, which the higher orders add to the heat of the first
-_HEAT_OF_DISTANCE_KT = 7.0  # per atom, over the squared ε at constant volume
-_MARGIN_KT = 0.2  # the heat per atom that a crystal at its melting point takes without harm
-_MELTING_ENTROPY_KB = 0.4  # a member that gains more per atom in such a crystal may melt it
+_SHARE_OF_EXPANSION = 0.6  # entropy that comes with a larger volume does less harm than the rest
+_ENTROPY_OF_SHAPE_KB = 7.0  # per atom, over the squared ε that follows neither volume nor enthalpy
+_MARGIN_BY_SOFTNESS_KB = 0.042  # over √(kT/Bv); copper at its melting point has 0.36 k per atom
+_MARGIN_BY_AMPLITUDE_KB = 0.02  # over `Motion.amplitude2`; it gives that copper 0.46 k
+_LEAST_MARGIN_KB = 0.27  # that of iron, the softest of these metals
 _LATENT_HEAT_KT = 0.9  # per atom
-_HOT = 0.007  # least kT/(B v) at melting: that of gold and platinum; copper has 0.015
-_HEAT_CAPACITY_KB = 3.0
-_MOST_GROWTH = 1.25  # of the members' spread
+_MOST_GROWTH = 1.5  # of the members' spread
 _SHOW_MOTION = "for a liquid, a trajectory or each element's mean square displacement will do"
 
 
@@ -83,19 +82,22 @@ def judge_softening(
 def _find_soft_members(
     run: _Crystal, committee: CommitteeRun, observable: _Observable, result: Reweighted
 ) -> list[int]:
-    """Return the members whose hidden heat would add a quarter to the spread of an average."""
+    """Return the members that may melt, if a latent heat would add half to an average's spread."""
     if not _may_soften(run, result) or committee._is_linear:
         return []
     rows = select_heaviest_run(committee)
     rows = slice(rows.start, rows.stop, block_length(rows.stop - rows.start))
-    volumes_A3 = converted(run.table, run.roles.volume, "volume")[rows]
-    if not 0 < np.ptp(volumes_A3) < np.inf:
-        return []
+    enthalpies_kT = committee.driving_eV[rows] / run.kT_eV
+    volumes_A3 = _read_changing_volumes_A3(run, rows)
+    if volumes_A3 is not None:
+        work_eV = (run.pressure_bar or 0) / EV_A3_BAR * volumes_A3
+        enthalpies_kT = enthalpies_kT + work_eV / run.kT_eV
     n_atoms = run.n_atoms or 0
-    enthalpies_eV = committee.driving_eV[rows] + (run.pressure_bar or 0) / EV_A3_BAR * volumes_A3
-    enthalpies_kT = enthalpies_eV / run.kT_eV
     h = committee.reduced(rows)[:, :-1]
-    heats_kT = _estimate_hidden_heats_kT(h, enthalpies_kT, volumes_A3, n_atoms)
+    gains_kB = _estimate_entropy_gains_kB(h, enthalpies_kT, volumes_A3, n_atoms)
+    unstable = np.flatnonzero(gains_kB > _estimate_margin_kB(run, volumes_A3)).tolist()
+    if not unstable:
+        return []
     values = observable.values[rows]
     values = values.mean(axis=1) if observable.committee else values
     slopes = n_atoms * _fit_slopes(values.reshape(len(values), -1), enthalpies_kT)
@@ -107,41 +109,61 @@ def _find_soft_members(
 
     def widens_spread(member: int) -> bool:
         heated = members.copy()
-        heated[member] += heats_kT[member] * slopes
+        heated[member] += _LATENT_HEAT_KT * slopes
         return bool(heated.var(axis=0, ddof=1).sum() > limit2)
 
-    heated_members = np.flatnonzero(heats_kT > 0).tolist()
-    return [k for k in heated_members if k not in committee._own_runs and widens_spread(k)]
+    return [k for k in unstable if k not in committee._own_runs and widens_spread(k)]
 
 
 def _may_soften(run: _Crystal, result: Reweighted) -> bool:
-    """True if members are expanded in a box that has a barostat, and is not known to be liquid."""
-    volume = run.table.get(run.roles.volume)
+    """True if members are expanded in a large box that is not known to be liquid."""
     is_liquid = bool(run._relaxation and run._relaxation.is_liquid)
-    has_volume = bool(volume and volume.unit and ipi_unit("volume", volume.unit))
-    has_barostat = has_volume and not run.constant_volume
     is_expanded = result.n_members > 1 and not _is_exact(result)
-    is_bulk = (run.n_atoms or 0) >= FEWEST_ATOMS
-    return has_barostat and is_expanded and is_bulk and not is_liquid
+    return is_expanded and (run.n_atoms or 0) >= FEWEST_ATOMS and not is_liquid
 
 
-def _estimate_hidden_heats_kT(
-    h: Array, enthalpies_kT: Array, volumes_A3: Array, n_atoms: int
+def _read_changing_volumes_A3(run: _Crystal, rows: slice) -> Array | None:
+    """Return the volumes (n,) in some rows; None unless the run shows those of a barostat."""
+    volume = run.table.get(run.roles.volume)
+    if run.constant_volume or not (volume and volume.unit and ipi_unit("volume", volume.unit)):
+        return None
+    volumes_A3 = converted(run.table, run.roles.volume, "volume")[rows]
+    return volumes_A3 if 0 < np.ptp(volumes_A3) < np.inf else None
+
+
+def _estimate_entropy_gains_kB(
+    h: Array, enthalpies_kT: Array, volumes_A3: Array | None, n_atoms: int
 ) -> Array:
-    """Return the enthalpy per atom (K,) that each member may gain beyond the first order.
+    """Return the entropy per atom (K,) by which each member brings a crystal nearer to melting.
 
-    `h` (n, K) are the members' energies less the sampled one, over kT. A result below 0 is the
-    member's margin.
+    `h` (n, K) are the members' energies less the sampled one, over kT. Their parts along the volume
+    and the enthalpy give the entropy to first order. The rest may favour the melt.
     """
-    entropies_kB = -_fit_slopes(h, enthalpies_kT) * enthalpies_kT.var() / n_atoms
-    at_constant_volume = h - np.outer(volumes_A3, _fit_slopes(h, volumes_A3))
-    distances = measure_distances(at_constant_volume, 1.0, n_atoms)
-    softness = n_atoms * volumes_A3.var() / volumes_A3.mean() ** 2  # kT/(B v), which grows as T
-    coldness_kB = _HEAT_CAPACITY_KB * max(np.log(_HOT / softness), 0.0)  # entropy up to melting
-    gains_kT = _SHARE_OF_ENTROPY * entropies_kB + _HEAT_OF_DISTANCE_KT * distances**2
-    heats_kT = gains_kT - _MARGIN_KT - coldness_kB
-    may_melt = entropies_kB - coldness_kB > _MELTING_ENTROPY_KB
-    return np.where(may_melt, np.maximum(heats_kT, _LATENT_HEAT_KT), heats_kT)
+    at_constant_volume = h if volumes_A3 is None else _remove_line(h, volumes_A3)
+    centred_kT = enthalpies_kT - enthalpies_kT.mean()
+    whole_kB, own_kB = (-centred_kT @ x / (len(x) * n_atoms) for x in (h, at_constant_volume))
+    if volumes_A3 is not None:
+        enthalpies_kT = _remove_line(enthalpies_kT[:, None], volumes_A3)[:, 0]
+    of_shape = measure_distances(_remove_line(at_constant_volume, enthalpies_kT), 1.0, n_atoms)
+    of_expansion_kB = _SHARE_OF_EXPANSION * (whole_kB - own_kB)
+    return np.asarray(own_kB + of_expansion_kB + _ENTROPY_OF_SHAPE_KB * of_shape**2)
+
+
+def _estimate_margin_kB(run: _Crystal, volumes_A3: Array | None) -> float:
+    """Return the entropy per atom that a crystal may gain; infinite if nothing shows its heat."""
+    if volumes_A3 is not None:
+        softness = (run.n_atoms or 0) * volumes_A3.var() / volumes_A3.mean() ** 2  # kT/(B v)
+        return max(_MARGIN_BY_SOFTNESS_KB / float(softness) ** 0.5, _LEAST_MARGIN_KB)
+    motions = run._relaxation.motions if run._relaxation else ()
+    # the heavy atoms of a hydride decide about its melting
+    amplitude2 = min((x.amplitude2 for x in motions if x.state == "vibrates"), default=0.0)
+    return max(_MARGIN_BY_AMPLITUDE_KB / amplitude2, _LEAST_MARGIN_KB) if amplitude2 > 0 else np.inf
+
+
+def _remove_line(values: Array, variable: Array) -> Array:
+    """Return columns (n, m) about their means, less their parts that follow a variable (n,)."""
+    line = np.outer(variable - variable.mean(), _fit_slopes(values, variable))
+    return np.asarray(values - values.mean(axis=0) - line)
 
 
 def _fit_slopes(values: Array, variable: Array) -> Array:
