@@ -1,9 +1,9 @@
-"""Model errors of averages against runs of every member: python far_members.py FOLDER [Pt V].
+"""Model errors of averages against runs of every member: python far_members.py FOLDER [Ta Au].
 
 Committees of two to four rippled EAMs (`rippled_runs.py`) are judged in three runs of their mean in
-each state. The rules were chosen on Cu, Fe, Al, Zr, Ni, Ag, Au and Pd; the other materials are
-independent tests. A model error is wrong if it is off by a factor of 1.5. Each material takes about
-half an hour of one core, and a third of that with --distances 0.3.
+each state. The rules were chosen on Cu, Fe, Al, Zr, Ni, Ag, Au, Pd, Pt and V; the other materials
+are independent tests. A model error is wrong if it is off by a factor of 1.5. Each material takes
+about half an hour of one core, and a third of that with --distances 0.3.
 """
 
 import argparse
@@ -20,7 +20,7 @@ from quorum_md.runs._softening import _find_soft_members
 
 # committees at each distance in the four states; few members of a hot crystal melt
 COUNTS = {0.1: (6, 6, 6, 0), 0.2: (12, 12, 12, 0), 0.3: (12, 12, 36, 18), 0.45: (6, 6, 6, 0)}
-INDEPENDENT = "Pt", "V", "Ta", "Ni-Onat"
+INDEPENDENT = "Ta", "Ni-Onat", "Cu-Zhou", "Al-Cai"
 OBSERVABLES = "Volume", "PotEng", "rdf"  # the energy is the enthalpy, as the pressure is 0
 FACTOR = 1.5
 
@@ -73,7 +73,7 @@ def follow_advice(run, name, result, own):
         return result
     named = (
         *find_far_members(result.distances),
-        *_find_soft_members(run, run._committee_run(), run.observable(name), result),
+        *_find_soft_members(run, run._committee_run(), result),
     )
     averages = {k: OwnAverage(own[k], own[k].reweight(name)) for k in named}
     run = replace(run, _own_runs=(*averages,))

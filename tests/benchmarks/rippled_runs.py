@@ -19,11 +19,21 @@ from scipy.spatial.distance import pdist
 import quorum_md
 from quorum_md._io.tables import Column
 from quorum_md.averages._distance import measure_distances
+from quorum_md.runs.lammps.log import read_log
 
 CENTRES_A, END_A = np.linspace(2.0, 5.2, 17), 5.25
 BIN_A, RDF_BINS = 0.002, 25  # the bins of the energies, and how many of them make one of g(r)
 ROW_STEPS = 10
-MELTING_STEPS = 1000  # at twice the temperature; with fewer, a stiff member may stay a crystal
+# A stiff member may stay a crystal with less time or room, and a soft one boils with a barostat.
+MELTING = """change_box all x scale 1.03 y scale 1.03 z scale 1.03 remap
+fix hot all nve
+fix bath all langevin {first_K} {first_K} 0.1 {seed}2 zero yes
+run 800
+fix bath all langevin {first_K} {kelvin} 0.1 {seed}3 zero yes
+run 200
+unfix hot
+unfix bath
+"""
 SCRIPT = """units metal
 lattice {lattice} {edge_A}
 region box block 0 {cells} 0 {cells} 0 {cells}
@@ -35,10 +45,8 @@ neighbor 0.8 bin
 neigh_modify every 2 delay 0
 timestep 0.005
 velocity all create {start_K} {seed} mom yes dist gaussian
-fix move all {integrator}
-fix bath all langevin {first_K} {first_K} 0.1 {seed}2 zero yes
-run {melting_steps}
-fix bath all langevin {first_K} {kelvin} 0.1 {seed} zero yes
+{melting}fix move all {integrator}
+fix bath all langevin {kelvin} {kelvin} 0.1 {seed} zero yes
 run 500
 fix bath all langevin {kelvin} {kelvin} 0.1 {seed}1 zero yes
 run 300
@@ -78,6 +86,8 @@ MATERIALS = {
     "Ni-Onat": Material("Ni", "CuNi.eam.alloy", "fcc", 3.60, 4, (1315, 1750, 1515), 10),
     "V": Material("V", "VFe_mm.eam.fs", "bcc", 3.14, 5, (2640, 3510, 3045), 11),
     "Ta": Material("Ta", "CuTa.eam.alloy", "bcc", 3.39, 5, (2740, 3640, 3160), 12),
+    "Cu-Zhou": Material("Cu", "CuTa.eam.alloy", "fcc", 3.70, 4, (1000, 1330, 1150), 13),
+    "Al-Cai": Material("Al", "AlCu.eam.alloy", "fcc", 4.11, 4, (640, 850, 735), 14),
 }
 
 
@@ -141,7 +151,7 @@ def simulate(folder, name, material, phase, heights_eV, steps, seed):
         first_K = kelvin * (2.0 if phase == "melt" else 1.0)
         numbers = {"kelvin": kelvin, "first_K": first_K, "start_K": 2 * first_K, "seed": seed}
         numbers["integrator"] = "nve" if phase == "clamped" else f"nph iso 0 0 0.5 ptemp {kelvin}"
-        numbers["melting_steps"] = MELTING_STEPS if phase == "melt" else 0
+        numbers["melting"] = MELTING.format(**numbers) if phase == "melt" else ""
         script = SCRIPT.format(
             **material._asdict() | numbers, name=name, steps=steps, row_steps=ROW_STEPS
         )
@@ -159,7 +169,7 @@ def simulate(folder, name, material, phase, heights_eV, steps, seed):
 @cache
 def read_run(stem):
     """Return the results of `simulate` from its files."""
-    (run,) = quorum_md.load_runs(f"{stem}.log", run_numbers=[4])
+    (run,) = quorum_md.load_runs(f"{stem}.log", run_numbers=[len(read_log(f"{stem}.log"))])
     stored = np.load(f"{stem}.npz")
     rows = slice(run.n_discarded, None)
     rdf = stored["shells"][rows] * run.table.column("Volume").values[:, None] / run.n_atoms**2

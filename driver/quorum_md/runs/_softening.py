@@ -1,9 +1,8 @@
 """Members under which a hot crystal may soften or melt, although they lie within the limit of ε.
 
-The run of the mean has no frames of that state, so no order of the expansion shows it. Such a
-member has gained more entropy than the crystal's margin allows, and its average then moves by up to
-a latent heat. The constants were chosen on eight metals, and tests/benchmarks/far_members.py tests
-them on others.
+The run of the mean has no frames of that state, so no order of the expansion shows it. It is likely
+for a member that gains more entropy than the crystal's margin, which grows as the crystal gets
+colder. The constants were chosen on ten metals; tests/benchmarks/far_members.py tests others.
 """
 
 from __future__ import annotations
@@ -25,12 +24,12 @@ from ._fluctuations import _Run, converted
 from ._relaxation import Relaxation
 
 _SHARE_OF_EXPANSION = 0.6  # entropy that comes with a larger volume does less harm than the rest
-_ENTROPY_OF_SHAPE_KB = 7.0  # per atom, over the squared ε that follows neither volume nor enthalpy
-_MARGIN_BY_SOFTNESS_KB = 0.042  # over √(kT/Bv); copper at its melting point has 0.36 k per atom
-_MARGIN_BY_AMPLITUDE_KB = 0.02  # over `Motion.amplitude2`; it gives that copper 0.46 k
-_LEAST_MARGIN_KB = 0.27  # that of iron, the softest of these metals
-_LATENT_HEAT_KT = 0.9  # per atom
-_MOST_GROWTH = 1.5  # of the members' spread
+_ENTROPY_OF_SHAPE_KB = 8.0  # per atom, over the squared ε that follows neither volume nor enthalpy
+# Margins per atom, between which the logarithm of the key interpolates. No member within the limit
+# of ε reaches the first. Gold has kT/(B v) = 0.007 at its melting point, and iron has 0.02.
+_MARGINS_BY_SOFTNESS_KB = {0.003: 0.9, 0.007: 0.42, 0.02: 0.3}
+_MARGINS_BY_AMPLITUDE_KB = {0.02: 0.9, 0.04: 0.43}  # by `Motion.amplitude2`, at constant volume
+_STATIC_SPREAD = 2.0  # over σ_a √N; melting moves an average by about 0.6 of that
 _SHOW_MOTION = "for a liquid, a trajectory or each element's mean square displacement will do"
 
 
@@ -45,20 +44,9 @@ class _Crystal(_Run, Protocol):
     def _relaxation(self) -> Relaxation | None: ...
 
 
-class _Observable(Protocol):
-    """The attributes of `run.Observable` that are used here."""
-
-    @property
-    def values(self) -> Array: ...
-    @property
-    def committee(self) -> str | None: ...
-
-
-def judge_softening(
-    run: _Crystal, committee: CommitteeRun, observable: _Observable, result: Reweighted
-) -> Reweighted:
+def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) -> Reweighted:
     """Return an average with a reason that names the members whose softening would change it."""
-    members = _find_soft_members(run, committee, observable, result)
+    members = _find_soft_members(run, committee, result)
     earlier = [x for x in full_reasons(result) if kind_of(x) == Kind.FAR_MEMBERS]
     far = find_far_members(result.distances) if earlier and result.distances is not None else []
     far = [k for k in far if k not in committee._own_runs]
@@ -79,47 +67,30 @@ def judge_softening(
     return doubted(replace(result, reasons=others), reason)
 
 
-def _find_soft_members(
-    run: _Crystal, committee: CommitteeRun, observable: _Observable, result: Reweighted
-) -> list[int]:
-    """Return the members that may melt, if a latent heat would add half to an average's spread."""
-    if not _may_soften(run, result) or committee._is_linear:
+def _find_soft_members(run: _Crystal, committee: CommitteeRun, result: Reweighted) -> list[int]:
+    """Return the reweighted members whose gain of entropy exceeds the margin of the crystal."""
+    if committee._is_linear or not _may_soften(run, result):
         return []
     rows = select_heaviest_run(committee)
     rows = slice(rows.start, rows.stop, block_length(rows.stop - rows.start))
-    enthalpies_kT = committee.driving_eV[rows] / run.kT_eV
     volumes_A3 = _read_changing_volumes_A3(run, rows)
+    enthalpies_eV = committee.driving_eV[rows]
     if volumes_A3 is not None:
-        work_eV = (run.pressure_bar or 0) / EV_A3_BAR * volumes_A3
-        enthalpies_kT = enthalpies_kT + work_eV / run.kT_eV
-    n_atoms = run.n_atoms or 0
+        enthalpies_eV = enthalpies_eV + (run.pressure_bar or 0) / EV_A3_BAR * volumes_A3
     h = committee.reduced(rows)[:, :-1]
-    gains_kB = _estimate_entropy_gains_kB(h, enthalpies_kT, volumes_A3, n_atoms)
+    gains_kB = _estimate_gains_kB(h, enthalpies_eV / run.kT_eV, volumes_A3, run.n_atoms or 0)
     unstable = np.flatnonzero(gains_kB > _estimate_margin_kB(run, volumes_A3)).tolist()
-    if not unstable:
-        return []
-    values = observable.values[rows]
-    values = values.mean(axis=1) if observable.committee else values
-    slopes = n_atoms * _fit_slopes(values.reshape(len(values), -1), enthalpies_kT)
-    # an observable with a committee of its own has a further axis
-    members = result.members.reshape(result.n_members, -1, len(slopes)).mean(axis=1)
-    # of a model error that noise hides, only the bound is stated
-    bound2 = 0.0 if np.any(result.model_error) else np.sum(np.square(result.model_error_bound))
-    limit2 = max(_MOST_GROWTH**2 * members.var(axis=0, ddof=1).sum(), bound2)
-
-    def widens_spread(member: int) -> bool:
-        heated = members.copy()
-        heated[member] += _LATENT_HEAT_KT * slopes
-        return bool(heated.var(axis=0, ddof=1).sum() > limit2)
-
-    return [k for k in unstable if k not in committee._own_runs and widens_spread(k)]
+    return [k for k in unstable if k not in committee._own_runs]
 
 
 def _may_soften(run: _Crystal, result: Reweighted) -> bool:
-    """True if members are expanded in a large box that is not known to be liquid."""
+    """True if members are expanded in a large box that may be solid, and melting would matter."""
+    n_atoms = run.n_atoms or 0
     is_liquid = bool(run._relaxation and run._relaxation.is_liquid)
-    is_expanded = result.n_members > 1 and not _is_exact(result)
-    return is_expanded and (run.n_atoms or 0) >= FEWEST_ATOMS and not is_liquid
+    if is_liquid or n_atoms < FEWEST_ATOMS or result.n_members < 2 or _is_exact(result):
+        return False
+    variance = np.mean(np.square(result.sampling_error)) * result.independent_frames
+    return bool(np.mean(np.square(result.model_error)) < _STATIC_SPREAD**2 * n_atoms * variance)
 
 
 def _read_changing_volumes_A3(run: _Crystal, rows: slice) -> Array | None:
@@ -131,42 +102,43 @@ def _read_changing_volumes_A3(run: _Crystal, rows: slice) -> Array | None:
     return volumes_A3 if 0 < np.ptp(volumes_A3) < np.inf else None
 
 
-def _estimate_entropy_gains_kB(
+def _estimate_gains_kB(
     h: Array, enthalpies_kT: Array, volumes_A3: Array | None, n_atoms: int
 ) -> Array:
     """Return the entropy per atom (K,) by which each member brings a crystal nearer to melting.
 
     `h` (n, K) are the members' energies less the sampled one, over kT. Their parts along the volume
-    and the enthalpy give the entropy to first order. The rest may favour the melt.
+    and the enthalpy change the entropy to first order. The rest may favour the melt at any sign.
     """
-    at_constant_volume = h if volumes_A3 is None else _remove_line(h, volumes_A3)
-    centred_kT = enthalpies_kT - enthalpies_kT.mean()
-    whole_kB, own_kB = (-centred_kT @ x / (len(x) * n_atoms) for x in (h, at_constant_volume))
-    if volumes_A3 is not None:
-        enthalpies_kT = _remove_line(enthalpies_kT[:, None], volumes_A3)[:, 0]
-    of_shape = measure_distances(_remove_line(at_constant_volume, enthalpies_kT), 1.0, n_atoms)
-    of_expansion_kB = _SHARE_OF_EXPANSION * (whole_kB - own_kB)
-    return np.asarray(own_kB + of_expansion_kB + _ENTROPY_OF_SHAPE_KB * of_shape**2)
+    columns = np.column_stack([enthalpies_kT, h])
+    columns = columns - columns.mean(axis=0)
+    at_constant_volume = columns if volumes_A3 is None else _remove_line(columns, volumes_A3)
+    whole_kB, own_kB = (
+        -x[:, 0] @ x[:, 1:] / (len(x) * n_atoms) for x in (columns, at_constant_volume)
+    )
+    first_kB = own_kB + _SHARE_OF_EXPANSION * (whole_kB - own_kB)
+    rest = _remove_line(at_constant_volume[:, 1:], at_constant_volume[:, 0])
+    of_shape_kB = _ENTROPY_OF_SHAPE_KB * measure_distances(rest, 1.0, n_atoms) ** 2
+    return np.asarray(np.hypot(np.maximum(first_kB, 0.0), of_shape_kB))
 
 
 def _estimate_margin_kB(run: _Crystal, volumes_A3: Array | None) -> float:
-    """Return the entropy per atom that a crystal may gain; infinite if nothing shows its heat."""
+    """Return the entropy per atom that a crystal may gain; infinite unless it is seen to be hot."""
     if volumes_A3 is not None:
-        softness = (run.n_atoms or 0) * volumes_A3.var() / volumes_A3.mean() ** 2  # kT/(B v)
-        return max(_MARGIN_BY_SOFTNESS_KB / float(softness) ** 0.5, _LEAST_MARGIN_KB)
-    motions = run._relaxation.motions if run._relaxation else ()
-    # the heavy atoms of a hydride decide about its melting
-    amplitude2 = min((x.amplitude2 for x in motions if x.state == "vibrates"), default=0.0)
-    return max(_MARGIN_BY_AMPLITUDE_KB / amplitude2, _LEAST_MARGIN_KB) if amplitude2 > 0 else np.inf
+        margins_kB = _MARGINS_BY_SOFTNESS_KB
+        warmth = float((run.n_atoms or 0) * volumes_A3.var() / volumes_A3.mean() ** 2)
+    else:
+        margins_kB = _MARGINS_BY_AMPLITUDE_KB
+        motions = run._relaxation.motions if run._relaxation else ()
+        # light atoms may rattle in a crystal that is far from melting
+        warmth = min((x.amplitude2 for x in motions if x.state == "vibrates"), default=0.0)
+    if warmth < min(margins_kB):
+        return np.inf
+    return float(np.interp(np.log(warmth), np.log([*margins_kB]), [*margins_kB.values()]))
 
 
-def _remove_line(values: Array, variable: Array) -> Array:
-    """Return columns (n, m) about their means, less their parts that follow a variable (n,)."""
-    line = np.outer(variable - variable.mean(), _fit_slopes(values, variable))
-    return np.asarray(values - values.mean(axis=0) - line)
-
-
-def _fit_slopes(values: Array, variable: Array) -> Array:
-    """Return the slopes (m,) of straight lines through columns (n, m) against a variable (n,)."""
+def _remove_line(columns: Array, variable: Array) -> Array:
+    """Return columns (n, m) less their parts that follow a variable (n,)."""
     centred = variable - variable.mean()
-    return np.asarray(centred @ (values - values.mean(axis=0)) / max(centred @ centred, 1e-300))
+    slopes = centred @ columns / max(centred @ centred, 1e-300)
+    return np.asarray(columns - np.outer(centred, slopes))

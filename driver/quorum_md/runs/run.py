@@ -349,8 +349,7 @@ class Run(PlainText):
         if self.n_atoms and result.n_members > 1:
             committee = self._committee_run()
             result = _add_distances(result, committee, self.n_atoms, self.potentials)
-            if not self._fluctuation(observable.name):
-                result = judge_softening(self, committee, observable, result)
+            result = judge_softening(self, committee, result)
         if outside := reason_of(self.departures, self.steps):
             return overruled(result, outside)  # all other reasons would advise to run longer
         if observable.fault:
