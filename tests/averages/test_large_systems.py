@@ -59,6 +59,24 @@ def test_stiffer_members_have_the_energy_of_equipartition(n_modes):
     assert np.std(misses) == pytest.approx(result.model_error_noise, rel=0.35)
 
 
+def test_a_long_run_is_not_doubted_for_the_second_order_that_its_members_share():
+    rng, changes = np.random.default_rng(0), np.outer([0.3, 0.3, 0.3, -0.3], [1, -1])
+    branches = rng.gamma(15, size=(100_000, N_BRANCHES))
+    energies, h = branches.sum(axis=1), branches @ changes
+    result = averaged(energies, energies, h, 120)
+    assert result.second_to_first_order == pytest.approx(0.6, abs=0.05) and result.verdict == "ok"
+    exact = (15 / (1 + changes)).sum(axis=0)
+    assert result.model_error == pytest.approx(exact.std(ddof=1), rel=0.12)
+    assert averaged(energies, energies, h, None).reason_kinds == ["higher_orders"]
+
+
+def test_a_second_order_beyond_its_harmonic_estimate_is_doubted():
+    energies = np.random.default_rng(0).gamma(60, size=100_000)
+    curved = energies + 0.25 * (energies - 60) ** 2
+    result = averaged(curved, energies, np.outer(energies, [0.05, -0.05]), 120)
+    assert 0.4 < result.second_to_first_order < 0.7 and result.reason_kinds == ["higher_orders"]
+
+
 @pytest.mark.parametrize("n_modes", SIZES[1:])
 def test_members_that_differ_much_are_refused_at_any_size(n_modes):
     energies, h, _ = crystal(n_modes, 0.3, np.random.default_rng(0))

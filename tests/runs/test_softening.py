@@ -24,11 +24,19 @@ HEAD = "units metal\ncreate_box 1 box\ncompute motion all msd com yes\n"
 
 
 def write_log(
-    folder, members, *, softness=0.015, motion="vibrates", pressure_bar=0.0, heats_kB=(0.64, 1.56)
+    folder,
+    members,
+    *,
+    softness=0.015,
+    motion="vibrates",
+    pressure_bar=0.0,
+    heats_kB=(0.64, 1.56),
+    amplitude2=0.037,
 ):
-    """Write a run of the mean; `softness` is kT/(B v).
+    """Write a run of the mean; `softness` is kT/(B v), and 0 for a run at constant volume.
 
     `heats_kB` are the parts of the heat capacity per atom that follow the volume, and that do not.
+    `amplitude2` is the mean square displacement of vibrations, in squared atomic spacings.
 
     Each member has three parts of its ε: along the volume, along the enthalpy at constant volume,
     and along neither.
@@ -39,7 +47,8 @@ def write_log(
     enthalpies_eV = KT_EV * np.sqrt(N_ATOMS) * modes @ np.sqrt([*heats_kB, 0.0])
     energies_eV = enthalpies_eV - pressure_bar / EV_A3_BAR * volumes_A3
     columns = {"Temp": np.full(N_ROWS, 1300.0), "PotEng": energies_eV, "Volume": volumes_A3}
-    squares_A2 = {"vibrates": rng.normal(0.2, 0.01, N_ROWS), "flows": np.linspace(1, 60, N_ROWS)}
+    plateau_A2 = amplitude2 * (VOLUME_A3 / N_ATOMS) ** (2 / 3) * rng.normal(1, 0.05, N_ROWS)
+    squares_A2 = {"vibrates": plateau_A2, "flows": np.linspace(1, 60, N_ROWS)}
     if motion:
         columns["c_motion[4]"] = squares_A2[motion]
     for k, parts in enumerate(members):
@@ -48,7 +57,8 @@ def write_log(
         )
     table = f"run {N_ROWS - 1}\n" + like.one(None, range(N_ROWS), table=columns)
     barostat = f"fix md all npt temp 1300 1300 0.1 iso {pressure_bar} {pressure_bar} 1\n"
-    return str(like.write(folder, table, script=HEAD, thermostat=barostat))
+    fix = barostat if softness else "fix md all nvt temp 1300 1300 0.1\n"
+    return str(like.write(folder, table, script=HEAD, thermostat=fix))
 
 
 def pair(*parts):
@@ -68,11 +78,17 @@ def average_volume(*arguments, **options):
 @pytest.mark.parametrize(
     ("parts", "named"),
     [
-        ((0.06, -0.04, 0.23), [1]),  # most of ε is neither; a softer member 0 would join member 1
-        ((0.08, 0.2, 0.0), [1]),  # one has the higher entropy
-        ((-0.08, -0.2, 0.0), [0]),
+        # The margin is 0.333 k. Member 1 gains 0.59, 1.53 and 0 times its parts to first order.
+        ((0.0, 0.225, 0.0), [1]),  # 0.344 k
+        ((0.0, -0.225, 0.0), [0]),
+        ((0.08, 0.18, 0.0), []),  # 0.322 k
+        ((0.3, 0.11, 0.0), [1]),  # 0.345 k
+        ((0.3, 0.095, 0.0), []),  # 0.322 k
         ((0.3, 0.0, 0.0), []),  # they differ by their volume alone
-        ((0.03, -0.02, 0.115), []),  # half of the first
+        ((0.1, 0.0, 0.21), [0, 1]),  # the third part counts for both: 0.353 k
+        ((0.1, 0.0, 0.2), []),  # 0.32 k
+        ((0.1, 0.13, 0.17), [1]),  # 0.258 and 0.231 k add in quadrature to 0.346 k
+        ((0.1, 0.11, 0.17), []),  # 0.324 k
     ],
 )
 def test_the_members_that_may_soften_are_named(tmp_path, parts, named, pressure_bar):
@@ -87,20 +103,45 @@ def test_a_cold_crystal_and_a_liquid_are_not_doubted(tmp_path, options):
 
 
 @pytest.mark.parametrize(
-    ("along_enthalpy", "softness", "named"),
-    [(0.08, 0.015, [[1]]), (0.04, 0.015, []), (0.08, 0.0065, [])],
+    ("softness", "margin_kB"), [(0.0065, 0.462), (0.007, 0.42), (0.012, 0.358), (0.05, 0.3)]
 )
-def test_a_member_that_may_melt_is_named_although_the_spread_is_wide(
-    tmp_path, along_enthalpy, softness, named
+def test_a_colder_crystal_has_a_wider_margin(tmp_path, softness, margin_kB):
+    for excess_kB, named in ((0.01, [[1]]), (-0.01, [])):
+        members = pair(0.0, (margin_kB + excess_kB) / 1.53, 0.0)
+        assert find_named_members(average_volume(tmp_path, members, softness=softness)) == named
+
+
+@pytest.mark.parametrize(
+    ("amplitude2", "motion", "along_enthalpy", "rest", "named"),
+    [
+        (0.045, "vibrates", 0.29, 0.0, [[1]]),  # 0.444 k, for a margin of 0.43 k
+        (0.045, "vibrates", 0.27, 0.0, []),
+        (0.03, "vibrates", 0.29, 0.0, []),  # the margin is 0.625 k
+        (0.03, "vibrates", 0.1, 0.285, [[0, 1]]),  # 0.65 k
+        (0.03, "vibrates", 0.1, 0.27, []),  # 0.58 and 0.60 k
+        (0.015, "vibrates", 0.1, 0.3, []),
+        (0.045, "flows", 0.29, 0.0, []),
+        (0.045, "", 0.29, 0.0, []),
+    ],
+)
+def test_vibrations_give_the_margin_at_constant_volume(
+    tmp_path, amplitude2, motion, along_enthalpy, rest, named
 ):
-    """Member 1 gains 0.42 or 0.36 k of entropy per atom; only a latent heat widens this spread."""
-    found = average_volume(tmp_path, pair(0.3, along_enthalpy, 0.0), softness=softness)
-    assert find_named_members(found) == named
+    options = {"softness": 0.0, "heats_kB": (0.0, 1.56), "amplitude2": amplitude2, "motion": motion}
+    log = write_log(tmp_path, pair(0.0, along_enthalpy, rest), **options)
+    assert find_named_members(average(load_runs(log, discard=0), "pe")) == named
 
 
-def test_a_bound_that_covers_the_softening_is_not_doubted(tmp_path):
+def test_a_member_is_named_for_observables_that_do_not_follow_the_heat(tmp_path):
+    """A crystal that hardly expands, as vanadium, still changes its volume when it melts."""
+    log = write_log(tmp_path, pair(0.15, 0.23, 0.0), heats_kB=(0.0, 1.56))
+    for name in ("vol", "heat_capacity"):
+        assert find_named_members(average(load_runs(log, discard=0), name)) == [[1]]
+
+
+def test_a_bound_does_not_cover_melting(tmp_path):
     found = average_volume(tmp_path, pair(0.005, 0.0, 0.22))
-    assert found.model_error == 0 and not find_named_members(found)
+    assert found.model_error == 0 and find_named_members(found) == [[0, 1]]
 
 
 def test_a_linear_response_is_not_doubted(tmp_path, monkeypatch):
@@ -116,15 +157,17 @@ def test_a_run_without_displacements_may_be_a_crystal(tmp_path):
 def test_an_energy_that_differs_mostly_by_constants_is_not_doubted(tmp_path):
     (run,) = load_runs(write_log(tmp_path, pair(0.08, 0.2, 0.0)), discard=0)
     assert average(run, "pe").reason_kinds[0] == "far_members"
-    shifted = replace(run, energies_eV=run.energies_eV + [20.0, -20.0])
-    assert average(shifted, "pe").verdict == "ok"
+    # melting would move an energy by 22 eV
+    for zero_eV, verdict in ((20.0, "doubtful"), (100.0, "ok")):
+        shifted = replace(run, energies_eV=run.energies_eV + [zero_eV, -zero_eV])
+        assert average(shifted, "pe").verdict == verdict
 
 
 @pytest.mark.parametrize(
     ("committee", "shape"), [(None, (3,)), ("paired", (2,)), ("independent", (5, 3))]
 )
 def test_observables_of_any_shape_and_their_functions_are_judged(tmp_path, committee, shape):
-    (run,) = load_runs(write_log(tmp_path, pair(0.06, -0.04, 0.23)), discard=0)
+    (run,) = load_runs(write_log(tmp_path, pair(0.08, 0.2, 0.0)), discard=0)
     volume = run.observable("Volume")
     values = np.multiply.outer(volume.values, np.ones(shape))
     observable = replace(volume, name="copies", values=values, committee=committee)
@@ -224,8 +267,10 @@ def test_the_runs_of_the_named_members_give_the_model_error_of_hot_copper(
         subprocess.run([LMP, *words], check=True)
     alone = average("mean", "vol")
     assert alone.distances == pytest.approx([0.24, 0.24], abs=0.02) and alone.model_error < 60
-    assert find_named_members(alone) == [[0]]
+    assert find_named_members(alone) == [[0, 1]]
     found = average(load_runs("mean", pool=["soft"]), "vol")
+    assert found.model_error == pytest.approx(90, rel=0.2) and find_named_members(found) == [[1]]
+    found = average(load_runs("mean", pool=["soft", "stiff"]), "vol")
     assert found.model_error == pytest.approx(90, rel=0.2) and found.verdict == "ok"
     main(["reweight", "mean", "--pool", "soft", "--pool", "stiff"])
     assert "members by their own runs;" in capsys.readouterr().out
