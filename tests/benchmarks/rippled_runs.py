@@ -113,10 +113,12 @@ def read_potential(file, symbol):
     eam = EAM(potential=str(path))
     k = eam.elements.index(symbol)
     density = eam.density_data[k, k] if eam.form == "fs" else eam.density_data[k]
-    tables = np.array([eam.embedded_data[k], density, eam.rphi_data[k, k]])
+    d_rho = eam.drho * (eam.nrho - 1) / (eam.nr - 1)  # all tables get the same length
+    spline = CubicSpline(eam.drho * np.arange(eam.nrho), eam.embedded_data[k])
+    tables = np.array([spline(d_rho * np.arange(eam.nr)), density, eam.rphi_data[k, k]])
     stride = max(1, len(density) // 2000)
     element = f"{eam.Z[k]} {eam.mass[k]} 0 none"
-    return tables[:, ::stride], stride * eam.drho, stride * eam.dr, eam.cutoff, element
+    return tables[:, ::stride], stride * d_rho, stride * eam.dr, eam.cutoff, element
 
 
 def write_table(path, material, heights_eV):

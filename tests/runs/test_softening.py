@@ -114,8 +114,10 @@ def test_a_colder_crystal_has_a_wider_margin(tmp_path, softness, margin_kB):
 @pytest.mark.parametrize(
     ("amplitude2", "motion", "along_enthalpy", "rest", "named"),
     [
-        (0.045, "vibrates", 0.29, 0.0, [[1]]),  # 0.444 k, for a margin of 0.43 k
-        (0.045, "vibrates", 0.27, 0.0, []),
+        (0.07, "vibrates", 0.205, 0.0, [[1]]),  # 0.314 k, for a margin of 0.3 k
+        (0.07, "vibrates", 0.185, 0.0, []),
+        (0.04, "vibrates", 0.29, 0.0, [[1]]),  # 0.444 k, for a margin of 0.43 k
+        (0.04, "vibrates", 0.27, 0.0, []),
         (0.03, "vibrates", 0.29, 0.0, []),  # the margin is 0.625 k
         (0.03, "vibrates", 0.1, 0.285, [[0, 1]]),  # 0.65 k
         (0.03, "vibrates", 0.1, 0.27, []),  # 0.58 and 0.60 k

@@ -28,7 +28,7 @@ _ENTROPY_OF_SHAPE_KB = 8.0  # per atom, over the squared ε that follows neither
 # Margins per atom, between which the logarithm of the key interpolates. No member within the limit
 # of ε reaches the first. Gold has kT/(B v) = 0.007 at its melting point, and iron has 0.02.
 _MARGINS_BY_SOFTNESS_KB = {0.003: 0.9, 0.007: 0.42, 0.02: 0.3}
-_MARGINS_BY_AMPLITUDE_KB = {0.02: 0.9, 0.04: 0.43}  # by `Motion.amplitude2`, at constant volume
+_MARGINS_BY_AMPLITUDE_KB = {0.02: 0.9, 0.04: 0.43, 0.06: 0.3}  # by `Motion.amplitude2`
 _STATIC_SPREAD = 2.0  # over σ_a √N; melting moves an average by about 0.6 of that
 _SHOW_MOTION = "for a liquid, a trajectory or each element's mean square displacement will do"
 
