@@ -105,6 +105,12 @@ def test_the_run_of_the_far_member_gives_its_average(mean, tmp_path, file):
     assert energy.members[0] == pytest.approx(1.5 * N_ATOMS * KT_EV, rel=0.01)
 
 
+def test_runs_of_all_members_without_their_mean_ask_for_its_run(tmp_path):
+    logs = [write_log(tmp_path, f"log.{k}", k) for k in range(4)]
+    (reason,) = average(load(*logs), "pe").reason_details
+    assert reason.kind == "higher_orders" and reason.advice.startswith("run the mean")
+
+
 def test_the_run_of_a_near_member_does_not_excuse_the_far_one(mean, tmp_path):
     found = average(load(mean, write_log(tmp_path, "log.own", 3)), "vol")
     assert found.own_runs == (3,) and "far_members" in found.reason_kinds

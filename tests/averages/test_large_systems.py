@@ -70,6 +70,13 @@ def test_a_long_run_is_not_doubted_for_the_second_order_that_its_members_share()
     assert averaged(energies, energies, h, None).reason_kinds == ["higher_orders"]
 
 
+def test_members_share_no_second_order_if_one_of_them_drives():
+    energies = np.random.default_rng(0).gamma(60, size=100_000)
+    members_eV = KT_EV * np.outer(energies, [1.0, 0.75])
+    result = reweight(energies, members_eV, kT_eV=KT_EV, reference=0, method="cumulant", n_atoms=40)
+    assert 0.3 < result.second_to_first_order < 0.75 and result.reason_kinds == ["higher_orders"]
+
+
 def test_a_second_order_beyond_its_harmonic_estimate_is_doubted():
     energies = np.random.default_rng(0).gamma(60, size=100_000)
     curved = energies + 0.25 * (energies - 60) ** 2

@@ -32,11 +32,13 @@ def write_log(
     pressure_bar=0.0,
     heats_kB=(0.64, 1.56),
     amplitude2=0.037,
+    n_equilibration=0,
 ):
     """Write a run of the mean; `softness` is kT/(B v), and 0 for a run at constant volume.
 
     `heats_kB` are the parts of the heat capacity per atom that follow the volume, and that do not.
-    `amplitude2` is the mean square displacement of vibrations, in squared atomic spacings.
+    `amplitude2` is the mean square displacement of vibrations, in squared atomic spacings. A first
+    run of `n_equilibration` steps does not print it.
 
     Each member has three parts of its ε: along the volume, along the enthalpy at constant volume,
     and along neither.
@@ -55,7 +57,12 @@ def write_log(
         columns[f"c_members[{k + 1}]"] = (
             energies_eV + KT_EV * np.sqrt(1.5 * N_ATOMS) * modes @ parts
         )
-    table = f"run {N_ROWS - 1}\n" + like.one(None, range(N_ROWS), table=columns)
+    table = f"run {N_ROWS - 1 - n_equilibration}\n"
+    table += like.one(None, range(n_equilibration, N_ROWS), table=columns)
+    if n_equilibration:
+        del columns["c_motion[4]"]
+        first = like.one(None, range(n_equilibration + 1), table=columns)
+        table = f"run {n_equilibration}\n{first}{table}"
     barostat = f"fix md all npt temp 1300 1300 0.1 iso {pressure_bar} {pressure_bar} 1\n"
     fix = barostat if softness else "fix md all nvt temp 1300 1300 0.1\n"
     return str(like.write(folder, table, script=HEAD, thermostat=fix))
@@ -123,7 +130,8 @@ def test_a_colder_crystal_has_a_wider_margin(tmp_path, softness, margin_kB):
         (0.03, "vibrates", 0.1, 0.27, []),  # 0.58 and 0.60 k
         (0.015, "vibrates", 0.1, 0.3, []),
         (0.045, "flows", 0.29, 0.0, []),
-        (0.045, "", 0.29, 0.0, []),
+        (0.0, "", 0.29, 0.0, [[1]]),  # it may be near melting
+        (0.0, "", 0.27, 0.0, []),
     ],
 )
 def test_vibrations_give_the_margin_at_constant_volume(
@@ -132,6 +140,17 @@ def test_vibrations_give_the_margin_at_constant_volume(
     options = {"softness": 0.0, "heats_kB": (0.0, 1.56), "amplitude2": amplitude2, "motion": motion}
     log = write_log(tmp_path, pair(0.0, along_enthalpy, rest), **options)
     assert find_named_members(average(load_runs(log, discard=0), "pe")) == named
+
+
+@pytest.mark.parametrize(("n_equilibration", "is_known"), [(100, True), (1500, False)])
+def test_displacements_count_although_the_equilibration_lacks_them(
+    tmp_path, n_equilibration, is_known
+):
+    options = {"softness": 0.0, "heats_kB": (0.0, 1.56), "amplitude2": 0.07}
+    log = write_log(tmp_path, pair(0.0, 0.205, 0.0), n_equilibration=n_equilibration, **options)
+    (run,) = load_runs(log, discard=0)
+    assert len(run.steps) == N_ROWS and not run.table.has("c_motion[4]")
+    assert find_named_members(average(run, "pe")) == ([[1]] if is_known else [])
 
 
 def test_a_member_is_named_for_observables_that_do_not_follow_the_heat(tmp_path):

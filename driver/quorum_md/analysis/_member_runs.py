@@ -16,6 +16,7 @@ from .._messages.reasons import (
     OF_MEMBERS,
     Kind,
     Reason,
+    as_reason,
     full_reasons,
     full_sentences,
     kind_of,
@@ -36,6 +37,7 @@ _SIGMAS = 4.0  # a member's run contradicts the committee's beyond so many stand
 # Per atom; metals have about 1, and silicon 3.6. A larger excess is another zero of energy.
 _LATENT_HEATS_KT = 0.5, 5.0
 _HIGHER_ORDERS_KT = 2.5  # the most that they add to the energy per atom of one phase, over ε²
+_OF_REACH = Kind.HIGHER_ORDERS, Kind.UNRESOLVED_ORDER, Kind.FEW_EFFECTIVE_SAMPLES
 
 
 class OwnAverage(NamedTuple):
@@ -149,6 +151,11 @@ def take_own_averages(
     reasons = full_reasons(result)
     if len(own) == len(members) and run.reference_name == "mean":  # nothing is reweighted
         reasons = [x for x in reasons if kind_of(x) not in OF_MEMBERS]
+    elif len({*own, _find_driver(run)} - {None}) == len(members):  # only their mean is reweighted
+        advice = "run the mean of the members in this state, and give that run first"
+        reasons = [
+            as_reason(x).but(advice=advice) if kind_of(x) in _OF_REACH else x for x in reasons
+        ]
     for member, average in own.items():
         _check_axes(result, average)
         doubts = _judge_own_average(run, result, expanded, member, average)

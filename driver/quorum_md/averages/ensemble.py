@@ -442,7 +442,8 @@ def reference_energies(energies: Array, reference: str | int | ArrayLike) -> Arr
         if reference not in members:
             raise QuorumError(
                 f'reference: got {reference!r}, expected "mean", the number of a member below '
-                f"{len(members)}, or the driving energies in eV (frames,)"
+                f"{len(members)}, or the driving energies in eV (frames,); commands take it from "
+                "--driven-by"
             )
         return energies[:, int(np.asarray(reference))]
     return finite("reference", reference, len(energies))

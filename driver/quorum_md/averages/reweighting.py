@@ -327,6 +327,7 @@ def summarise(
     notes: list[str] = [_OF_DRIFT] if bias2 > result.sampling[-1].mean() else []
     sigma_a = overlap._thermal_share * float(np.sqrt(result.variance.mean()))
     harmonic = overlap._harmonic_size, sigma_h, sigma_a
+    shared_order = float(np.sqrt(np.mean(estimate_second_orders(*harmonic) ** 2)))
     evidence = Evidence(
         method=method,
         n_frames=n_frames,
@@ -351,7 +352,7 @@ def summarise(
         _has_constant_gaps=_has_only_constant_gaps(result, overlap),
         _advice_on_weights=overlap._advice_on_weights,
         _nonlinearity=nonlinearity(*harmonic, float(np.sqrt(np.mean(model**2)))),
-        _harmonic_order=float(np.sqrt(np.mean(estimate_second_orders(*harmonic) ** 2))),
+        _shared_order=shared_order if overlap._is_driven_by_mean else None,
     )
     verdict, reasons = judge(evidence)
 

@@ -87,7 +87,8 @@ class Evidence:
     _has_constant_gaps: bool = False  # nothing but such gaps could set the members' averages apart
     _advice_on_weights: str = _CLOSER
     _noise: float = np.inf  # sampling noise of the differences between the members' averages
-    _harmonic_order: float = 0.0  # the second order on which `_nonlinearity` rests
+    # the second order on which `_nonlinearity` rests; None unless the members' mean drove the run
+    _shared_order: float | None = None
 
     def ratio(self, order: Order) -> float:
         """Size of a higher order over that of the first."""
@@ -245,8 +246,9 @@ def _expansion(e: Evidence) -> Reason | None:
     largest = max(significant, key=lambda order: order.size, default=None)
     # Only the spread must hold: the value of a single linear member is no prediction, and members
     # share most of the second order of a uniform phase, unless the run refutes its estimate.
-    is_refuted = any(order.size > e._harmonic_order + 2 * order.noise for order in significant)
-    is_harmless = e._is_linear or (e._nonlinearity < 1 and not is_refuted)
+    shared = e._shared_order
+    is_shared = shared is not None and all(x.size <= shared + 2 * x.noise for x in significant)
+    is_harmless = e._is_linear or (e._nonlinearity < 1 and is_shared)
     limit = _ADDS_A_QUARTER if is_harmless else SECOND_TO_FIRST_DOUBTFUL
     if largest and e.ratio(largest) > limit:
         is_invalid = e.ratio(largest) > SECOND_TO_FIRST_INVALID and not e._is_linear

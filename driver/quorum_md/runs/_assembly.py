@@ -1,7 +1,7 @@
 """The last step in reading a run: discard its start, and check the ensemble that it sampled."""
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
@@ -93,6 +93,22 @@ def _volume_per_atom_A3(run: Run) -> float:
     return float(volumes_A3(run).mean()) / run.n_atoms
 
 
+def add_motions(run: Run, displacements_A2: Mapping[str, Array]) -> Run:
+    """Return an assembled run with the motions from mean square displacements that it lacks."""
+    usable = {name: x for name, x in displacements_A2.items() if 0 < np.ptp(x) < np.inf}
+    if not (usable and run._relaxation and (volume_A3 := _volume_per_atom_A3(run)) > 0):
+        return run
+    motions = tuple(motion_of(name, values, volume_A3) for name, values in usable.items())
+    return replace(run, _relaxation=_with_motions(run._relaxation, motions, run))
+
+
+def _with_motions(relaxation: Relaxation, motions: tuple[Motion, ...], run: Run) -> Relaxation:
+    """Add motions, unless they are one column for several elements, of which a fast one flows."""
+    is_mixture = run._traits & {Trait.SEVERAL_TYPES, Trait.SWAPS} == {Trait.SEVERAL_TYPES}
+    hides_slow_atoms = is_mixture and [motion.state for motion in motions] == ["flows"]
+    return relaxation if hides_slow_atoms else replace(relaxation, motions=motions)
+
+
 def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
     """Add what the columns of a run show of its slow motions."""
     roles = run.roles
@@ -122,10 +138,7 @@ def _relaxation_of(run: Run, relaxation: Relaxation) -> Relaxation:
         return relaxation
     if (volume_A3 := _volume_per_atom_A3(run)) > 0:
         motions = typical_motions(run._replicas, motions_along)
-        is_mixture = run._traits & {Trait.SEVERAL_TYPES, Trait.SWAPS} == {Trait.SEVERAL_TYPES}
-        # in one column for several elements, a fast one hides the others
-        if not (is_mixture and [motion.state for motion in motions] == ["flows"]):
-            relaxation = replace(relaxation, motions=motions)
+        relaxation = _with_motions(relaxation, motions, run)
     if run.exchange:  # its columns jump between replicas, which its errors follow
         return relaxation
     names = run.part(slice(None, None, block_length(len(run.steps)))).names()

@@ -30,7 +30,8 @@ _ENTROPY_OF_SHAPE_KB = 8.0  # per atom, over the squared ε that follows neither
 _MARGINS_BY_SOFTNESS_KB = {0.003: 0.9, 0.007: 0.42, 0.02: 0.3}
 _MARGINS_BY_AMPLITUDE_KB = {0.02: 0.9, 0.04: 0.43, 0.06: 0.3}  # by `Motion.amplitude2`
 _STATIC_SPREAD = 2.0  # over σ_a √N; melting moves an average by about 0.6 of that
-_SHOW_MOTION = "for a liquid, a trajectory or each element's mean square displacement will do"
+_USUAL_AMPLITUDE2 = 0.04  # near melting; it is assumed if a run does not show its own
+_SHOW_MOTION = "for a {}, a trajectory or each element's mean square displacement will do"
 
 
 class _Crystal(_Run, Protocol):
@@ -54,13 +55,16 @@ def judge_softening(run: _Crystal, committee: CommitteeRun, result: Reweighted) 
     if not members:
         return result
     is_crystal = bool(run._relaxation and run._relaxation.is_solid)
+    subject, spared = "if this is a crystal, it", "liquid"
+    if _read_changing_volumes_A3(run, slice(None)) is None:
+        subject, spared = "if this is a hot crystal, it", "liquid or a cold crystal"
     fact = (
-        f"{'this hot crystal' if is_crystal else 'if this is a crystal, it'} may soften or melt "
+        f"{'this hot crystal' if is_crystal else subject} may soften or melt "
         f"under {name_members(members, run.potentials)}, which reweighting would miss"
     )
     fact = ", and ".join([*(x.fact for x in result.reason_details if x in earlier), fact])
     advice = _RUN_FAR_MEMBERS.format(members=name_members([*far, *members]))
-    advice += "" if is_crystal or far else f" ({_SHOW_MOTION})"
+    advice += "" if is_crystal or far else f" ({_SHOW_MOTION.format(spared)})"
     # of such reasons for several observables, the table shows that with the largest shortfall
     reason = Reason(Kind.FAR_MEMBERS, fact, advice, shortfall=1 + len(members))
     others = [x for x in full_reasons(result) if x not in earlier]
@@ -123,7 +127,7 @@ def _estimate_gains_kB(
 
 
 def _estimate_margin_kB(run: _Crystal, volumes_A3: Array | None) -> float:
-    """Return the entropy per atom that a crystal may gain; infinite unless it is seen to be hot."""
+    """Return the entropy per atom that a crystal may gain; infinite if it is cold."""
     if volumes_A3 is not None:
         margins_kB = _MARGINS_BY_SOFTNESS_KB
         warmth = float((run.n_atoms or 0) * volumes_A3.var() / volumes_A3.mean() ** 2)
@@ -131,7 +135,8 @@ def _estimate_margin_kB(run: _Crystal, volumes_A3: Array | None) -> float:
         margins_kB = _MARGINS_BY_AMPLITUDE_KB
         motions = run._relaxation.motions if run._relaxation else ()
         # light atoms may rattle in a crystal that is far from melting
-        warmth = min((x.amplitude2 for x in motions if x.state == "vibrates"), default=0.0)
+        amplitudes2 = [x.amplitude2 for x in motions if x.state == "vibrates"]
+        warmth = min(amplitudes2, default=_USUAL_AMPLITUDE2)
     if warmth < min(margins_kB):
         return np.inf
     return float(np.interp(np.log(warmth), np.log([*margins_kB]), [*margins_kB.values()]))

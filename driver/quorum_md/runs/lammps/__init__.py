@@ -4,7 +4,7 @@ import os
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +16,7 @@ from ...averages.canonical import barostat_doubt
 from ...errors import QuorumError, few, warn
 from ...structures.beside import _find_facts, _masses_of
 from ...units import LAMMPS_UNITS, thermal_energy_eV
-from .._assembly import assemble
+from .._assembly import add_motions, assemble
 from .._bias_actions import add_biases
 from .._conditions import Trait
 from .._stages import Stages
@@ -227,7 +227,22 @@ def _run_in(
         )
     if any(words[0] in ("create_box", "read_data") for words in commands):
         run = replace(run, _dump_facts=partial(_find_facts, commands, Path(contents.paths[0])))
-    return assemble(run, discard, log.returns)
+    run = assemble(run, discard, log.returns)
+    return run if exchange else add_motions(run, _recover_displacements_A2(parts, run))
+
+
+def _recover_displacements_A2(parts: Sequence[ThermoTable], run: Run) -> dict[str, Array]:
+    """Return the mean square displacements that joining has dropped, if most rows have them.
+
+    Their compute is usually defined after the equilibration, which is joined with the production.
+    """
+    names = [name for name in run.roles._displacements if name in parts[-1].names]
+    if not names or any(map(run.table.has, names)):
+        return {}
+    moving = [*takewhile(lambda part: {*names} <= {*part.names}, reversed(parts))][::-1]
+    if len(moving) == len(parts) or sum(len(part.steps) for part in moving) < len(run.steps) / 2:
+        return {}
+    return {name: np.concatenate([part.column(name) for part in moving]) for name in names}
 
 
 def _barostat_doubts(tables: Sequence[ThermoTable], run: Run, script: Script) -> tuple[str, ...]:

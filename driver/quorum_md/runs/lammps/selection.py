@@ -260,7 +260,9 @@ def _difference(table: ThermoTable, last: ThermoTable) -> str:
 def _describe(table: ThermoTable) -> str:
     """Settings of a table, for messages."""
     script, ensemble = table.script, table.script.ensemble
-    words = ["no thermostat" if ensemble.temperature_K is None else f"{ensemble.temperature_K:g} K"]
+    words = ["" if ensemble.problem else "no thermostat"]  # a ramp has no temperature either
+    if ensemble.temperature_K is not None:
+        words = [f"{ensemble.temperature_K:g} K"]
     words.append("constant volume" if ensemble.constant_volume else f"pressure {ensemble.pressure}")
     words += [fix.name for fix in script.fixes.values() if fix.is_bias]
     words += [ensemble.problem, " ".join(("pair_style", *script.pair_style[:2]))]
