@@ -234,7 +234,9 @@ def test_bad_input(files, capsys):
     refused(capsys, "has no column 'density'", *files, "--temperature", 300,
             "--observable", "density")  # fmt: skip
     refused(capsys, "leaves 1 of 400", *files, "--temperature", 300, "--discard", 399)
-    refused(capsys, "has no column 'median'", *files, "--temperature", 300,
+    refused(capsys, "has no column 'baseline'", *files, "--temperature", 300,
+            "--reference", "baseline")  # fmt: skip
+    refused(capsys, 'did you mean "mean"', *files, "--temperature", 300,
             "--reference", "median")  # fmt: skip
     refused(capsys, "expected one energy per frame", *files, "--temperature", 300,
             "--reference", "volume")  # fmt: skip
