@@ -17,6 +17,7 @@ from quorum_md import average, load_runs
 from quorum_md.averages._uniformity import thermal_share
 from quorum_md.averages.ensemble import CommitteeRun, ensemble
 from quorum_md.cli import main
+from quorum_md.runs._relaxation import Motion
 from quorum_md.units import EV_A3_BAR, thermal_energy_eV
 
 KT_EV, N_ATOMS, N_ROWS, VOLUME_A3 = thermal_energy_eV(1300), 216, 2000, 2750.0
@@ -151,6 +152,14 @@ def test_displacements_count_although_the_equilibration_lacks_them(
     (run,) = load_runs(log, discard=0)
     assert len(run.steps) == N_ROWS and not run.table.has("c_motion[4]")
     assert find_named_members(average(run, "pe")) == ([[1]] if is_known else [])
+
+
+def test_a_crystal_of_unknown_vibrations_is_not_taken_to_be_cold(tmp_path):
+    """A few frames show a crystal by its Bragg peaks alone."""
+    log = write_log(tmp_path, pair(0.0, 0.29, 0.0), softness=0.0, heats_kB=(0.0, 1.56))
+    (run,) = load_runs(log, discard=0)
+    relaxation = replace(run._relaxation, motions=(Motion("Cu", "vibrates", 0.0),))
+    assert find_named_members(replace(run, _relaxation=relaxation).reweight("pe")) == [[1]]
 
 
 def test_a_member_is_named_for_observables_that_do_not_follow_the_heat(tmp_path):

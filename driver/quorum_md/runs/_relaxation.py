@@ -52,7 +52,7 @@ class Motion(NamedTuple):
     name: str
     state: Literal["vibrates", "creeps", "flows", "unknown"]
     moved: float  # growth of their mean square displacement, in squared atomic spacings
-    amplitude2: float = 0.0  # that displacement early in the run; 0 if they flow
+    amplitude2: float = 0.0  # that displacement early in the run; 0 if it is not known
 
 
 def motion_of(name: str, displacements_A2: Array, volume_per_atom_A3: float) -> Motion:

@@ -127,7 +127,7 @@ def _estimate_gains_kB(
 
 
 def _estimate_margin_kB(run: _Crystal, volumes_A3: Array | None) -> float:
-    """Return the entropy per atom that a crystal may gain; infinite if it is cold."""
+    """Return the entropy per atom that a crystal may gain before it melts."""
     if volumes_A3 is not None:
         margins_kB = _MARGINS_BY_SOFTNESS_KB
         warmth = float((run.n_atoms or 0) * volumes_A3.var() / volumes_A3.mean() ** 2)
@@ -135,10 +135,8 @@ def _estimate_margin_kB(run: _Crystal, volumes_A3: Array | None) -> float:
         margins_kB = _MARGINS_BY_AMPLITUDE_KB
         motions = run._relaxation.motions if run._relaxation else ()
         # light atoms may rattle in a crystal that is far from melting
-        amplitudes2 = [x.amplitude2 for x in motions if x.state == "vibrates"]
+        amplitudes2 = [x.amplitude2 for x in motions if x.state == "vibrates" and x.amplitude2]
         warmth = min(amplitudes2, default=_USUAL_AMPLITUDE2)
-    if warmth < min(margins_kB):
-        return np.inf
     return float(np.interp(np.log(warmth), np.log([*margins_kB]), [*margins_kB.values()]))
 
 
