@@ -162,6 +162,14 @@ def test_a_crystal_of_unknown_vibrations_is_not_taken_to_be_cold(tmp_path):
     assert find_named_members(replace(run, _relaxation=relaxation).reweight("pe")) == [[1]]
 
 
+@pytest.mark.parametrize(("motion", "named"), [("vibrates", [[1]]), ("", [])])
+def test_a_mostly_static_spread_is_doubted_only_if_the_heat_is_seen(tmp_path, motion, named):
+    options = {"softness": 0.0, "heats_kB": (0.0, 1.56), "amplitude2": 0.04, "motion": motion}
+    (run,) = load_runs(write_log(tmp_path, pair(0.0, 0.29, 0.0), **options), discard=0)
+    shifted = replace(run, energies_eV=run.energies_eV + [-20.0, 20.0])
+    assert find_named_members(average(shifted, "pe")) == named
+
+
 def test_a_member_is_named_for_observables_that_do_not_follow_the_heat(tmp_path):
     """A crystal that hardly expands, as vanadium, still changes its volume when it melts."""
     log = write_log(tmp_path, pair(0.15, 0.23, 0.0), heats_kB=(0.0, 1.56))

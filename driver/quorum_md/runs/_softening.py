@@ -17,7 +17,7 @@ from ..arrays import Array
 from ..averages._distance import find_far_members, measure_distances, name_members
 from ..averages._uniformity import FEWEST_ATOMS, select_heaviest_run
 from ..averages.ensemble import CommitteeRun
-from ..averages.reweighting import _RUN_FAR_MEMBERS, Reweighted, _is_exact
+from ..averages.reweighting import _RUN_FAR_MEMBERS, Reweighted, _is_exact, _is_spread_static
 from ..averages.timeseries import block_length
 from ..units import EV_A3_BAR, ipi_unit
 from ._fluctuations import _Run, converted
@@ -78,6 +78,8 @@ def _find_soft_members(run: _Crystal, committee: CommitteeRun, result: Reweighte
     rows = select_heaviest_run(committee)
     rows = slice(rows.start, rows.stop, block_length(rows.stop - rows.start))
     volumes_A3 = _read_changing_volumes_A3(run, rows)
+    if volumes_A3 is None and not _list_amplitudes2(run) and _is_spread_static(result):
+        return []  # heat that is only assumed does not count where the limit of ε does not
     enthalpies_eV = committee.driving_eV[rows]
     if volumes_A3 is not None:
         enthalpies_eV = enthalpies_eV + (run.pressure_bar or 0) / EV_A3_BAR * volumes_A3
@@ -133,11 +135,15 @@ def _estimate_margin_kB(run: _Crystal, volumes_A3: Array | None) -> float:
         warmth = float((run.n_atoms or 0) * volumes_A3.var() / volumes_A3.mean() ** 2)
     else:
         margins_kB = _MARGINS_BY_AMPLITUDE_KB
-        motions = run._relaxation.motions if run._relaxation else ()
         # light atoms may rattle in a crystal that is far from melting
-        amplitudes2 = [x.amplitude2 for x in motions if x.state == "vibrates" and x.amplitude2]
-        warmth = min(amplitudes2, default=_USUAL_AMPLITUDE2)
+        warmth = min(_list_amplitudes2(run), default=_USUAL_AMPLITUDE2)
     return float(np.interp(np.log(warmth), np.log([*margins_kB]), [*margins_kB.values()]))
+
+
+def _list_amplitudes2(run: _Crystal) -> list[float]:
+    """Return `Motion.amplitude2` of the elements that vibrate, as far as the run shows it."""
+    motions = run._relaxation.motions if run._relaxation else ()
+    return [x.amplitude2 for x in motions if x.state == "vibrates" and x.amplitude2]
 
 
 def _remove_line(columns: Array, variable: Array) -> Array:
