@@ -1,6 +1,7 @@
 """Pickles of each release load whole: they print, give their numbers, and can be saved again.
 
-`make_pickles.py` made the archives "objects", and `make_results.py` the archives "pickles".
+`make_pickles.py` made the archives "objects", and `make_results.py` the archives "pickles". The
+archive "kinds" has the `results` of tests/contract/released_types.py.
 """
 
 import copy
@@ -21,7 +22,9 @@ from quorum_md.runs.run import Run
 
 HERE = Path(__file__).parent
 OBJECTS = sorted(HERE.glob("*/results/objects.tar.xz"))
-ARCHIVES = [*sorted(HERE.glob("*/results/pickles.tar.xz")), *OBJECTS]
+KINDS = HERE / "3fce7431/results/kinds.tar.xz"
+RUN = HERE / "0.4.0/results/run.tar.xz"  # its table names a module that only this release had
+ARCHIVES = [*sorted(HERE.glob("*/results/pickles.tar.xz")), *OBJECTS, KINDS, RUN]
 
 
 def name_archive(path):
@@ -81,10 +84,22 @@ def test_pickled_results_keep_their_names_and_values(archive):
     assert {name: describe(thing) for name, thing in things.items()} == expected
 
 
-@pytest.mark.parametrize("archive", OBJECTS, ids=name_archive)
+def test_pickled_results_keep_their_reasons():
+    expected = json.loads(read_files(KINDS, ".json")["expected"])
+    assert sum(len(x["reasons"]) for x in expected.values()) > 10
+    for name, content in read_files(KINDS).items():
+        thing = pickle.loads(content)
+        found = {key: getattr(thing, key, []) for key in ("reasons", "reason_kinds")}
+        assert found | {"results": describe(thing)} == expected[name], name
+
+
 @pytest.mark.parametrize(
-    ("of_runs", "of_average", "observable", "options"),
-    [("runs_of_log", "average", "vol", {}), ("runs_of_remd", "pooled", "potential", {"at_K": 53})],
+    ("archive", "of_runs", "of_average", "observable", "options"),
+    [
+        *((x, "runs_of_log", "average", "vol", {}) for x in (RUN, *OBJECTS)),
+        *((x, "runs_of_remd", "pooled", "potential", {"at_K": 53}) for x in OBJECTS),
+    ],
+    ids=lambda x: name_archive(x) if isinstance(x, Path) else "",
 )
 def test_a_pickled_run_is_averaged_again(archive, of_runs, of_average, observable, options):
     files = read_files(archive)

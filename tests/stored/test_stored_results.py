@@ -93,6 +93,34 @@ def test_saved_diagrams_keep_their_values(expected):
     check_results(evaluate_files(evaluate_diagram, "saved/*.json"), expected)
 
 
+def read_liquidus(command):
+    """Return x of the melt and its error at the lowest temperature, and the exit code."""
+    code = main([*command.split(), "--json", "out.json"])
+    melt = json.loads(Path("out.json").read_text())["tie_lines"][0]["fractions"][1]
+    return melt["mean"], melt["sampling_error"], code
+
+
+@pytest.fixture
+def melt_without_swaps(tmp_path, monkeypatch):
+    """A finished Kob–Andersen binary of 0.6.0, whose liquidus was 0.189 ± 0.006."""
+    monkeypatch.chdir(unpacked(HERE / "0.6.0/results/melt_without_swaps.tar.xz", tmp_path))
+
+
+def test_a_melt_without_swaps_opens_as_unfinished(melt_without_swaps, capsys):
+    fraction, error, code = read_liquidus(PHASES[0])
+    assert (fraction, error, code) == pytest.approx((0.18514, 0.01235, 1), abs=1e-4)
+    assert "a melt without swaps needs more compositions" in capsys.readouterr().out
+
+
+@pytest.mark.slow
+def test_a_melt_without_swaps_resumes_with_all_its_blocks(melt_without_swaps):
+    blocks = {path: path.read_bytes() for path in Path().rglob("*.npz")}
+    fraction, error, code = read_liquidus(PHASES[1])
+    assert len(blocks) == 27 and all(path.read_bytes() == x for path, x in blocks.items())
+    assert code == 0 and error < 0.01
+    assert fraction == pytest.approx(0.189, abs=3 * np.hypot(error, 0.006))
+
+
 @for_each_release("pickles")
 def test_pickles_keep_their_values(expected):
     check_results(evaluate_files(evaluate_pickle, "*.pkl"), expected)

@@ -323,7 +323,7 @@ def undo_corrections(monkeypatch):
 def analyse_as_released(archive, monkeypatch):
     """Undo the corrections that came after the release of an archive."""
     release = archive.parents[1].name
-    if release != "0.7.0":
+    if release not in ("0.7.0", "3fce7431"):
         analyse_as_0_6_0(monkeypatch)
     if release == "0.5.0":
         analyse_as_0_5_0(monkeypatch)
