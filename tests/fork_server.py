@@ -22,8 +22,8 @@ OTHERS = """
     ase.io.extxyz ase.build ase.calculators.calculator ipi matplotlib.figure metatomic.torch
 """.split()
 OURS = """
-    cli.simulations mpi lammps.plugin exchange.run exchange.report pinning.workflow pinning.report
-    ipi.run ipi.client
+    cli.simulations _processes.mpi lammps.plugin exchange.run exchange.report pinning.workflow
+    pinning.report ipi.run ipi.client
 """.split()
 HIDDEN = ("torch", "metatensor", "metatomic")
 

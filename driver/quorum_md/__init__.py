@@ -11,7 +11,7 @@ import importlib
 import os
 from typing import TYPE_CHECKING, Any
 
-from ._compat import former
+from ._compat import moved
 from ._version import __version__ as __version__
 
 if TYPE_CHECKING:
@@ -71,8 +71,6 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
-    if name in former.MODULES:
-        return importlib.import_module(f".{name}", __name__)
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(importlib.import_module(f".{_MODULES[name]}", __name__), name)
@@ -82,6 +80,6 @@ def __dir__() -> list[str]:
     return sorted({*globals(), *_MODULES})
 
 
-former.install()
+moved.install()
 if "PLUMED_KERNEL" in os.environ or "CONDA_PREFIX" in os.environ:  # before numpy is imported
     importlib.import_module("._processes.plumed", __name__).load_runtime()

@@ -8,7 +8,7 @@ import pytest
 
 from exact_series import KT, ar1
 from quorum_md.averages import bias_weights, known_weights, reweight
-from quorum_md.averages.verdict import explain, second_order
+from quorum_md.averages.explain import explain, second_order
 
 
 def oscillator(n=4000, slope=0.02, tau=5, seed=0, K=8, noise=1.0):

@@ -25,10 +25,9 @@ from quorum_md import figures
 from quorum_md._io.outputs import FigureFile, OutputFile, ReportFile, TrainingFile, check_outputs
 from quorum_md.cli import COMMANDS, main, parser_of, write_report
 from quorum_md.errors import QuorumError
-from quorum_md.models.committee import check_output
 from quorum_md.models.density.training import Kept
 from quorum_md.runs.ipi import load_run
-from quorum_md.runs.read import write_records
+from quorum_md.runs.records import write_records
 
 SHIPPED = Path(quorum_md.__file__).parent / "data" / "nbmotaw.pt"
 DATA = "what cost a week to compute\n"
@@ -251,7 +250,6 @@ def test_functions_that_write_keep_data(tmp_path):
         lambda: write_records(data, [run]),
         lambda: figures.save(figures.new_figure(1, 1), data.with_suffix(".png")),
         lambda: write_report(str(data), {}),
-        lambda: check_output(data),
     ):
         data.with_suffix(".png").write_text(DATA)
         with pytest.raises(QuorumError, match="already holds something other than"):

@@ -129,7 +129,7 @@ def test_units_reference_and_method(files, capsys):
     eV, kj = one(), one("--units", "kj/mol")
     assert kj["unit"] == "kj/mol"
     assert kj["model_error"] == pytest.approx(eV["model_error"] * 96.48533212, rel=1e-8)
-    column = one("--reference", "potential")
+    column = one("--driven-by", "potential")
     assert column["mean"] == pytest.approx(eV["mean"], rel=1e-6)
     direct, expansion = one("--direct"), one("--order", 1)
     assert [x["method"] for x in (eV, direct, expansion)] == ["direct", "direct", "cumulant"]
@@ -235,11 +235,11 @@ def test_bad_input(files, capsys):
             "--observable", "density")  # fmt: skip
     refused(capsys, "leaves 1 of 400", *files, "--temperature", 300, "--discard", 399)
     refused(capsys, "has no column 'baseline'", *files, "--temperature", 300,
-            "--reference", "baseline")  # fmt: skip
+            "--driven-by", "baseline")  # fmt: skip
     refused(capsys, 'did you mean "mean"', *files, "--temperature", 300,
-            "--reference", "median")  # fmt: skip
+            "--driven-by", "median")  # fmt: skip
     refused(capsys, "expected one energy per frame", *files, "--temperature", 300,
-            "--reference", "volume")  # fmt: skip
+            "--driven-by", "volume")  # fmt: skip
     refused(capsys, "units: got 'furlong'", *files, "--temperature", 300, "--units", "furlong")
     refused(capsys, "--committee: got none", "simulation.out", "--temperature", 300)
     other = harmonic_run(4000, seed=5)

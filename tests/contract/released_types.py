@@ -20,7 +20,6 @@ from pathlib import Path
 
 import json_keys
 import numpy as np
-import surface
 
 RELEASED = Path(__file__).parent / "released"
 BUILT_IN = {"None", "bool", "int", "float", "str", "list", "tuple", "dict", "set"}
@@ -67,8 +66,8 @@ def declaration_of(function):
 
 def declarations():
     """The declaration of each public function, class and method, by its shortest name."""
-    lines = (line.split(" ", 1) for line in surface.of_python())
-    names = {rest.partition("(")[0] for kind, rest in lines if kind in ("def", "class", "method")}
+    lines = (RELEASED / "documented.txt").read_text("utf-8").splitlines()
+    names = {line.split()[1] for line in lines if line.startswith("argument ")}
     shortest = {pkgutil.resolve_name(x): x for x in sorted(names, key=lambda x: (-len(x), x))}
     found = {}
     for function, name in shortest.items():
@@ -79,9 +78,11 @@ def declarations():
 
 def option_defaults():
     """The default of each option of each command."""
+    from quorum_md.cli import COMMANDS, parser_of
+
     return {
         f"{command} {option}": repr(action.default)
-        for command, parser in surface.parsers()
+        for command, parser in ((x, parser_of(x)) for x in COMMANDS)
         for action in parser._actions
         for option in action.option_strings
         if is_literal(action.default) and action.dest != "help"

@@ -27,7 +27,7 @@ from quorum_md.exchange.input import read_remd
 from quorum_md.exchange.layout import RESTART
 from quorum_md.exchange.records import read_exchange, read_rows, write_exchange_records
 from quorum_md.exchange.report import count_exchanges
-from quorum_md.exchange.run import MAGIC, Checkpoints
+from quorum_md.exchange.run import MAGIC, CheckpointFolder
 from quorum_md.ipi.input import checksum, instruction, read_state, state_line
 from quorum_md.ipi.model import read_template
 from quorum_md.lammps._forces import write_forces
@@ -135,7 +135,7 @@ def record(folder):
 
 
 def checkpoint(folder):
-    checkpoints = Checkpoints(folder, keep=2)
+    checkpoints = CheckpointFolder(folder, keep=2)
     checkpoints.begin(20)
     (checkpoints.part(20) / RESTART.format(0)).write_bytes(b"atoms" * 50 + MAGIC)
     write_forces(checkpoints.part(20) / RESTART.format(0), np.arange(6.0).reshape(2, 3))

@@ -36,9 +36,8 @@ def changes_of(name, before):
     """Defaults that differ, types that an argument has lost, and new types that are returned."""
     thing = pkgutil.resolve_name(name)
     now = declaration_of(thing)
-    renamed = getattr(thing.__init__ if isinstance(thing, type) else thing, "former_keywords", {})
     for former, types in before["takes"].items():
-        argument = renamed.get(former, former)
+        argument = former
         if argument not in now["takes"]:  # test_released_surface.py checks the names
             continue
         default = now["defaults"].get(argument)
@@ -133,7 +132,7 @@ def test_notes_and_doubts_are_plain_too(results, name, field):
     assert [*map(type, full_sentences(result, texts))] == [Reason, Detail]
 
 
-@pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.parametrize("version", sorted(x.name[:5] for x in RELEASED.glob("*.pickle.xz")))
 def test_released_pickles_open(version):
     stored = pickle.loads(lzma.decompress((RELEASED / f"{version}.pickle.xz").read_bytes()))
     assert {type(x) for result in stored.values() for x in result.reasons} == {str}

@@ -73,7 +73,7 @@ WORKFLOWS = {
 # parts that may use any workflow before them
 USERS = {"", "_compat", "_active_learning", "_phase_diagram", "_report", "cli"}
 # parts outside the order: data, and the released names and paths of all layers
-UNORDERED = {"_compat", "_version", "data", "engines"}
+UNORDERED = {"_compat", "_version", "data"}
 # parts that import nothing of `HEAVY`
 FREE = {"diagram", "averages", "structures", "observables", "order_parameters", "runs", "swaps"}
 HEAVY = {"torch", "ipi", "lammps", "metatomic", "metatensor", "mpi4py"}

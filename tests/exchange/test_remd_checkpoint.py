@@ -8,7 +8,7 @@ import pytest
 
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.layout import RESTART
-from quorum_md.exchange.run import MAGIC, Checkpoints
+from quorum_md.exchange.run import MAGIC, CheckpointFolder
 from quorum_md.lammps._forces import read_forces, write_forces
 
 
@@ -21,7 +21,7 @@ def write(checkpoints, attempt, end=MAGIC):
 
 @pytest.fixture
 def checkpoints(tmp_path):
-    checkpoints = Checkpoints(tmp_path / "checkpoints", keep=2)
+    checkpoints = CheckpointFolder(tmp_path / "checkpoints", keep=2)
     for attempt in (0, 10, 20):
         write(checkpoints, attempt)
     return checkpoints

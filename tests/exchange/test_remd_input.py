@@ -6,10 +6,11 @@ import numpy as np
 import pytest
 
 from quorum_md._messages.checks import duration_s
+from quorum_md._processes.mpi import choose_gpu
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.exchange.input import check_scripts, read_remd, script_identity
-from quorum_md.exchange.layout import Layout, choose_gpu, seed_of
+from quorum_md.exchange.layout import Layout, seed_of
 from remd_tools import change, write_run
 
 SCRIPT = "fix bath all langevin ${temperature} ${temperature} 0.1 ${seed}\n"

@@ -17,7 +17,7 @@ def model_files(tmp_path_factory, lj_file, lj_atomic_units_file):
     base = export(one, folder / "base.pt", [18, 36], 6.0, ensemble=False)
     committee = folder / "committee.pt"
     weighted = folder / "weighted.pt"
-    main(["committee", str(lj_file), str(hops), "-o", str(committee)])
+    main(["import", str(lj_file), str(hops), "-o", str(committee)])
     main(["baseline", str(lj_file), str(base), "--sigma", "0.7", "-o", str(weighted)])
     return {
         "lj": (lj_file, ["Ar"]),

@@ -12,10 +12,10 @@ import pytest
 import torch
 
 from lammps_tools import run_lammps
+from quorum_md._processes.mpi import run_on_all
 from quorum_md._processes.native import need_compiler
 from quorum_md.cli import main
 from quorum_md.errors import _LAUNCHED_FROM, QuorumError
-from quorum_md.exchange.layout import run_on_all
 from quorum_md.lammps.evaluate import choose_gpu
 from quorum_md.lammps.plugin import package_folder
 from quorum_md.models import load_potential

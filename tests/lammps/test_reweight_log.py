@@ -232,7 +232,7 @@ def test_runs_with_other_model_files(model_files, tmp_path, capsys):
     assert main(["reweight", first, "--record", str(tmp_path / "first.h5")]) == 0
     capsys.readouterr()
     for one in (first, str(tmp_path / "first.h5")):
-        assert main(["reweight", one, "--also", other]) == 2
+        assert main(["reweight", one, "--pool", other]) == 2
         said = capsys.readouterr().err
         assert re.search(r"log.2: has energies of m.pt \(SHA-256 .* expected one model file", said)
     assert main(["free-energy", first, "--minus", other]) == 2

@@ -105,10 +105,9 @@ def test_a_cell_in_another_state_is_left_out(tmp_path):
     assert (tmp_path / "learn" / "labels.extxyz").read_text().count(":magmoms") == 6
 
 
-def test_moments_belong_to_the_name_of_a_calculation_and_to_a_free_atom():
+def test_moments_belong_to_the_name_of_a_calculation():
     iron = bulk("Fe")
     assert name_of(iron) != name_of(Atoms("Fe", cell=iron.cell, pbc=True))
-    assert cells.free_atoms(iron)[0].get_initial_magnetic_moments() == [2.3]
 
 
 @pytest.mark.parametrize("name", ["Cu", "Fe", "Mg"])

@@ -44,7 +44,7 @@ def members(tmp_path):
 @pytest.mark.filterwarnings("ignore:.*single model")
 def test_committee_file_equals_its_members(members, argon, tmp_path, capsys):
     out = tmp_path / "all.pt"
-    assert main(["committee", *map(str, members), "-o", str(out)]) == 0
+    assert main(["import", *map(str, members), "-o", str(out)]) == 0
     assert "5 members from 3 files, interaction range 10 Å" in capsys.readouterr().out
     potential = load_potential(out)
     assert potential.species == ("Ar",) and potential.n_members == 5
@@ -99,13 +99,13 @@ def test_head_of_a_checkpoint(argon, tmp_path, monkeypatch):
 def test_native_code_of_other_models_is_not_asked_for(members, tmp_path, monkeypatch):
     """Metatomic lists every library that the process has loaded."""
     monkeypatch.setattr(torch.ops, "loaded_libraries", {torch._C.__file__})
-    assert main(["committee", *map(str, members), "-o", str(tmp_path / "model.pt")]) == 0
+    assert main(["import", *map(str, members), "-o", str(tmp_path / "model.pt")]) == 0
     assert extension_names(tmp_path / "model.pt") == []
 
 
 def test_models_written_in_bohr_stay_in_bohr(lj_file, lj_atomic_units_file, argon, tmp_path):
     out = tmp_path / "bohr.pt"
-    assert main(["committee", *[str(lj_atomic_units_file)] * 2, "-o", str(out)]) == 0
+    assert main(["import", *[str(lj_atomic_units_file)] * 2, "-o", str(out)]) == 0
     got = load_potential(out).evaluate([argon], virial=True)[0]
     reference = load_potential(lj_file).evaluate([argon], virial=True)[0]
     assert got.energy_eV == pytest.approx(reference.energy_eV, rel=1e-7)
@@ -191,11 +191,11 @@ def test_bad_input_is_one_sentence_and_writes_nothing(members, lj_file, tmp_path
     out = tmp_path / "out.pt"
     one, lj = str(members[0]), str(lj_file)
     cases = [
-        (["committee", one], "expected at least two"),
-        (["committee", one, str(tmp_path / "none.pt")], "no such model file"),
-        (["committee", one, str(text)], "not a metatomic model"),
-        (["committee", one, str(niobium)], "no element in common"),
-        (["committee", one, str(bohr)], "different length units"),
+        (["import", one], "expected at least two"),
+        (["import", one, str(tmp_path / "none.pt")], "no such model file"),
+        (["import", one, str(text)], "not a metatomic model"),
+        (["import", one, str(niobium)], "no element in common"),
+        (["import", one, str(bohr)], "different length units"),
         (["calibrate", one, str(xyz)], "expected 4 or more"),
         (["calibrate", lj, str(tmp_path / "none.xyz")], "No such file"),
         (["calibrate", lj, str(xyz)], "energy: got none, expected one"),
@@ -214,8 +214,8 @@ def test_bad_input_is_one_sentence_and_writes_nothing(members, lj_file, tmp_path
         error = [x for x in capsys.readouterr().err.splitlines() if x.startswith("error: ")]
         assert len(error) == 1 and message in error[0], (arguments, error)
         assert not out.exists()
-    assert main(["committee", one, lj, "-o", one]) == 2
-    assert main(["committee", one, lj, "-o", str(tmp_path / "no" / "out.pt")]) == 2
+    assert main(["import", one, lj, "-o", one]) == 2
+    assert main(["import", one, lj, "-o", str(tmp_path / "no" / "out.pt")]) == 2
     assert not [f for f in tmp_path.iterdir() if f.name.startswith(".")]
 
 
@@ -227,10 +227,10 @@ def test_full_disk_keeps_the_old_file(lj_file, tmp_path, capsys, monkeypatch):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     out = tmp_path / "out.pt"
-    assert main(["committee", str(lj_file), str(lj_file), "-o", str(out)]) == 0
+    assert main(["import", str(lj_file), str(lj_file), "-o", str(out)]) == 0
     old = out.read_bytes()
     monkeypatch.setattr("quorum_md._io.files.os.fsync", no_space)
-    assert main(["committee", str(lj_file), str(lj_file), "-o", str(out)]) == 2
+    assert main(["import", str(lj_file), str(lj_file), "-o", str(out)]) == 2
     assert "No space left" in capsys.readouterr().err
     assert out.read_bytes() == old and [f.name for f in tmp_path.iterdir()] == ["out.pt"]
 
@@ -239,7 +239,7 @@ def test_weighted_baseline_is_added_last(lj_file, members, tmp_path):
     out = tmp_path / "safe.pt"
     command = ["baseline", str(lj_file), str(members[0]), "--sigma", "1", "-o", str(out)]
     assert main(command) == 0
-    assert main(["committee", str(out), str(lj_file), "-o", str(tmp_path / "x.pt")]) == 2
+    assert main(["import", str(out), str(lj_file), "-o", str(tmp_path / "x.pt")]) == 2
     with pytest.raises(QuorumError, match="weighted baseline already"):
         load_potential([out, lj_file])
 

@@ -180,7 +180,7 @@ def test_wrong_forces_of_an_extension_without_gradients_are_refused(models):
 def test_committee_of_different_architectures(models, alloy, tmp_path):
     out = tmp_path / "both.pt"
     files = [str(models["pet"]), str(models["soap"]), "--extensions", native(models["soap"])]
-    assert main(["committee", *files, "-o", str(out)]) == 0
+    assert main(["import", *files, "-o", str(out)]) == 0
     parts = [
         load_potential(m, dtype="float64", extensions=native(m)).evaluate([alloy])[0]
         for m in (*models.values(), out)

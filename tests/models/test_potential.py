@@ -394,7 +394,7 @@ def test_code_of_strangers_runs_where_it_is_asked_for(lj_file, argon, tmp_path):
     code, output = run("import", *["model.pt"] * 2, "--extensions", "extensions", "-o", "joined.pt")
     assert code == 0, output
     assert {path.name for path in folder.iterdir()} > {"notes.txt", "sphericart"}
-    main(["committee", str(lj_file), str(lj_file), "-o", str(tmp_path / "own.pt")])
+    main(["import", str(lj_file), str(lj_file), "-o", str(tmp_path / "own.pt")])
     assert is_known(tmp_path / "own.pt") and not is_known(tmp_path / "argon.xyz")
 
 

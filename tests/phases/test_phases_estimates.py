@@ -462,8 +462,3 @@ def test_a_melt_outside_the_data(melting, tmp_path, monkeypatch, share, verdict)
     (found,) = diagram.transitions
     assert found.verdict == verdict and "outside_data" in found.reason_kinds
     assert diagram.free_energy("fcc", 1300).verdict == "ok"
-
-
-def test_released_examples_reach_the_runs_of_a_phase(melting, tmp_path):
-    diagram = diagram_of(tmp_path, TWO, RANGE, "[goal]\nmost_steps = 1")
-    assert diagram._landscape.get_survey("fcc") is diagram._fitted.get_runs("fcc")

@@ -76,5 +76,5 @@ def test_averages_ask_for_the_driving_potential(folder):
     command = ["quorum", "reweight", "--input", "input.xml", "--observable", "potential"]
     code, _, error = run(folder, *command)
     assert code == 2 and "potential" in error and "--driven-by" in error
-    code, output, error = run(folder, *command, "--reference", "potential")
+    code, output, error = run(folder, *command, "--driven-by", "potential")
     assert code == 0 and "potential" in output, error

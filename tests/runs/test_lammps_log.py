@@ -508,9 +508,9 @@ def test_bad_arguments(log, tmp_path, monkeypatch, capsys):
     refused(capsys, "has `units metal`", "log.lammps", "--lammps-units", "real")
     refused(capsys, "has no run 3, expected 1 to 1", "log.lammps", "--runs", 3)
     refused(capsys, '--runs: got "x"', "log.lammps", "--runs", "x")
-    refused(capsys, "a member below 6", "log.lammps", "--reference", 6)
-    refused(capsys, "--driven-by 2 differs", "log.lammps", "--reference", 2)
-    refused(capsys, "column Volume is in angstrom3", "log.lammps", "--reference", "vol")
+    refused(capsys, "a member below 6", "log.lammps", "--driven-by", 6)
+    refused(capsys, "--driven-by 2 differs", "log.lammps", "--driven-by", 2)
+    refused(capsys, "column Volume is in angstrom3", "log.lammps", "--driven-by", "vol")
     refused(capsys, "has no column 'density'; it has Step, Temp, PotEng, Volume; add it to "
             "thermo_style custom", "log.lammps", "--observable", "density")  # fmt: skip
     refused(capsys, "out: cannot be read (No such file", "out", "--runs", 1)

@@ -124,7 +124,7 @@ def test_names_of_the_columns(tmp_path, monkeypatch, capsys):
     energies = np.hstack([RUN["energies"], RUN["energies"][:, ::-1]])
     log = logged(tmp_path, energies, ["c_m1", "c_m2", "c_m3", "c_n1", "c_n2", "c_n3"]).name
     for names in (["c_m1", "c_m2", "c_m3"], ["m1,m2,m3"], ["c_m1,", "m2", "c_m3"]):
-        for words in ([log, "--member-column", *names], ["--members", *names, log]):
+        for words in ([log, "--member-column", *names], ["--member-column", *names, log]):
             assert main(["reweight", *words, "--observable", "vol", "--verbose"]) == 0
             assert "3 members" in capsys.readouterr().out
     with pytest.raises(QuorumError, match="not a mean of c_n1, c_n3; name all"):

@@ -69,7 +69,7 @@ def test_a_total_energy_keeps_its_model_error(runs, tmp_path):
 
 def test_on_the_command_line(runs, tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    arguments = ["--input", "280/input.xml", "--also", "340/input.xml"]
+    arguments = ["--input", "280/input.xml", "--pool", "340/input.xml"]
     assert main(["reweight", *arguments, "--record", "both.h5", "--at-temperature", "300"]) == 0
     direct = capsys.readouterr().out
     assert main(["reweight", "both.h5", "--at-temperature", "300"]) == 0

@@ -30,7 +30,7 @@ def two_runs(tmp_path, monkeypatch):
 
 
 def test_several_temperatures(two_runs, capsys):
-    options = ["--also", "340/input.xml", "--at-temperature", 280, 310, "--observable", "potential"]
+    options = ["--pool", "340/input.xml", "--at-temperature", 280, 310, "--observable", "potential"]
     assert quorum("--input", "280/input.xml", *options, "--json", "out.json") == 0
     text = capsys.readouterr().out
     assert "T = 310 K" in text and "2 run(s) at 280, 340 K give" in text
@@ -52,7 +52,7 @@ def test_states_of_one_input(two_runs, capsys):
     Path("input.xml").write_text(text[:start] + systems + text[end:])
     first, reports = ["T280_simulation.out", "--input", "input.xml"], []
     for options in (
-        [*first, "--also", "input.xml"],
+        [*first, "--pool", "input.xml"],
         ["--input", "input.xml"],
     ):
         options += ["--at-temperature", 310, "--observable", "potential", "--json", "out.json"]
@@ -76,7 +76,7 @@ def test_copies_are_no_other_runs(two_runs, capsys):
     shutil.copytree("280", "copy")
     assert quorum("--input", "280/input.xml", "--record", "frames.h5") == 0
     for copy in ("copy/input.xml", "frames.h5"):
-        assert quorum("--input", "280/input.xml", "--also", copy) == 2
+        assert quorum("--input", "280/input.xml", "--pool", copy) == 2
         assert f"{copy}: is given twice" in capsys.readouterr().err
 
 
@@ -107,7 +107,7 @@ def test_plots_and_explanations(two_runs, tmp_path, capsys):
     assert "<svg" in Path("a.svg").read_text()[:2000]
     assert "3 members" in text and "eV" in text.split("left out")[-1]
     options = ["--at-temperature", 290, 310, "--observable", "potential", "--plot", "b.png"]
-    assert quorum("--input", "280/input.xml", "--also", "340/input.xml", *options) == 0
+    assert quorum("--input", "280/input.xml", "--pool", "340/input.xml", *options) == 0
     assert Path("b-290K.png").stat().st_size > 1000 and Path("b-310K.png").exists()
     for wrong, message in [("c.txt", "ends in .png"), ("no/c.png", "does not exist")]:
         assert quorum(*arguments, "--plot", wrong) == 2
@@ -128,7 +128,7 @@ def test_bias(two_runs, tmp_path, capsys):
         ([*arguments, "--bias-unit", "kj/mol,hours"], "time unit: got 'hours'"),
         ([*arguments[:3], "nothing:x", "--bias-unit", "kj/mol"], "holds no rows of numbers"),
         ([*arguments[:3], "COLVAR:y", "--bias-unit", "kj/mol"], "has no column 'y'"),
-        ([*arguments, "--bias-unit", "kj/mol", "--also", "280/input.xml"], "expected one run"),
+        ([*arguments, "--bias-unit", "kj/mol", "--pool", "280/input.xml"], "expected one run"),
         (
             ["--input", "b/input.xml", "--bias", "volume"],
             "got angstrom3, expected a unit of energy",
@@ -227,7 +227,7 @@ def test_observables_along_a_trajectory(two_runs, tmp_path, capsys):
         (["--input", "t/input.xml", "--observable", "rdf:all"], "there is no --trajectory"),
         ([*arguments, "--observable", "mine.py:nothing"], "nothing"),
         ([*arguments, "--observable", "rdf:Nb-W"], "Nb"),
-        ([*arguments, "--observable", "rdf:all", "--also", "280/input.xml"], "got 1 for 2 run(s)"),
+        ([*arguments, "--observable", "rdf:all", "--pool", "280/input.xml"], "got 1 for 2 run(s)"),
     ]:
         code = quorum(*wrong)
         error = capsys.readouterr().err
@@ -245,7 +245,7 @@ def test_pooled_runs_have_a_trajectory_each(tmp_path, monkeypatch, capsys):
     (tmp_path / "mine.py").write_text(
         "def distance(frame):\n    return frame.positions[1, 0] - frame.positions[0, 0]\n"
     )
-    runs = ["--input", "340/input.xml", "--also", "280/input.xml", "--at-temperature", 310, 340]
+    runs = ["--input", "340/input.xml", "--pool", "280/input.xml", "--at-temperature", 310, 340]
     chosen = ["--observable", "mine.py:distance", "--observable", "rdf:Ta-W,cutoff_A=5,bins=50"]
     chosen += ["--observable", "potential", "--json", "o.json"]
     assert quorum(*runs, *options, *chosen) == 0
@@ -295,8 +295,8 @@ def test_what_files_of_positions_do_not_say(two_runs, tmp_path, capsys):
     found = []
     for options in (
         ["--trajectory", "a.dump", "--elements", "W", "N"],
-        ["--trajectory", "a.xyz", "--every", 1],
-        ["--trajectory", "a.xyz", "--every", 1, "--timestep", 2],
+        ["--trajectory", "a.xyz", "--stride", 1],
+        ["--trajectory", "a.xyz", "--stride", 1, "--timestep", 2],
     ):
         chosen = ["--observable", f"diffusion:W,{window}", "--observable", "msd:N,lags=[2,4]"]
         assert quorum("--input", "t/input.xml", *options, *chosen, "--json", "o.json") == 0
@@ -314,16 +314,16 @@ def test_what_files_of_positions_do_not_say(two_runs, tmp_path, capsys):
     assert "the thermostat damps every atom" in capsys.readouterr().out
     (msd,) = json.loads(Path("o.json").read_text())["observables"]
     np.testing.assert_allclose(msd["mean"], found[0][1:], rtol=1e-9)
-    wrong = ["--trajectory", "a.xyz", "--every", 2, *chosen[2:]]
+    wrong = ["--trajectory", "a.xyz", "--stride", 2, *chosen[2:]]
     assert quorum("--input", "t/input.xml", *wrong) == 2
     assert "then ends at step 798, but the run at 399" in capsys.readouterr().err
     assert quorum("--input", "t/input.xml", *options, *chosen[2:], "--at-temperature", 330) == 2
     assert "follows atoms in time" in capsys.readouterr().err
     files = ["t/simulation.out", "--committee", "t/simulation.committee_pot_0"]
-    options = ["--temperature", 300, "--trajectory", "a.xyz", "--every", 1]
+    options = ["--temperature", 300, "--trajectory", "a.xyz", "--stride", 1]
     assert quorum(*files, *options, "--observable", "diffusion:W") == 2
     assert "give --timestep in fs" in capsys.readouterr().err
-    twice = ["--trajectory", "a.xyz", "a.xyz", "--every", 1]
+    twice = ["--trajectory", "a.xyz", "a.xyz", "--stride", 1]
     assert quorum("--input", "t/input.xml", *twice, "--observable", "volume:") == 2
     assert "got 2 files, but a.xyz states no step" in capsys.readouterr().err
     assert quorum("--input", "t/input.xml", "--trajectory", "a.dump", "--observable", "msd") == 2

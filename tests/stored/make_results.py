@@ -31,8 +31,8 @@ from test_stored_workflows import PHASES, results_of, undo_corrections, unpacked
 from made_up_slurm import MadeUpSlurm
 from quorum_md import Diagram
 from quorum_md._active_learning.committee import MELT_SIZES
+from quorum_md._compat.moved import _load_calculator
 from quorum_md._from_dft.result.verified import VerifiedDiagram
-from quorum_md._phase_diagram.interface import _load_calculator
 from quorum_md.cli import main
 from quorum_md.phases import analyse
 from quorum_md.verification import _cells, _frames

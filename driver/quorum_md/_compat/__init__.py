@@ -1,1 +1,1 @@
-"""Former names and formats, which released programs and stored data still use."""
+"""Former names and formats, which stored data still use."""

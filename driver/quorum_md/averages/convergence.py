@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any, cast
+from typing import cast
 
 import numpy as np
 from numpy.typing import ArrayLike
 
-from .._compat import former
 from ..arrays import Array
 from ..errors import QuorumError
 from ._constant_gaps import rounding_kT
@@ -51,25 +50,13 @@ class RunningAverage:
         self._shape: tuple[int, ...] = ()  # the observable's shape
         # subtracted from V − V_ref and from the observable: their size in the first frames
         self._offset, self._origin = np.empty(0), np.empty(0)
-        self._agree, self._top = True, 0.0
+        self._agree = True
         self._first_eV: list[list[float]] = []
         self._overlap = OverlapSums()
         self._blocks: list[Sums] = []
         self._length = 1  # frames in a block; doubled whenever there are too many blocks
         self._rest: Chunk | None = None  # frames of an unfinished block
 
-    def _former(
-        self, log_weights: ArrayLike | None = None, reference_energies_eV: ArrayLike | None = None
-    ) -> dict[str, Any]:
-        if reference_energies_eV is not None:
-            self.reference = np.asarray(reference_energies_eV)
-        if log_weights is None:
-            return {}
-        exponent = np.asarray(log_weights)
-        self._top = self._top if self.n_frames else exponent.max()
-        return {"weights": np.exp(exponent - self._top)}
-
-    @former.arguments(_former)
     def add(
         self,
         observable: ArrayLike,

@@ -14,7 +14,6 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from .._compat import former
 from .._compat.pickles import Restorable
 from .._messages.checks import expect, one_of
 from ..arrays import Array
@@ -218,14 +217,6 @@ def bias_weights(
     return _of_one_state(finite("bias_eV", bias_eV, "frames") / thermal_energy(kT_eV), lengths)
 
 
-def _enthalpy(
-    reference_energies_eV: ArrayLike, volume_A3: ArrayLike, pressure_eV_A3: float = 0.0
-) -> dict[str, Any]:
-    work_eV = pressure_eV_A3 * np.asarray(volume_A3)
-    return {"reference_energies_eV": np.asarray(reference_energies_eV) + work_eV}
-
-
-@former.arguments(_enthalpy)
 def temperature_weights(
     reference_energies_eV: ArrayLike,
     *,

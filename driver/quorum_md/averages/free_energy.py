@@ -11,7 +11,6 @@ from typing import Any
 import numpy as np
 from numpy.typing import ArrayLike
 
-from .._compat import former
 from .._messages.checks import expect
 from .._messages.reasons import Kind, Reason, Sentences, doubted, full_reasons, kind_of, verdict_of
 from ..arrays import Array
@@ -496,17 +495,6 @@ def shifted_melting_point(
     )
 
 
-def _in_rows(
-    temperatures_K: ArrayLike,
-    enthalpies_eV: ArrayLike,
-    enthalpy_errors_eV: ArrayLike,
-    enthalpy_temperatures_K: ArrayLike | None = None,
-) -> dict[str, Any]:
-    T = temperatures_K if enthalpy_temperatures_K is None else enthalpy_temperatures_K
-    return {"enthalpies": np.transpose([T, enthalpies_eV, enthalpy_errors_eV])}
-
-
-@former.arguments(_in_rows)
 def melting_point(
     temperatures_K: ArrayLike,
     delta_mu_eV: ArrayLike,

@@ -232,7 +232,6 @@ def main(argv: Sequence[str] | None = None) -> int:
     if command in ("-h", "--help", "--version"):
         print(f"quorum-md {__version__}" if command == "--version" else _help())
         return 0
-    command = "import" if command == "committee" else command  # its former name
     if command not in COMMANDS:
         print(f"error: {command}: no such command; {nearest(command, COMMANDS)}", file=sys.stderr)
         return 2

@@ -22,7 +22,6 @@ from .options import (
     _add_report_before_inputs,
     _add_view,
     add_figure,
-    add_renamed,
     add_shared,
     add_unsaid,
 )
@@ -35,10 +34,10 @@ def driver(text: str) -> str | int:
 
 
 def add_driver(add: Add) -> None:
-    """Add --driven-by, formerly --reference."""
+    """Add --driven-by."""
     text = "driving potential: mean, a member (from 0), or a column"
     options: dict[str, Any] = {"type": driver, "metavar": "mean|INDEX|COLUMN", "help": text}
-    add_renamed(add, "--driven-by", "--reference", **options)
+    add("--driven-by", **options)
 
 
 def add_run(parser: Parser, add: Add) -> None:
@@ -53,7 +52,7 @@ def add_run(parser: Parser, add: Add) -> None:
     )
     add("--observable", type=OBSERVABLE, action="append", metavar="NAME", help=names)
     add("--trajectory", **several, help="files of positions; again for each --pool")
-    add_renamed(add, "--pool", "--also", **several, help="another run to pool; repeatable")
+    add("--pool", **several, help="another run to pool; repeatable")
     add("--at-temperature", type=KELVIN, nargs="+", metavar="K", help="other temperatures")
     add_shared(add, "--discard")
 
@@ -63,13 +62,13 @@ def add_run(parser: Parser, add: Add) -> None:
     add("--committee-unit", default="hartree", metavar="U", help="unit of i-PI extras [hartree]")
     column = "member energies: c_ID, or c_ID1 c_ID2 … of a log; KEY or KEY,KEY of extended XYZ"
     members: dict[str, Any] = {"nargs": "+", "metavar": "NAME", "help": column}
-    add_renamed(add, "--member-column", "--members", **members)
+    add("--member-column", **members)
     add_driver(add)
     bias = "remove the effect of a bias, whose energy is a column of the run or of PLUMED's COLVAR"
     add("--bias", metavar="COLUMN|FILE:COLUMN", help=bias)
     add("--bias-unit", metavar="ENERGY[,TIME]", help="units of COLVAR without its input: ev,ps")
     add_shared(add, "--timestep", "--elements", "--lammps-units", "--cell", "--harmless")
-    add_renamed(add, "--stride", "--every", type=int, metavar="N", help="steps between frames")
+    add("--stride", type=int, metavar="N", help="steps between frames")
     add("--runs", metavar="N[,N]", help="which `run` commands of a LAMMPS log to use, from 1")
 
 

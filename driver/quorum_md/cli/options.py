@@ -16,7 +16,6 @@ from .._io.outputs import (
     _CalibratedFile,
     _HtmlReportFile,
 )
-from ._former_options import keep_alike
 from ._types import (
     ANGSTROM,
     BY_ELEMENT,
@@ -116,14 +115,6 @@ def _add_view(parser: Parser) -> None:
     add("--weight-percent", action="store_true", help="compositions in weight per cent")
     drawn = "measured points (CSV) or an assessed database (.tdb) to draw over it; repeatable"
     add("--overlay", action="append", metavar="FILE", help=drawn)
-
-
-def add_renamed(add: Add, name: str, former: str, **options: Any) -> None:
-    """Add an option with a former name, which still works and is not shown.
-
-    Its value is stored under the current name, and for former programs under the former one too.
-    """
-    keep_alike([add(name, **options), add(former, **options | {"help": argparse.SUPPRESS})])
 
 
 # kinds of `quorum new`: a description, and files in inputs/, of which the first is run

@@ -26,7 +26,6 @@ from ..magnetism import curie_temperature, read_couplings
 from ..pinning._inner import both_errors
 from ..structures.read import _read_without_options
 from . import _spin_dynamics, write_report
-from ._former_options import with_current_names
 
 
 def run_free_energy(args: argparse.Namespace) -> None:
@@ -56,7 +55,7 @@ def _options(args: argparse.Namespace) -> dict[str, Any]:
         "n_atoms": args.atoms or (),
         "method": "direct" if args.direct else "cumulant",
         "order": args.order,
-        "driven_by": with_current_names(args).driven_by,
+        "driven_by": args.driven_by,
         "discard": args.discard,
         "harmless": getattr(args, "harmless", ()),
         "lammps_units": args.lammps_units,

@@ -29,7 +29,6 @@ from ..runs.read import kind_of
 from ..runs.records import write_records
 from ..runs.run import Run
 from . import write_report
-from ._former_options import with_current_names
 from ._locate import check_options, run_locate
 from ._page_option import asks_for_page, write_page
 from ._view_option import NAMES, collect_view_options
@@ -38,7 +37,6 @@ from .table import columns, footer, table
 
 def run_reweight(args: argparse.Namespace) -> int:
     """Read and average runs, and only then print or write; returns the exit code."""
-    args = with_current_names(args)
     good = args.require is None or args.require > 0
     expect(good, "--require", args.require, "an error in the unit of the table")
     check_options(args)
@@ -128,7 +126,6 @@ def _figures(path: str | None, names: Sequence[str]) -> list[FigureFile]:
 
 def runs_of(args: argparse.Namespace) -> list[Run]:
     """Read the run that the command line names, and the runs to pool with it."""
-    args = with_current_names(args)
     numbers = [] if args.runs is None else args.runs.replace(" ", "").split(",")
     expect(all(map(str.isdecimal, numbers)), "--runs", args.runs, "numbers such as 2,3")
     columns = args.member_column
@@ -138,9 +135,9 @@ def runs_of(args: argparse.Namespace) -> list[Run]:
     while n_names > 1 and not args.files and Path(names[n_names - 1]).is_file():
         n_names -= 1
     each, files = getattr(args, "each", None), tuple(args.files or names[n_names:])
-    if args.locate is not None:
+    if getattr(args, "locate", None) is not None:  # `verify` and `select` lack both options
         each = "state"
-    elif args.at_pressure:
+    elif getattr(args, "at_pressure", None):
         each = "pressure"
     if not files and args.input is None:
         files = (find_run(),)
@@ -184,7 +181,7 @@ def _reading(args: argparse.Namespace) -> dict[str, Any]:
     return {
         "elements": args.elements,
         "units": args.lammps_units,
-        "every": with_current_names(args).stride,
+        "every": args.stride,
         "cell": cell,
     }
 

@@ -151,7 +151,6 @@ class LammpsStates:
         title, key = name_of(file._names, "lammps", "ranks_per_replica")
         self.layout = Layout(world, n, lammps.ranks_per_replica, f"{file.path}: {title}", key=key)
         self.replicas: dict[int, Replica] = {}  # instances of this rank, by state
-        self._displaced: dict[int, Configuration] = {}  # only for the former method `crossed`
         commands = [line.words for line in script_lines(file)]
         potential = _potential_of(file)
         before = tuple(_list_before_box(file))
@@ -323,19 +322,11 @@ class LammpsStates:
                 energies[sources[s], s] = self.replicas[s].energy_eV(forbidden=True)
         return np.fmax.reduce(self.world.allgather(energies)), displaced
 
-    def crossed(self, samples: list[Sample], wanted: npt.NDArray[np.bool_] | None) -> Array:
-        """Former form of `cross_energies`, kept for programs written for a released version.
-
-        It returns only the energies, and keeps the configurations for `exchange`.
-        """
-        energies_eV, self._displaced = self.cross_energies(samples, wanted)
-        return energies_eV
-
     def exchange(
         self,
         sources: npt.NDArray[np.int64],
         energies_eV: Array,
-        displaced: Mapping[int, Configuration] | None = None,
+        displaced: Mapping[int, Configuration],
     ) -> None:
         """Move configurations: state s receives that of state `sources[s]`.
 
@@ -346,7 +337,6 @@ class LammpsStates:
         Raises:
             QuorumError: a configuration has another energy in its new state than expected.
         """
-        displaced = self._displaced if displaced is None else displaced
         changed = [s for s in self.layout.own if sources[s] != s]
         own = displaced or {s: self.replicas[s].configuration() for s in changed}
         arrived = self.layout.move(sources, own)

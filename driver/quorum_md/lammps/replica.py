@@ -139,7 +139,6 @@ class Replica:
     _swap_fixes: tuple[str, ...] = ()  # IDs of the fixes quorum/swap
     _swap_pairs: Mapping[str, tuple[int, ...]] = field(default_factory=dict)  # types of atom/swap
     _pair_commands: Commands = ()  # in which the parts of a hybrid style are sought
-    _n_stored_members: int | None = None  # an argument of 0.5.0, which has no effect
     _members: Members = Members()  # as a probe has found them
     _before_set_up: Callable[[], None] | None = None  # may add commands to those of `build`
     _scorer: Callable[[Replica], Array] | None = None  # gives the members in eV, if a script drives

@@ -21,7 +21,6 @@ from ase import Atoms
 from ase.calculators.calculator import Calculator
 from ase.data import chemical_symbols
 
-from .._compat import former
 from ..arrays import Array, Integers
 from ..errors import QuorumError, warn
 from ._ase_calculator import QuorumCalculator as QuorumCalculator
@@ -111,9 +110,6 @@ class Potential(ABC):
     def member_names(self) -> tuple[str, ...]:
         """Names of the members; empty unless each has its own."""
         return (Path(self.name).name,) if self.n_members == 1 else ()
-
-    def __init_subclass__(cls) -> None:
-        former.override(cls, "forward", 3, lambda atoms, gradients: (atoms, gradients, None))
 
     @abstractmethod
     def forward(self, structures: Sequence[Atoms], gradients: bool) -> Evaluation:

@@ -25,7 +25,6 @@ from typing import Any
 
 import numpy as np
 
-from .._compat import former
 from .._io.tables import PathLike, in_order, match_steps
 from .._messages.checks import nearest
 from .._messages.reasons import Problem, full_sentences
@@ -436,7 +435,7 @@ def _user(function: Function) -> Function:
             values = []
             for row, step in enumerate(frames.steps):
                 try:
-                    atoms = former.frame(frames.atoms(row), int(step))
+                    atoms = frames.atoms(row)
                     values.append(np.asarray(function(atoms, **options), dtype=float))
                 except Exception as error:
                     raise QuorumError(

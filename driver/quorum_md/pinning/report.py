@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from .._compat import former
 from .._compat.pickles import Restorable
 from .._io.model_notes import notes_on_tuning
 from .._material.composition import Composition
@@ -106,7 +105,6 @@ def _of_crystal(branch: Branch, x_s: float) -> bool:
     return branch.liquid_fraction is None or abs(branch.liquid_fraction - x_s) < SAME
 
 
-@former.arguments(lambda limits: {"stress_GPa": limits and limits.lateral_GPa})
 def analyse(
     folder: str | Path, *, discard: str | float = "auto", stress_GPa: float | None = None
 ) -> Report:

@@ -16,7 +16,6 @@ from .._messages.remedies import Remedy
 from ..arrays import Array
 from ..errors import QuorumError
 from ..units import BOHR_A, IPI_UNITS, LAMMPS_UNITS, ipi_unit
-from ._former_bytes import as_text, header_of_bytes, lines_of_bytes
 
 Triple = tuple[float, float, float]
 _MOST_COLUMNS = 10_000
@@ -92,7 +91,7 @@ STATE = frozenset("charge spin total_charge total_spin mult multiplicity spin_mu
 
 def shown(line: str | bytes, most: int = 40) -> str:
     """Quote a line in a message."""
-    return f"{as_text(line).strip()!r:.{most}}"
+    return f"{line.strip()!r:.{most}}"
 
 
 @lru_cache(maxsize=16)  # successive frames often have the same cell
@@ -185,14 +184,12 @@ class XyzFormat:
 
     def starts_frame(self, line: str | bytes) -> bool:
         """Return whether a line holds only a number: the number of atoms."""
-        return as_text(line).strip().isdecimal()
+        return line.strip().isdecimal()
 
-    @lines_of_bytes
     def header_lines(self, first: str, lines: Iterator[str]) -> list[str]:
         """Lines of the header: the number of atoms and the comment."""
         return [first, next(lines, "")]
 
-    @header_of_bytes
     def header(self, lines: list[str]) -> FrameHeader:
         """Parse the two lines of a header; raises `BadHeader` or `Unusable`."""
         n_atoms, comment = int(lines[0].strip()[:18]), lines[1]
@@ -411,9 +408,8 @@ class LammpsFormat:
 
     def starts_frame(self, line: str | bytes) -> bool:
         """Return whether a line begins a frame: UNITS and TIME may precede the step."""
-        return as_text(line).startswith(("ITEM: TIMESTEP", "ITEM: UNITS", "ITEM: TIME"))
+        return line.startswith(("ITEM: TIMESTEP", "ITEM: UNITS", "ITEM: TIME"))
 
-    @lines_of_bytes
     def header_lines(self, first: str, lines: Iterator[str]) -> list[str]:
         """Lines of the header: all items before the atoms."""
         header = [first]
@@ -421,7 +417,6 @@ class LammpsFormat:
             header.append(next(lines, ""))
         return header
 
-    @header_of_bytes
     def header(self, lines: list[str]) -> FrameHeader:
         """Parse the items of a header; raises `BadHeader` or `Unusable`."""
         text = "".join(lines)

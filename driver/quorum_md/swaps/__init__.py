@@ -23,14 +23,12 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import accumulate, combinations
 from math import exp
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 import numpy as np
 from ase import Atoms
 from ase.data import atomic_masses, atomic_numbers, chemical_symbols
 
-from .._compat import former
 from .._io.files import read_json, write_json
 from ..arrays import Array, Integers
 from ..errors import QuorumError
@@ -78,12 +76,6 @@ class Move(ABC):
 
     The reverse of a trial must be proposed as often as the trial.
     """
-
-    def __init_subclass__(cls) -> None:
-        def convert(atoms: Atoms, sites: Integers, species: tuple[int, ...]) -> tuple[Any, ...]:
-            return atoms.numbers, SimpleNamespace(sites=sites, species=species)
-
-        former.override(cls, "start", 2, convert)
 
     @abstractmethod
     def start(self, atoms: Atoms, sites: Integers, species: tuple[int, ...]) -> None:
@@ -349,11 +341,6 @@ class SwapMonteCarlo:
 
     CHECK_EVERY = 1000  # accepted moves between two full evaluations
 
-    def _former(self, check_every: int) -> dict[str, Any]:
-        self.CHECK_EVERY = check_every
-        return {}
-
-    @former.arguments(_former)
     def __init__(
         self,
         atoms: Atoms,

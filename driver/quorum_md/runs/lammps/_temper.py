@@ -86,18 +86,6 @@ class Ladders:
         return replicas
 
 
-def at_one_temperature(
-    logs: Sequence[list[ThermoTable]], temperature_K: float | None
-) -> tuple[list[list[ThermoTable]], list[str], str]:
-    """Replace logs of replicas by their rows at one temperature; see `Ladders.gather`."""
-    return Ladders(logs).gather(temperature_K)
-
-
-def exchanged_K(logs: Sequence[list[ThermoTable]]) -> list[float]:
-    """Temperatures that replicas exchanged; empty unless the first log is a main log."""
-    return Ladders(logs[:1]).list_temperatures_K() if _is_main_log(logs[0]) else []
-
-
 def judge_exchanges(script: Script, commands: Sequence[Words]) -> Iterator[Reason]:
     """Find what `temper` leaves out when it exchanges temperatures, given the commands so far.
 

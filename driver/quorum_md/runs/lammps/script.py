@@ -38,9 +38,6 @@ _PRESSURE_KEYWORDS = ("iso", "aniso", "tri", "x", "y", "z")  # of barostats
 # for each keyword of fix restrain, the places behind it of the first values of its ramps
 _RESTRAINT_RAMPS = {"bond": (3, 5), "lbound": (3, 5), "angle": (4,), "dihedral": (5,)}
 _SHEAR = "shear stress"
-# four views of the table of styles, under their released names
-DAMPING = list_styles(Role.FRICTION)
-NOISE = frozenset(x for x in list_styles(Role.THERMOSTAT) if FIX_STYLES[x].seed is not None)
 NOT_CANONICAL = {x: FIX_STYLES[x].meaning for x in list_styles(Role.NOT_CANONICAL)}
 POTENTIALS = {x: Role.IN_ENERGY in FIX_STYLES[x].roles for x in list_styles(Role.ENERGY)}
 _HARD_WALL = "wall/reflect"

@@ -1,1 +1,0 @@
-"""Former places of files that inputs, scripts and installed LAMMPS name by path."""
