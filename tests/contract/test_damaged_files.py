@@ -36,10 +36,10 @@ from quorum_md.models.potential import DATA
 from quorum_md.pinning.crystal import build_box
 from quorum_md.pinning.input import read_pin
 from quorum_md.pinning.jobs import COLUMNS, JOB, SERIES, Checkpoint, JobFolder, Planned, read_job
-from quorum_md.runs.colvar import read_colvar
 from quorum_md.runs.read import Request, read_runs
 from quorum_md.structures.read import read_frames
 from quorum_md.structures.trajectory import Trajectory
+from run_tools import read_colvar
 
 TOKENS = (
     b"1e400 nan inf -inf -0 1_000 0x10 1,5 99999999999999999999 1e-400 - . ' \" { } [ ] # = ; "

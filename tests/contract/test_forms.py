@@ -25,12 +25,12 @@ from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.exchange.input import read_remd
 from quorum_md.magnetism import read_couplings
 from quorum_md.order_parameters import open_variables
-from quorum_md.runs.colvar import read_colvar
 from quorum_md.runs.ipi_files import read_committee, read_ipi_input, read_properties
 from quorum_md.runs.lammps import load_run
 from quorum_md.runs.read import Request, kind_of, read_runs
 from quorum_md.structures.read import read_frames
 from quorum_md.structures.trajectory import Trajectory
+from run_tools import read_colvar
 
 INPUTS = Path(__file__).parents[2] / "inputs"
 RUN = ipi_like.harmonic_run(40, members=4)

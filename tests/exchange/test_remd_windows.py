@@ -12,10 +12,11 @@ from quorum_md.errors import QuorumError
 from quorum_md.exchange._windows import StateBiases
 from quorum_md.exchange.input import check_scripts, read_remd
 from quorum_md.exchange.records import JournalHeader, _add_window, state_run
-from quorum_md.runs.pool import pooled, without_bias
+from quorum_md.runs.pool import pooled
 from quorum_md.runs.run import Bias
 from quorum_md.units import KCAL_MOL_EV, thermal_energy_eV
 from remd_tools import remd, write_run
+from run_tools import without_bias
 
 DIMER = """
 units metal

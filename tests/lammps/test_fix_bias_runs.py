@@ -8,7 +8,7 @@ from lammps_tools import Run, read_dump, run_lammps, write_data
 from order_tools import shaken, structure
 from plumed_tools import needs_kernel
 from quorum_md.order_parameters import open_variables
-from quorum_md.runs.colvar import read_colvar
+from run_tools import read_colvar
 
 CUBIC = "SWITCH={CUBIC D_0=1.2 D_MAX=1.5}"
 INPUT = f"""UNITS NATURAL

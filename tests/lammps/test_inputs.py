@@ -10,8 +10,8 @@ import pytest
 from ipi_tools import finish, read_properties, start
 from lammps_tools import BIN, environment, run_lammps
 from quorum_md.cli import main
-from quorum_md.runs.colvar import read_colvar
 from quorum_md.runs.lammps.log import read_log
+from run_tools import read_colvar
 
 INPUTS = Path(__file__).parents[2] / "inputs" / "lammps"
 

@@ -144,6 +144,17 @@ def test_network_is_compiled_beside_torch_geometric(fitted: FitResult, tmp_path:
     assert MetatomicPotential(tmp_path / "one.pt").n_members == 1
 
 
+class Soap(torch.optim.Optimizer):
+    """The method of the training as an optimiser of torch."""
+
+    @torch.no_grad()
+    def step(self) -> None:
+        (group,) = self.param_groups
+        (weight,) = group["params"]
+        rate = group["lr"] * training_module.MATRIX_RATES.get("net.mixing", 1.0)
+        weight.sub_(training_module.compute_move(weight.grad, self.state[weight]), alpha=rate)
+
+
 def test_correlated_features_are_learnt() -> None:
     """Least squares with features that nearly agree, where Adam hardly moves."""
     generator = torch.Generator().manual_seed(0)
@@ -152,7 +163,7 @@ def test_correlated_features_are_learnt() -> None:
     y = x @ torch.randn(30, 10, generator=generator)
     left = []
     for optimizer_of in (
-        lambda weight: training_module.Soap([("net.mixing", weight)], 0.1),
+        lambda weight: Soap([weight], {"lr": 0.1}),
         lambda weight: torch.optim.Adam([weight], 0.1, betas=(0.9, 0.99)),
     ):
         weight = torch.nn.Parameter(torch.zeros(30, 10))

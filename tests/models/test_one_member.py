@@ -6,10 +6,11 @@ from ase.build import bulk
 from ase.calculators.lj import LennardJones
 
 import toy_models
+from baseline_tools import with_baseline
 from quorum_md.cli import main
 from quorum_md.models import Calibrated, load_potential
 from quorum_md.models._one_member import Member
-from quorum_md.models.load import load_quietly, with_baseline
+from quorum_md.models.load import load_quietly
 
 
 def make_calculators():

@@ -9,7 +9,6 @@ import biased_dimer as dimer
 from quorum_md.analysis._loading import load_runs
 from quorum_md.analysis.free_energy import free_energies_of
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.runs.colvar import read_colvar
 
 EXACT = {"pe": dimer.exact(dimer.potential_eV), "v_r": dimer.exact(lambda r: r)}
 LATE = "plumed plumedfile plumed.dat"
@@ -184,8 +183,6 @@ def test_walkers_in_one_file(runs, order):
     for log in ({}, {"columns": ()}):
         with pytest.raises(QuorumError, match="as for several walkers or runs"):
             freed(first, text, "COLVAR:b.bias", **log)
-    with pytest.raises(QuorumError, match="as for several walkers or runs"):
-        read_colvar("COLVAR")
     found = freed(last, text, "COLVAR:b.bias", discard=100)
     np.testing.assert_allclose(found.bias_eV, last["bias"][100:], atol=1e-6)
 

@@ -12,10 +12,11 @@ import ipi_like
 from quorum_md.analysis import load_runs
 from quorum_md.errors import QuorumError
 from quorum_md.runs._bias import Source, decode_biases, encode_biases
-from quorum_md.runs.pool import pooled, without_bias
+from quorum_md.runs.pool import pooled
 from quorum_md.runs.records import write_records
 from quorum_md.runs.run import Bias
 from quorum_md.units import KJ_MOL_EV
+from run_tools import without_bias
 
 UNITS = "UNITS LENGTH=A ENERGY=eV\n"
 DISTANCE = "d: DISTANCE ATOMS=1,2\n"

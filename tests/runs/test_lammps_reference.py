@@ -9,7 +9,8 @@ from lammps_like import write
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
 from quorum_md.runs.lammps import load_run
-from quorum_md.runs.pool import pooled, without_bias
+from quorum_md.runs.pool import pooled
+from run_tools import without_bias
 
 N = 2000
 RUN = harmonic_run(N)

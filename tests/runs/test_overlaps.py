@@ -10,7 +10,8 @@ from ase import Atoms
 from exact_transitions import TwoStateLiquid, two_phases
 from quorum_md.analysis import average
 from quorum_md.runs._overlaps import OverlapGraph
-from quorum_md.runs.pool import pooled, without_bias
+from quorum_md.runs.pool import pooled
+from run_tools import without_bias
 
 STUCK = TwoStateLiquid(400, coupling=6.0, n_sites=30)  # no run leaves its phase
 SMOOTH = TwoStateLiquid(n_sites=10, moves=400)

@@ -9,12 +9,13 @@ from ipi_like import INPUT, write_run
 from quorum_md._io.tables import Column
 from quorum_md.averages import reweight
 from quorum_md.errors import QuorumError, QuorumWarning
-from quorum_md.runs.colvar import at_steps, read_colvar
+from quorum_md.runs.colvar import _common_rows, _read_time_fs
 from quorum_md.runs.extxyz import load_run as load_extxyz
 from quorum_md.runs.ipi import load_run
-from quorum_md.runs.pool import pooled, without_bias
+from quorum_md.runs.pool import pooled
 from quorum_md.runs.read import Request, kind_of, read_runs
 from quorum_md.units import BOLTZMANN_EV_K, KJ_MOL_EV
+from run_tools import read_colvar, without_bias
 
 DOF = 30
 SLOPES = np.array([-0.004, 0.001, 0.003])
@@ -176,9 +177,8 @@ def test_a_bias_from_colvar(tmp_path):
     write_colvar(tmp_path / "COLVAR", run, 0.5, range(0, 4000, 2))
     frames = read(tmp_path / "b")
     table = read_colvar(tmp_path / "COLVAR")
-    rows, bias = at_steps(
-        table, "restraint.bias", frames.steps, timestep_fs=frames.timestep_fs, time_unit="ps"
-    )
+    rows, of_colvar = _common_rows(table, frames.steps, frames.timestep_fs, _read_time_fs("ps"))
+    bias = table.column("restraint.bias").values[of_colvar]
     np.testing.assert_array_equal(frames.steps[rows], np.arange(0, 4000, 2))
     part = frames.part(rows)
     free = without_bias(part, bias * KJ_MOL_EV, "COLVAR")
@@ -224,7 +224,7 @@ def test_bad_colvar_is_a_sentence(tmp_path):
         (1.0, "ps", steps[1::2], "files of one run"),
     ]:
         with pytest.raises(QuorumError, match=message):
-            at_steps(table, "x", wanted, timestep_fs=timestep_fs, time_unit=unit)
+            _common_rows(table, wanted, timestep_fs, _read_time_fs(unit))
 
 
 def write_extxyz(path, run, **extra):

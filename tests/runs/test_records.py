@@ -11,9 +11,10 @@ from test_pool import folder_of, read
 from quorum_md._io.tables import Column
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.runs.pool import pooled, without_bias
+from quorum_md.runs.pool import pooled
 from quorum_md.runs.read import Request, kind_of, read_runs
 from quorum_md.runs.records import read_records, write_records
+from run_tools import without_bias
 
 h5py = pytest.importorskip("h5py")
 

@@ -14,7 +14,7 @@ from quorum_md.analysis._loading import load_runs
 from quorum_md.analysis._trajectories import _merged
 from quorum_md.cli import main
 from quorum_md.errors import QuorumError
-from quorum_md.runs.colvar import read_bias
+from quorum_md.runs.colvar import _stated_bias
 from quorum_md.units import BOLTZMANN_EV_K
 
 
@@ -145,7 +145,7 @@ def test_colvar_of_i_pi_with_a_stride(two_runs, tmp_path, capsys):
     write_colvar(tmp_path / "COLVAR", run, 0.5, range(1, 100, 10), step_ps=1.0)
     frames = load_runs("b/input.xml", discard=0)[0].part(slice(0, None, 10))
     with pytest.raises(QuorumError, match="one step late; run with STRIDE=1"):
-        read_bias(frames, "COLVAR", "restraint.bias", timestep_fs=1e3, time_unit="ps")
+        _stated_bias(frames, "COLVAR", "restraint.bias", 1e3, 1e3, 1.0, ())
 
 
 def test_biases_of_frames_without_steps(tmp_path, monkeypatch, capsys):

@@ -6,10 +6,10 @@ from ase import Atoms
 from ase.build import bulk
 from ase.calculators.emt import EMT
 
+from baseline_tools import with_baseline
 from quorum_md.errors import QuorumError, QuorumWarning
 from quorum_md.models import load_potential
 from quorum_md.models.frozen import Frozen, LocalEnergies, freeze
-from quorum_md.models.load import with_baseline
 from quorum_md.swaps import CanonicalSwap, Flip, SwapMonteCarlo
 from toy_models import LocalAlloy, OneLongElement, TwoHops, export
 

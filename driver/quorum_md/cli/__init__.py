@@ -33,7 +33,6 @@ from ..lammps.plugin import _IN_COMMAND
 from . import analysis_options, options
 from ._advice import remedies_of
 from ._page_option import asks_for_page, check_page_path, naming_files
-from ._report_option import take_report
 from .values import BadValue, _check_units, take_clear_values
 
 _WAYS_IN = {
@@ -143,21 +142,17 @@ def _help() -> str:
 
 
 class _Parser(argparse.ArgumentParser):
-    """Parser for which the FILE of --json may be left out, and for which an argument that may be
-    left out may also follow an option.
+    """Parser whose optional positional arguments may also follow an option.
 
-    argparse takes STRUCTURE as left out in ``quorum check MODEL --json STRUCTURE``.
+    argparse takes STRUCTURE as left out in ``quorum check MODEL --seconds 5 STRUCTURE``.
     """
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
-        given = sys.argv[1:] if args is None else args
-        words, report = take_report(self, given)
+        words = sys.argv[1:] if args is None else args
         _check_units(self, words)
         found, rest = super().parse_known_args(words, namespace)
-        if report is not None:
-            found.json = report
         if asks_for_page(found) or hasattr(found, "ranks"):  # new ranks repeat the command
-            found.command_line = shlex.join([*self.prog.split(), *given])
+            found.command_line = shlex.join([*self.prog.split(), *words])
         for action in self._get_positional_actions():
             is_missing = action.nargs == "?" and getattr(found, action.dest) is action.default
             if is_missing and action.default not in words and rest and not rest[0].startswith("-"):
@@ -188,8 +183,7 @@ def _options_of(parser: argparse.ArgumentParser) -> Iterator[str]:
 def parser_of(command: str, all_options: bool = False) -> argparse.ArgumentParser:
     """The parser of a subcommand. Its help shows the option groups only with `all_options`."""
     module = analysis_options if command in _GROUPS["analysis"] else options
-    name = f"add_{command.replace('-', '_')}"
-    add = getattr(module, name, None) or getattr(module, f"_{name}")  # private, unless released
+    add = getattr(module, f"add_{command.replace('-', '_')}")
     texts = options.texts(COMMANDS[command], add)
     parser = _Parser(prog=f"quorum {command}", **texts)
     parser.add_argument("--debug", action="store_true", help="show the traceback of an error")

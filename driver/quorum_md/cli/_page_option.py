@@ -24,7 +24,7 @@ def naming_files(args: argparse.Namespace) -> dict[str, Any]:
 
 
 def asks_for_page(args: argparse.Namespace) -> bool:
-    """True with --report. The arguments of a program for a released version lack the option."""
+    """Return whether --report is given; not every command has that option."""
     return getattr(args, "report", None) is not None
 
 

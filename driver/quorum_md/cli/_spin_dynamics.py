@@ -16,7 +16,6 @@ from . import write_report
 
 def is_asked_for(args: argparse.Namespace) -> bool:
     """True with --magnons or --spirit; raises `QuorumError` for an option that would do nothing."""
-    # a program of a former release passes none of these options
     given = {name for name, value in vars(args).items() if value is not None and value is not False}
     dynamics = given & {"magnons", "spirit"}
     if dynamics and "range" in given:

@@ -19,7 +19,6 @@ from .options import (
     Add,
     Elements,
     Parser,
-    _add_report_before_inputs,
     _add_view,
     add_figure,
     add_shared,
@@ -126,7 +125,7 @@ def add_reweight(parser: Parser, add: Add) -> None:
     add_shared(add, "--json", "--report", "--style")
 
 
-def _add_verify(parser: Parser, add: Add) -> None:
+def add_verify(parser: Parser, add: Add) -> None:
     """It works for any model, and measures its error; docs/how-to/verify.md says what is covered.
     Examples:
       quorum verify log.lammps --trajectory run.dump --observable vol -o check.extxyz
@@ -181,7 +180,7 @@ _OF_VERIFY = {  # help of the options of a run, where it differs
 }
 
 
-def _add_combine(parser: Parser, add: Add) -> None:
+def add_combine(parser: Parser, add: Add) -> None:
     """Member k of one result is paired with member k of the others; all must be of one committee.
     A formula has + - * / ^, sqrt, exp, log, abs, and bare, which drops a unit. For a name,
       bulk.pe  or  bulk['rdf:Nb-Mo']   is an observable, with ['Mo-Ta, shell 1'] one of its numbers
@@ -374,7 +373,7 @@ def add_cv(parser: Parser, add: Add) -> None:
     add("input", metavar="PLUMED_DAT", help="a PLUMED input file")
     add("structure", metavar="STRUCTURE", help="one or more structures, in any format")
     add("--backend", choices=("native", "plumed"), help="[native if possible, else plumed]")
-    _add_report_before_inputs(add)
+    add_shared(add, "--json")
     forces = "write forces and virial of the bias to an npz file"
     add("--forces", type=BiasForcesFile, metavar="FILE", help=forces)
     add_unsaid(parser)

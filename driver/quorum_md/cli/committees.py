@@ -146,10 +146,8 @@ def _fit_property(args: argparse.Namespace, out: Path) -> None:
         raise QuorumError(f"--charges: belongs to a fit of energies; {advice}")
     for key in ("held_out", "fine_tune", "epochs", "plot", "json"):
         if getattr(args, key) is not None:
-            problem = f"--{key.replace('_', '-')}: is not used with --property; leave it out"
-            if args.kind is not None:
-                raise QuorumError(problem)
-            warn(problem)  # released versions took it
+            option = key.replace("_", "-")
+            raise QuorumError(f"--{option}: is not used with --property; leave it out")
     stated, paths = unsaid(args), (*args.data, *args.add)
     frames = [x for path in paths for x in read_labelled(path, args.property, args.kind, **stated)]
     options = {"n_members": args.n_members, "seed": args.seed}
@@ -183,7 +181,7 @@ def run_import(args: argparse.Namespace) -> None:
         raise QuorumError(
             f"{python[0]}: members in Python cannot be imported; give this file itself as the model"
         )
-    scale = getattr(args, "scale", None)
+    scale = args.scale
     expect(scale is None or args.member is not None, "--scale", scale, "it with --member")
     if args.member is not None:
         expect(len(paths) == 1, "--member", args.models, "one file")

@@ -26,7 +26,8 @@ def run_learn(args: argparse.Namespace) -> int:
         raise QuorumError(
             f"{args.input}: has no [average]; add it, or run `quorum phases {args.input}`"
         )
-    with_dft, report = getattr(args, "dft", False), getattr(args, "json", None)
+    with_dft = args.dft
+    report = args.json
     if with_dft and not args.check:
         raise QuorumError("--dft: is a part of --check; give both")
     if report and args.check:

@@ -65,7 +65,7 @@ _SHARED: dict[str, dict[str, Any]] = {
     "--forces-key": {"metavar": "KEY", "help": "name of the forces"},
     "--energy-key": {"metavar": "KEY", "help": "name of the energies, if it cannot be guessed"},
     "--extensions": {"metavar": "FOLDER", "help": _CODE},
-    "--json": {"type": ReportFile, "metavar": "FILE", "help": _REPORT},
+    "--json": {"type": ReportFile, "nargs": "?", "const": "-", "metavar": "FILE", "help": _REPORT},
     "--lammps-units": {"metavar": "U", "help": "metal or real, if a LAMMPS log does not say it"},
     "--range": {
         **{"action": Rising, "nargs": 2, "type": KELVIN, "metavar": ("LOW", "HIGH")},
@@ -94,12 +94,6 @@ def add_shared(add: Add, *names: str) -> None:
     """Add options that several commands have."""
     for name in names:
         add(name, **_SHARED[name])
-
-
-def _add_report_before_inputs(add: Add) -> None:
-    """Add a --json that an input may follow; see `_report_option`."""
-    text = "write all numbers as JSON to a FILE.json that follows, or else to the terminal"
-    add("--json", action="store_const", const="-", help=text)
 
 
 def add_figure(add: Add, what: str) -> None:
@@ -229,7 +223,7 @@ def add_check(parser: Parser, add: Add) -> None:
     )
     add("--strict", action="store_true", help="exit code 1 unless all stability tests pass")
     add_figure(add, "draw the curves and the run: .png, .pdf or .svg")
-    _add_report_before_inputs(add)
+    add_shared(add, "--json")
     add = parser.add_argument_group("the model and the results in the file").add_argument
     add_shared(add, "--device", "--dtype", "--extensions", "--energy-key")
     add_shared(add, "--forces-key")
@@ -368,7 +362,7 @@ def add_calibrate(parser: Parser, add: Add) -> None:
     _add_unsaid_of_data(parser)
 
 
-def _add_tune(parser: Parser, add: Add) -> None:
+def add_tune(parser: Parser, add: Add) -> None:
     """The last layer is changed so that the forces change least; see docs/how-to/tune.md.
     A target is NAME=VALUE, with ± an error and a unit if you like, or NAME=keep, or the JSON of
     `quorum verify`. NAME is an observable or a transition; NAME@FILE and NAME@300K choose a run.
@@ -524,7 +518,7 @@ def add_remd(parser: Parser, add: Add) -> None:
     add("--acceptance", type=float, default=0.4, metavar="A", help="target acceptance [0.4]")
 
 
-def _add_phases(parser: Parser, add: Add) -> None:
+def add_phases(parser: Parser, add: Add) -> None:
     """Melting points and other phase boundaries lie where the free energies cross. These are by
     thermodynamic integration from the Einstein crystal (Frenkel–Ladd), a simple fluid or a gas.
     `quorum new phases` writes phases.toml. Start an interrupted run again to continue it, also

@@ -40,9 +40,10 @@ _ONLY_MESHES = ("aims",)  # DFT codes that take no list of k-points
 
 def run_new(args: argparse.Namespace) -> None:
     """Write the files, and say how to run them."""
-    code = getattr(args, "code", None) or ""
-    formula, structure = (getattr(args, key, None) or "" for key in ("formula", "structure"))
-    start = getattr(args, "start", None) or ""
+    code = args.code or ""
+    formula = args.formula or ""
+    structure = args.structure or ""
+    start = args.start or ""
     first, *others = write_inputs(args.kind, args.folder, code, formula, structure, start)
     print(first, *others, sep="\n")
     inside = "" if args.folder == "." else f"cd {shlex.quote(args.folder)} && "
@@ -244,8 +245,9 @@ def _is_found(folder: Path, lmp: str | None = None) -> bool:
 
 def run_lammps(args: argparse.Namespace) -> int:
     """Build the plugin, or print its folder or status; returns 1 if it is not built."""
-    lmp, source = getattr(args, "lmp", None), getattr(args, "source", None)
-    shared = getattr(args, "shared", False)
+    lmp = args.lmp
+    source = args.source
+    shared = args.shared
     if args.action != "build" and (source or shared):
         option = "--source" if source else "--shared"
         raise QuorumError(f"{option}: is for `quorum lammps build`; add build, or leave it out")

@@ -37,14 +37,6 @@ def start(
         return start_ranks(words, ranks, variables, cwd=folder, stdout=file, stderr=file)
 
 
-def finish(process: subprocess.Popen[bytes]) -> int:
-    """Wait for a program and return its exit code; if the wait is interrupted, end the program."""
-    try:
-        return process.wait()
-    finally:
-        end(process, signal.SIGTERM)  # and wait for its checkpoint
-
-
 def watch(
     process: subprocess.Popen[bytes] | ServedRun,
     total: int | None,
@@ -53,7 +45,10 @@ def watch(
     n_done: Callable[[], int],
     is_hidden: bool = False,
 ) -> int:
-    """As `finish`, with a progress bar. Even if that `is_hidden`, `n_done` is called."""
+    """Wait for a program with a progress bar, and return its exit code.
+
+    If the wait is interrupted, the program is ended. `n_done` is called even without a bar.
+    """
     try:
         with progress(total, what, unit, hidden=is_hidden) as bar:
             while True:
@@ -61,7 +56,7 @@ def watch(
                     return process.wait(WATCH_S)
                 bar.update(max(0, n_done() - bar.n))
     finally:
-        end(process, signal.SIGTERM)
+        end(process, signal.SIGTERM)  # and wait for its checkpoint
 
 
 def steps_in(path: Path, row_steps: int = 10) -> int:

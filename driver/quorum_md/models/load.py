@@ -5,7 +5,7 @@ from __future__ import annotations
 import glob
 import hashlib
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -21,7 +21,7 @@ from ._scaled import Calibrated, ScaledPotential
 from .calculators import AsePotential, JoinedPotential, mace_calculator, members_of_file
 from .compiled import open_file
 from .member_files import as_calculator, results_of, split_ensemble
-from .potential import Potential, WeightedBaseline, find_model, offsets_table
+from .potential import Potential, find_model
 
 if TYPE_CHECKING:
     from .metatomic import FileOutput
@@ -153,31 +153,6 @@ def _list_files_behind(source: str, potential: Potential) -> list[str]:
     """Return the files of a pattern, or the weights of a Python file, as relative paths."""
     is_one_file = several(source) == [source]
     return [*dict.fromkeys(map(os.path.relpath, potential._files[is_one_file:]))]
-
-
-def with_baseline(
-    committee: Any,
-    baseline: Any,
-    sigma_eV: float,
-    *,
-    correction: bool = False,
-    offsets_eV: Mapping[str, float] | None = None,
-) -> JoinedPotential:
-    """Combine a committee and a baseline, see `WeightedBaseline`.
-
-    Args:
-        committee, baseline: as ``source`` of `load_potential`; the baseline must have one member
-        sigma_eV, correction: as in `WeightedBaseline`
-        offsets_eV: energies per atom of each element to add to the baseline, see
-            `composition_offsets`
-
-    Raises:
-        QuorumError: a sigma that is not positive, a baseline with several members, or potentials
-            without a common element.
-    """
-    parts = [load_potential(committee), load_quietly(baseline)]
-    weighting = WeightedBaseline(sigma_eV, correction)
-    return JoinedPotential(parts, weighting, offsets_table(offsets_eV or {}))
 
 
 # --- Other outputs --------------------------------------------------------------------------------

@@ -24,15 +24,6 @@ _OF_OPES = ("zed", "neff", "nker")  # components that only OPES has
 _NO_BIAS = (*_OF_OPES, "rct", "work", "force2", "acc", "maxbias", "transbias")
 
 
-def read_colvar(path: PathLike) -> Table:
-    """Columns of a COLVAR file, without units; raises `QuorumError` for another kind of file, and
-    for one with the rows of several walkers or runs."""
-    table, mixture = _last_rows(path)
-    if mixture:
-        raise QuorumError(mixture)
-    return table
-
-
 def _last_rows(path: PathLike) -> tuple[Table, str]:
     """The last row of each time, and a sentence if the others may be of other walkers or runs."""
     comments, values = tables.read_rows(path, "PLUMED")
@@ -63,18 +54,6 @@ def _mixture(path: PathLike, time: Array, rows: Array) -> str:
     if len(anew):
         return f"{path}: begins anew in row {anew[0] + 2}, at time {time[anew[0] + 1]:g}, {cure}"
     return ""
-
-
-def at_steps(
-    table: Table, name: str, steps: Integers, *, timestep_fs: float, time_unit: str
-) -> tuple[NDArray[np.intp], Array]:
-    """Match a COLVAR column to `steps`: returns the indices of the steps found, and their values.
-
-    `time_unit` is that of the file: fs, ps, ns, or as i-PI spells it. Raises `QuorumError` for a
-    missing time, an unknown unit, times between steps, or too few common steps.
-    """
-    frames, rows = _common_rows(table, steps, timestep_fs, _read_time_fs(time_unit))
-    return frames, table.column(name).values[rows]
 
 
 def _read_time_fs(time_unit: str) -> float:
@@ -108,20 +87,6 @@ def own_timestep_fs(run: Run) -> float | None:
 
 def _is_of_i_pi(run: Run) -> bool:
     return ENSEMBLE_BIAS in run.roles.no_observable  # only i-PI has this column, also in records
-
-
-def read_bias(
-    run: Run, path: str, names: str, *, timestep_fs: float, time_unit: str
-) -> tuple[Run, Array]:
-    """The frames of a run that a COLVAR file has, and their bias in the unit of the file.
-
-    The bias is the sum of the columns `names`, "a.bias,b.bias". That of metadynamics is its rbias,
-    if the file has that. Warns if other biases acted too.
-    """
-    run, stated = _stated_bias(run, path, names, timestep_fs, _read_time_fs(time_unit), 1.0, ())
-    if stated.mixture:
-        raise QuorumError(stated.mixture)
-    return run, stated.weighting_eV
 
 
 def _stated_bias(

@@ -32,18 +32,18 @@ _CARRIES = 0.5  # least weight of a state that decides about a pool, over that o
 _OTHER_UNIT = 100.0  # a pressure that is so many times that of the runs was probably meant in bar
 
 
-def without_bias(run: Run, bias_eV: Array, name: str) -> Run:
-    """Remove a bias (n,) from a run, by weighting its frames with e^{+V_bias/kT}.
-
-    `name` is the column of the bias, or FILE:COLUMN. Raises `QuorumError` for weighted frames, a
-    bias of another length, one that contradicts the run's own column, or if it is unclear whether
-    the energies contain it. A bias that changes with time makes all averages doubtful.
-    """
-    return _freed(run, StatedBias(name, bias_eV, bias_eV))[0]
-
-
 def _freed(run: Run, stated: StatedBias) -> tuple[Run, StatedBias]:
-    """The run without a bias, and the bias with what the run adds to it."""
+    """Remove a bias from a run, by weighting its frames with e^{+V_bias/kT}.
+
+    A bias that changes with time makes all averages doubtful.
+
+    Returns:
+        The weighted run, and the bias with what the run adds to it.
+
+    Raises:
+        QuorumError: for weighted frames, a bias of another length, one that contradicts the run's
+            own column, or if it is unclear whether the energies contain it.
+    """
     name, bias_eV = stated.name, stated.weighting_eV
     if run.weights is not None:
         raise QuorumError(f"{run.table.path}: its frames are weighted already; give one bias")

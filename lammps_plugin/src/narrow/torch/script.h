@@ -5,6 +5,7 @@
 
 #include <ATen/TensorOperators.h>
 #include <ATen/ops/all.h>
+#include <ATen/ops/equal.h>
 #include <torch/csrc/autograd/custom_function.h>
 #include <torch/csrc/jit/serialization/import.h>
 #include <torch/custom_class.h>
