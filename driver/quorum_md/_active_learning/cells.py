@@ -14,7 +14,7 @@ from ..arrays import Array
 from ..structures._supercells import nearly_cubic
 
 _MOST_SHAPES = 16
-_LONGEST = 2.0  # longest over shortest edge: atoms of thinner cells move in step with their images
+_MOST_EDGE_RATIO = 2.0  # longest over shortest edge: atoms of thinner cells move in step with their images
 STRAINS = (-0.03, -0.02, -0.01, 0.0, 0.01, 0.02, 0.03)  # of lengths, in perfect crystals
 _STRAIN = 0.02  # standard deviation of the strains of disordered cells
 _DISPLACEMENTS = (0.01, 0.04)  # of atoms in disordered cells, over the distance of neighbours
@@ -42,7 +42,7 @@ def small_cells(cell: Atoms, n_atoms: int) -> list[Atoms]:
         key = tuple(np.round(np.sort(np.abs(gram).ravel()), 3))
         shapes.setdefault(key, (float(lengths.max() / lengths.min()), steps @ matrix))
     chosen = sorted(shapes.values(), key=lambda shape: shape[0])
-    most = max(_LONGEST, chosen[0][0])
+    most = max(_MOST_EDGE_RATIO, chosen[0][0])
     chosen = [shape for shape in chosen if shape[0] <= most][:_MOST_SHAPES]
     cells = []
     for _, matrix in chosen:

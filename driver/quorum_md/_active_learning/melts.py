@@ -22,7 +22,7 @@ from .cells import scaled
 Distances = Mapping[tuple[int, int], float]  # in Å, by the atomic numbers of a pair in any order
 _VOLUMES = 0.95, 1.45  # of the melts, over that of the crystal: silicon shrinks, and salts swell
 _DIAMETERS = 0.8, 1.0  # of the spheres, over the distances in the crystal
-_LONGEST = 1.45  # distance of a pair that the spheres keep at most, over the shortest of any pair
+_MOST_DISTANCE_RATIO = 1.45  # distance of a pair that the spheres keep at most, over the shortest of any pair
 _RATTLES = 0.02, 0.05  # thermal displacements along each axis, over that shortest distance
 _LIKENESS = 0.5, 1.2  # 1 gives all pairs the shortest distance, and more brings like ions closer
 _ORDERED = 1.25  # ratio of two distances in a crystal from which its melt has chemical order
@@ -62,7 +62,7 @@ def mixed_melts(cells: Sequence[Atoms], distances_A: Distances, rng: Generator) 
     """
     shortest_A, melts = min(distances_A.values()), []
     for cell, part in zip(cells, np.linspace(*_LIKENESS, len(cells)), strict=True):
-        kept_A = {pair: min(x, _LONGEST * shortest_A) for pair, x in distances_A.items()}
+        kept_A = {pair: min(x, _MOST_DISTANCE_RATIO * shortest_A) for pair, x in distances_A.items()}
         own_A = {pair: x + part * (shortest_A - x) for pair, x in kept_A.items()}
         swollen = scaled(cell, rng.uniform(1.1, _VOLUMES[1]) ** (1 / 3))
         melts.append(pack_melt(swollen, own_A, rng.uniform(*_RATTLES), rng))
@@ -98,7 +98,7 @@ def pack_melt(atoms: Atoms, distances_A: Distances, rattle: float, rng: Generato
     """The atoms at random places, from which they have pushed each other apart."""
     contact_A = np.array([[distances_A[a, b] for a in atoms.numbers] for b in atoms.numbers])
     shortest_A = contact_A.min()
-    contact_A = np.minimum(contact_A, _LONGEST * shortest_A) * rng.uniform(*_DIAMETERS)
+    contact_A = np.minimum(contact_A, _MOST_DISTANCE_RATIO * shortest_A) * rng.uniform(*_DIAMETERS)
     finder, box = NeighborList(cutoff=contact_A.max(), full_list=True), periodic_box(atoms)
 
     def overlap(flat_A: Array) -> tuple[float, Array]:

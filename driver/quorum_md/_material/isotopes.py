@@ -38,7 +38,7 @@ def with_isotopes(
     own = {x: y for x, y in found.items() if not all(_is_natural(m, mass_Da(x)) for m in y)}
     if table.masses_Da or not own:
         return table
-    masses_Da, of_script = [], _of_script(file, table)
+    masses_Da, of_script = [], _read_script_masses_Da(file, table)
     for kind, name in enumerate(table.elements, 1):
         low, *_, high = sorted([*own.get(name, [of_script.get(kind, mass_Da(name))])] * 2)
         if not _is_natural(low, high):
@@ -54,7 +54,7 @@ def with_isotopes(
     return table if is_stated else replace(table, masses_Da=tuple(masses_Da))
 
 
-def _of_script(file: InputFile[Any], table: PotentialTable) -> dict[int, float]:
+def _read_script_masses_Da(file: InputFile[Any], table: PotentialTable) -> dict[int, float]:
     """The masses that the script of a table gives to its types."""
     if not table.script:
         return {}

@@ -352,7 +352,7 @@ def read_force_field(
     """
     scripts.check_folder(file)
     if table.script:
-        potential = _of_script(file, table, command)
+        potential = _read_force_field(file, table, command)
     else:
         try:
             potential = _of_model(file.root, table)
@@ -390,7 +390,7 @@ def force_field_of_model(
     return _of_model(root, table).with_timestep(timestep_fs)
 
 
-def _of_script(file: InputFile[Any], table: PotentialTable, command: str) -> ForceField:
+def _read_force_field(file: InputFile[Any], table: PotentialTable, command: str) -> ForceField:
     name, where = table.script, f"{file.path}: [potential]: script"
     lines = scripts.read_script(file.place, name, where)
     text = scripts._read_for_lammps(file.place, name, where, edit=scripts._without_output)

@@ -6,12 +6,12 @@ import numpy as np
 
 from ..arrays import Array
 
-_ROUNDING = 3e-7  # of single precision, relative to the largest value
+_SINGLE_PRECISION = 3e-7  # of single precision, relative to the largest value
 _OF_SPREAD = 1e-3  # largest difference of copies, relative to the range of all members
 _EXACT = 1e-12
 
 
-def find_originals(values: Array, rounding: float = _ROUNDING) -> list[int]:
+def find_originals(values: Array, rounding: float = _SINGLE_PRECISION) -> list[int]:
     """Return for each member the first one that has its values (n, K), which may be itself."""
     size = np.abs(values).max()
     limit = min(rounding * size, _OF_SPREAD * np.ptp(values, axis=1).max()) + _EXACT * size

@@ -28,7 +28,7 @@ _SAMPLE_SHARE, _SAMPLE_ATOMS = 0.2, (5000, 16_000)
 _CELL_STRUCTURES, _SAMPLE_STRUCTURES = 24, (64, 400)
 _LEAST_OFFSET_EV, _LEAST_NOISE_EV = 5e-3, 5e-4  # per atom
 _MOST_FINDINGS = 5
-_FEWEST = 8  # structures of a file that show its unit of lengths; a few may be stretched
+_FEWEST_FOR_UNIT = 8  # structures of a file that show its unit of lengths; a few may be stretched
 _Cell = tuple[str, str, str]  # file, kind, and `_zeros_of`: structures that have all in common
 
 
@@ -78,7 +78,7 @@ def outliers(frames: Sequence[Atoms], files: Sequence[str], stress: bool = True)
 
 def _lengths_of(frames: Sequence[Atoms]) -> str:
     """Message if the lengths of a file seem to have another unit, and it states none; or ""."""
-    is_told = len(frames) >= _FEWEST and not any(map(states_lengths, frames))
+    is_told = len(frames) >= _FEWEST_FOR_UNIT and not any(map(states_lengths, frames))
     return length_mistake(usual_distance(frames)) if is_told else ""
 
 

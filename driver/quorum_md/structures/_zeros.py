@@ -21,7 +21,7 @@ _SIGNIFICANCE = 6.0  # standard errors from which an offset counts
 _ABOVE_NOISE = 2.0  # it must also be so many times the noise of one structure
 _MOST_OFFSETS = 5
 _N_PASSES = 4  # of the estimate of the noise
-_FEWEST = 3  # structures from which a cell has a zero of its own in that estimate
+_FEWEST_FOR_OWN_ZERO = 3  # structures from which a cell has a zero of its own in that estimate
 _LEAST_FREEDOM = 6  # degrees of freedom that it needs
 
 
@@ -65,7 +65,7 @@ class Residuals:
         values = values - free @ np.linalg.lstsq(free, values, rcond=1e-8)[0]
         self._values, self._free, self._changes = values, free, changes
         cells = np.unique(cells, return_inverse=True)[1]
-        own_zeros = (cells[:, None] == np.flatnonzero(np.bincount(cells) >= _FEWEST)).astype(float)
+        own_zeros = (cells[:, None] == np.flatnonzero(np.bincount(cells) >= _FEWEST_FOR_OWN_ZERO)).astype(float)
         self._apart = np.hstack([free, own_zeros])
         self.noise = np.full(len(values), 10 * least_noise)
         self._is_known = False

@@ -42,7 +42,7 @@ def confirmed(
     """
     with writing(path.parent, CONTINUE):
         path.parent.mkdir(exist_ok=True)
-    write_atomically(path, _run_file(diagram, responses, model, path.parent))
+    write_atomically(path, _write_run_file(diagram, responses, model, path.parent))
     code = run_as_child(path, ranks, tell)
     if code == STOPPED:
         raise KeyboardInterrupt
@@ -71,7 +71,7 @@ def _is_same(new: Transition, old: Transition | None) -> bool:
     )
 
 
-def _run_file(
+def _write_run_file(
     diagram: FittedDiagram, responses: Sequence[Response], model: Path, folder: Path
 ) -> str:
     system = diagram.system
